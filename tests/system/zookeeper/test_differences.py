@@ -8,20 +8,7 @@ import socket
 import tomllib
 
 import pytest
-from wire import (
-    CREATE,
-    GET_DATA,
-    MULTI,
-    OPEN,
-    PING,
-    SET_ACL,
-    SET_DATA,
-    access,
-    both_servers,
-    number,
-    several,
-    text,
-)
+from wire import OPEN, Op, access, both_servers, number, several, text
 
 from harness import ROOT
 
@@ -33,7 +20,7 @@ ANONYMOUS, ANN, BOB = range(3)
 
 
 def create(path, data=b""):
-    return CREATE, text(path) + text(data) + access(OPEN) + number(0)
+    return Op.CREATE, text(path) + text(data) + access(OPEN) + number(0)
 
 
 def word(server, name):
@@ -55,7 +42,7 @@ def two_creates_where_one_is_left(server):
         create(f"{quota}/zookeeper_limits", b"count=2,bytes=-1=;byteHardLimit=-1;countHardLimit=2"),
     )
     server.ask(ANONYMOUS, create(f"{quota}/zookeeper_stats", b"count=1,bytes=0"))
-    _, results = server.ask(ANONYMOUS, (MULTI, several([create("/q/a"), create("/q/b")])))
+    _, results = server.ask(ANONYMOUS, (Op.MULTI, several([create("/q/a"), create("/q/b")])))
     return [kind for kind, _ in results]
 
 
@@ -70,7 +57,7 @@ def a_create_below_limits_that_cannot_be_read(server):
 
 def after_an_unknown_request(server):
     server.ask(ANONYMOUS, (UNKNOWN, b""))
-    response = server.ask(ANONYMOUS, (PING, b""))
+    response = server.ask(ANONYMOUS, (Op.PING, b""))
     return response if response == "closed" else response[0]
 
 
@@ -81,7 +68,7 @@ def a_request_above_the_limit_in_the_file(server):
 
 def an_operation_of_clickhouse_keeper(server):
     error, _ = server.ask(ANONYMOUS, (FILTERED_LIST, text("/") + b"\0\0"))
-    server.ask(ANONYMOUS, (PING, b""))  # The connection may be closed.
+    server.ask(ANONYMOUS, (Op.PING, b""))  # The connection may be closed.
     return error
 
 
@@ -92,11 +79,11 @@ def the_epoch_of_a_server_alone(server):
 
 def a_watch_after_a_change_that_its_client_may_not_know_of(server):
     server.ask(ANONYMOUS, create("/w"))
-    server.ask(ANN, (GET_DATA, text("/w") + b"\1"))
-    change = (SET_DATA, text("/w") + text(b"") + number(-1))
-    server.ask(BOB, (SET_ACL, text("/w") + access([(31, "auth", "")]) + number(-1)))
+    server.ask(ANN, (Op.GET_DATA, text("/w") + b"\1"))
+    change = (Op.SET_DATA, text("/w") + text(b"") + number(-1))
+    server.ask(BOB, (Op.SET_ACL, text("/w") + access([(31, "auth", "")]) + number(-1)))
     server.ask(BOB, change)
-    server.ask(BOB, (SET_ACL, text("/w") + access(OPEN) + number(-1)))
+    server.ask(BOB, (Op.SET_ACL, text("/w") + access(OPEN) + number(-1)))
     server.ask(BOB, change)
     return [kind for kind, _ in server.events()[ANN]]
 
@@ -109,7 +96,7 @@ CASES = [
         "ruok is not executed because it is not in the whitelist.\n",
         "imok",
     ),
-    ("D36", two_creates_where_one_is_left, [CREATE, CREATE], [-1, -1]),
+    ("D36", two_creates_where_one_is_left, [Op.CREATE, Op.CREATE], [-1, -1]),
     ("D63", a_create_below_limits_that_cannot_be_read, -5, 0),
     ("D37", after_an_unknown_request, "closed", 0),
     ("D46", a_request_above_the_limit_in_the_file, 0, "closed"),

@@ -11,41 +11,8 @@ import struct
 import time
 
 import pytest
-from wire import (
-    ADD_WATCH,
-    AUTH,
-    CHECK,
-    CHECK_WATCHES,
-    CREATE,
-    CREATE2,
-    CREATE_CONTAINER,
-    CREATE_TTL,
-    DELETE,
-    DESCENDANTS,
-    EPHEMERALS,
-    EXISTS,
-    GET_ACL,
-    GET_CHILDREN,
-    GET_CHILDREN2,
-    GET_DATA,
-    MULTI,
-    MULTI_READ,
-    OPEN,
-    PING,
-    REMOVE_WATCHES,
-    SET_ACL,
-    SET_DATA,
-    Client,
-    Response,
-    access,
-    both_servers,
-    long,
-    number,
-    several,
-    text,
-)
+from wire import OPEN, Client, Op, Response, access, both_servers, long, number, several, text
 
-SYNC, RECONFIG, SET_WATCHES, SET_WATCHES2, CLOSE = 9, 16, 101, 105, -11
 LINES = "enforceQuota=true\n4lw.commands.whitelist=*\n"
 ANY = number(-1)
 PING_XID = -2
@@ -92,12 +59,12 @@ class Session(Client):
         response = self.ask(kind, body)
         return response if response == "closed" else response[1]
 
-    def create(self, path, data=b"", flags=0, kind=CREATE, acl=OPEN, ttl=None):
+    def create(self, path, data=b"", flags=0, kind=Op.CREATE, acl=OPEN, ttl=None):
         return self.error(*create(path, data, flags, kind, acl, ttl))
 
     def received(self):
         """Return the events since the last call, in order."""
-        self.ask(PING, b"", PING_XID)
+        self.ask(Op.PING, b"", PING_XID)
         events, self.events = self.events, []
         return events
 
@@ -120,7 +87,7 @@ class Session(Client):
             return [*found, "open"]
 
 
-def create(path, data=b"", flags=0, kind=CREATE, acl=OPEN, ttl=None):
+def create(path, data=b"", flags=0, kind=Op.CREATE, acl=OPEN, ttl=None):
     acl = access(acl) if isinstance(acl, list) else acl
     return kind, text(path) + text(data) + acl + number(flags) + (b"" if ttl is None else long(ttl))
 
@@ -145,7 +112,7 @@ def handshakes(server):
         try:
             session = Session(server, **handshake)
             # keepright always returns a 16-byte password.
-            yield handshake, session.response[:2], session.response[3], session.error(PING)
+            yield handshake, session.response[:2], session.response[3], session.error(Op.PING)
         except ConnectionError:
             yield handshake, "closed"
 
@@ -154,16 +121,16 @@ def a_session_that_is_resumed(server):
     first = Session(server)
     first.create("/resumed")
     first.create("/resumed/ephemeral", flags=1)
-    first.ask(AUTH, number(0) + text("digest") + text("ann:secret"))
-    first.ask(GET_DATA, text("/resumed") + b"\1")
+    first.ask(Op.AUTH, number(0) + text("digest") + text("ann:secret"))
+    first.ask(Op.GET_DATA, text("/resumed") + b"\1")
     second = Session(server, session=first.id, password=first.password, timeout=8000)
     yield second.response[:2], first.rest()
     yield (
-        second.ask(EPHEMERALS, text("/")),
-        second.error(CHECK_WATCHES, text("/resumed") + number(3)),
+        second.ask(Op.EPHEMERALS, text("/")),
+        second.error(Op.CHECK_WATCHES, text("/resumed") + number(3)),
     )
     yield second.create("/resumed/x", acl=[(31, "auth", "")])
-    yield second.error(CLOSE), second.rest()
+    yield second.error(Op.CLOSE), second.rest()
     for known in [first, Session(server)]:
         yield Session(server, session=known.id, password=first.password).response[:2]
 
@@ -172,16 +139,20 @@ def a_closing_session_receives_events_for_its_ephemerals_first(server):
     session = Session(server)
     session.create("/closes")
     session.create("/closes/x", flags=1)
-    session.ask(GET_DATA, text("/closes/x") + b"\1")
-    session.ask(ADD_WATCH, text("/closes") + number(1))
-    session.send(number(2) + number(CLOSE))
+    session.ask(Op.GET_DATA, text("/closes/x") + b"\1")
+    session.ask(Op.ADD_WATCH, text("/closes") + number(1))
+    session.send(number(2) + number(Op.CLOSE))
     yield session.rest()
 
 
 def numbers_of_requests(server):
     session = Session(server)
     for xid in [0, -2, -4, -8, 2**31 - 1, -(2**31)]:
-        yield xid, session.ask(EXISTS, text("/") + b"\0", xid)[0], session.ask(PING, b"", xid)[0]
+        yield (
+            xid,
+            session.ask(Op.EXISTS, text("/") + b"\0", xid)[0],
+            session.ask(Op.PING, b"", xid)[0],
+        )
 
 
 def ids_in_access_lists(server):
@@ -201,8 +172,8 @@ def ids_in_access_lists(server):
         path = f"/acl/permissions{permissions}"
         yield (
             session.create(path, acl=[(permissions, "world", "anyone")]),
-            session.ask(GET_ACL, text(path)),
-            session.error(GET_DATA, text(path) + b"\0"),
+            session.ask(Op.GET_ACL, text(path)),
+            session.error(Op.GET_DATA, text(path) + b"\0"),
         )
     for entries in [number(-1), number(0), number(2) + access(OPEN)[4:], number(1 << 30)]:
         yield session.create("/acl/none", acl=entries)
@@ -247,27 +218,27 @@ def characters_in_paths(server):
         yield (
             letter,
             session.create(b"/c/" + letter),
-            session.error(EXISTS, path + b"\0"),
-            session.error(SET_DATA, path + text(b"") + ANY),
+            session.error(Op.EXISTS, path + b"\0"),
+            session.error(Op.SET_DATA, path + text(b"") + ANY),
         )
-        yield session.error(GET_CHILDREN2, path + b"\0"), session.error(DELETE, path + ANY)
-    yield session.ask(GET_CHILDREN, text("/c") + b"\0")
+        yield session.error(Op.GET_CHILDREN2, path + b"\0"), session.error(Op.DELETE, path + ANY)
+    yield session.ask(Op.GET_CHILDREN, text("/c") + b"\0")
 
 
 def odd_paths_in_all_requests(server):
     requests = [
-        (EXISTS, b"\0"),
-        (GET_DATA, b"\0"),
-        (GET_CHILDREN, b"\0"),
-        (GET_CHILDREN2, b"\0"),
-        (GET_ACL, b""),
-        (DESCENDANTS, b""),
-        (SYNC, b""),
-        (SET_ACL, access(OPEN) + number(9)),
-        (DELETE, ANY),
-        (DELETE, number(5)),
-        (ADD_WATCH, number(0)),
-        (CHECK_WATCHES, number(4)),
+        (Op.EXISTS, b"\0"),
+        (Op.GET_DATA, b"\0"),
+        (Op.GET_CHILDREN, b"\0"),
+        (Op.GET_CHILDREN2, b"\0"),
+        (Op.GET_ACL, b""),
+        (Op.DESCENDANTS, b""),
+        (Op.SYNC, b""),
+        (Op.SET_ACL, access(OPEN) + number(9)),
+        (Op.DELETE, ANY),
+        (Op.DELETE, number(5)),
+        (Op.ADD_WATCH, number(0)),
+        (Op.CHECK_WATCHES, number(4)),
     ]
     session = Session(server)
     for path in [
@@ -285,12 +256,12 @@ def odd_paths_in_all_requests(server):
         yield path, [session.error(kind, text(path) + body) for kind, body in requests]
         yield [
             session.create(path, flags=flags, kind=kind)
-            for kind in [CREATE, CREATE2, CREATE_CONTAINER]
+            for kind in [Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER]
             for flags in [0, 1]
         ]
     yield (
-        session.ask(SET_DATA, text("/zookeeper") + text(b"") + ANY),
-        session.ask(MULTI, several([(SET_DATA, text("/zookeeper") + text(b"") + ANY)])),
+        session.ask(Op.SET_DATA, text("/zookeeper") + text(b"") + ANY),
+        session.ask(Op.MULTI, several([(Op.SET_DATA, text("/zookeeper") + text(b"") + ANY)])),
     )
 
 
@@ -305,25 +276,25 @@ def lists_of_watches(server):
     )
     for seen in [0, -1, 2**63 - 1, -(2**63)]:
         for kind, more in [
-            (SET_WATCHES, b""),
-            (SET_WATCHES2, paths("/w", "/w") + paths("/w/a", "relative")),
+            (Op.SET_WATCHES, b""),
+            (Op.SET_WATCHES2, paths("/w", "/w") + paths("/w/a", "relative")),
         ]:
             session = Session(server)
             yield session.error(kind, long(seen) + lists + more), session.received()
             yield [
-                session.error(CHECK_WATCHES, text(path) + number(of))
+                session.error(Op.CHECK_WATCHES, text(path) + number(of))
                 for path in ["/w", "/w/a", "/w/b", "/w/later"]
                 for of in range(1, 6)
             ]
-            writer.ask(SET_DATA, text("/w/a") + text(b"") + ANY)
+            writer.ask(Op.SET_DATA, text("/w/a") + text(b"") + ANY)
             writer.create("/w/c")
-            writer.ask(DELETE, text("/w/c") + ANY)
+            writer.ask(Op.DELETE, text("/w/c") + ANY)
             yield session.received()
     for kind, body in [
-        (SET_WATCHES, ANY * 3),
-        (SET_WATCHES, number(0) * 2 + paths(None)),
-        (SET_WATCHES2, number(0) * 4 + ANY),
-        (SET_WATCHES2, ANY),
+        (Op.SET_WATCHES, ANY * 3),
+        (Op.SET_WATCHES, number(0) * 2 + paths(None)),
+        (Op.SET_WATCHES2, number(0) * 4 + ANY),
+        (Op.SET_WATCHES2, ANY),
     ]:
         yield Session(server).error(kind, long(0) + body)
 
@@ -332,19 +303,19 @@ def watches_that_are_taken_away(server):
     session = Session(server)
     session.create("/t")
     kinds = [
-        (GET_DATA, b"\1"),
-        (GET_CHILDREN, b"\1"),
-        (ADD_WATCH, number(0)),
-        (ADD_WATCH, number(1)),
+        (Op.GET_DATA, b"\1"),
+        (Op.GET_CHILDREN, b"\1"),
+        (Op.ADD_WATCH, number(0)),
+        (Op.ADD_WATCH, number(1)),
     ]
     for chosen, taken in itertools.product(itertools.product([False, True], repeat=4), range(7)):
         session = Session(server)
         for kind, body in itertools.compress(kinds, chosen):
             session.ask(kind, text("/t") + body)
-        yield chosen, taken, session.error(REMOVE_WATCHES, text("/t") + number(taken))
-        session.ask(SET_DATA, text("/t") + text(b"") + ANY)
+        yield chosen, taken, session.error(Op.REMOVE_WATCHES, text("/t") + number(taken))
+        session.ask(Op.SET_DATA, text("/t") + text(b"") + ANY)
         session.create("/t/x")
-        session.ask(DELETE, text("/t/x") + ANY)
+        session.ask(Op.DELETE, text("/t/x") + ANY)
         yield session.received()
 
 
@@ -352,11 +323,12 @@ def flags_of_creates(server):
     session = Session(server)
     session.create("/f")
     for kind, flags in itertools.product(
-        [CREATE, CREATE2, CREATE_CONTAINER, CREATE_TTL], [-1, 0, 1, 2, 3, 4, 5, 6, 7, 99]
+        [Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL],
+        [-1, 0, 1, 2, 3, 4, 5, 6, 7, 99],
     ):
         for ttl in (
             [None]
-            if kind != CREATE_TTL
+            if kind != Op.CREATE_TTL
             else [None, 0, -1, 1 << 39, 1 << 40] * (flags not in range(5))
         ):
             yield (
@@ -371,48 +343,48 @@ def odd_multis(server):
     session = Session(server)
     session.create("/m")
     end = ANY + b"\1" + ANY
-    check, read = (CHECK, text("/m") + ANY), (GET_DATA, text("/m") + b"\1")
+    check, read = (Op.CHECK, text("/m") + ANY), (Op.GET_DATA, text("/m") + b"\1")
     bodies = [
         b"",
         end,
         end + b"more",
         several([check])[:-9],
-        several([(MULTI, end)]),
+        several([(Op.MULTI, end)]),
         several([read]),
-        several([(RECONFIG, ANY * 3 + long(-1))]),
+        several([(Op.RECONFIG, ANY * 3 + long(-1))]),
         several([check] * 500),
-        several([check, (CHECK, text(None) + ANY)]),
-        several([check, (CHECK, text("") + ANY)]),
-        several([(CHECK, text("/m") + number(7)), (CHECK, text("x") + ANY)]),
+        several([check, (Op.CHECK, text(None) + ANY)]),
+        several([check, (Op.CHECK, text("") + ANY)]),
+        several([(Op.CHECK, text("/m") + number(7)), (Op.CHECK, text("x") + ANY)]),
         several([create("/m/s", flags=2)] * 3),
         several([create("/m/e", flags=1), create("/m/e/x")]),
-        several([(DELETE, text("/m") + ANY), create("/m")]),
+        several([(Op.DELETE, text("/m") + ANY), create("/m")]),
     ]
     for body in bodies:
-        yield session.ask(MULTI, body), session.error(PING)
+        yield session.ask(Op.MULTI, body), session.error(Op.PING)
     for body in [
         b"",
         end,
         several([read, read]),
         several([check]),
-        several([(GET_DATA, text("") + b"\0"), (GET_CHILDREN, text("a") + b"\0")]),
+        several([(Op.GET_DATA, text("") + b"\0"), (Op.GET_CHILDREN, text("a") + b"\0")]),
     ]:
-        yield session.error(MULTI_READ, body)
-    session.ask(SET_DATA, text("/m") + text(b"") + ANY)
+        yield session.error(Op.MULTI_READ, body)
+    session.ask(Op.SET_DATA, text("/m") + text(b"") + ANY)
     yield session.received()
 
 
 def bodies_that_end_too_soon_or_too_late(server):
     bodies = {
-        DELETE: text("/none") + ANY,
-        EXISTS: text("/") + b"\0",
-        GET_ACL: text("/"),
-        SET_ACL: text("/none") + access(OPEN) + ANY,
-        SYNC: text("/"),
-        GET_CHILDREN2: text("/") + b"\0",
-        EPHEMERALS: text("/"),
-        ADD_WATCH: text("/none") + number(0),
-        SET_WATCHES: long(0) + number(0) * 3,
+        Op.DELETE: text("/none") + ANY,
+        Op.EXISTS: text("/") + b"\0",
+        Op.GET_ACL: text("/"),
+        Op.SET_ACL: text("/none") + access(OPEN) + ANY,
+        Op.SYNC: text("/"),
+        Op.GET_CHILDREN2: text("/") + b"\0",
+        Op.EPHEMERALS: text("/"),
+        Op.ADD_WATCH: text("/none") + number(0),
+        Op.SET_WATCHES: long(0) + number(0) * 3,
     }
     session = Session(server)
     for kind, body in bodies.items():
@@ -421,7 +393,7 @@ def bodies_that_end_too_soon_or_too_late(server):
             [session.error(kind, cut) for cut in [b"", body[:1], body[:-1], body, body + b"more"]],
         )
     # The last two messages have the maximum size and one byte more.
-    head = number(1) + number(SET_DATA) + text("/none")
+    head = number(1) + number(Op.SET_DATA) + text("/none")
     for message in [
         number(0),
         number(1) + b"x",
@@ -444,7 +416,7 @@ def prefixes_of_ephemerals(server):
     for path, flags in [("/e", 0), ("/e/a", 0), ("/e/a/x", 1), ("/e/ab", 1)]:
         session.create(path, flags=flags)
     for prefix in [None, "", " / ", "\t", "/e/a", "/e/a/", " /e", "e", "//"]:
-        yield prefix, session.ask(EPHEMERALS, text(prefix))
+        yield prefix, session.ask(Op.EPHEMERALS, text(prefix))
 
 
 def quotas(server):
@@ -471,18 +443,18 @@ def quotas(server):
             for name, data in [("a", b"345"), ("b", b"6"), ("a/c", b"")]
         ]
         yield [
-            session.error(SET_DATA, text(path) + text(data) + ANY)
+            session.error(Op.SET_DATA, text(path) + text(data) + ANY)
             for data in [b"1234567", b"1", b"2"]
         ]
         yield (
-            session.ask(GET_DATA, text(stats) + b"\0"),
-            session.error(DELETE, text(limits_at) + ANY),
+            session.ask(Op.GET_DATA, text(stats) + b"\0"),
+            session.error(Op.DELETE, text(limits_at) + ANY),
             session.create(f"{path}/d"),
         )
         yield (
             session.create(limits_at, b"countHardLimit=1"),
             session.create(f"{path}/e"),
-            session.ask(GET_DATA, text(stats) + b"\0"),
+            session.ask(Op.GET_DATA, text(stats) + b"\0"),
         )
 
 

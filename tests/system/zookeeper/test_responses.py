@@ -13,37 +13,7 @@ import random
 
 import pytest
 from kazoo.security import make_digest_acl_credential
-from wire import (
-    ADD_WATCH,
-    CHECK,
-    CHECK_WATCHES,
-    CREATE,
-    CREATE2,
-    CREATE_CONTAINER,
-    CREATE_TTL,
-    CREATES,
-    DELETE,
-    DESCENDANTS,
-    EPHEMERALS,
-    EXISTS,
-    GET_ACL,
-    GET_CHILDREN,
-    GET_CHILDREN2,
-    GET_DATA,
-    MULTI,
-    MULTI_READ,
-    OPEN,
-    REMOVE_WATCHES,
-    SET_ACL,
-    SET_DATA,
-    USERS,
-    access,
-    both_servers,
-    long,
-    number,
-    several,
-    text,
-)
+from wire import CREATES, OPEN, USERS, Op, access, both_servers, long, number, several, text
 
 GOOD = ["/a", "/a/b", "/a/b/c", "/a/x", "/d", "/d/e", "/f"]
 
@@ -92,13 +62,13 @@ class Requests:
     def change(self, in_multi):
         kind = self.random.choice(
             [
-                CREATE,
-                CREATE2,
-                CREATE_CONTAINER,
-                CREATE_TTL,
-                DELETE,
-                SET_DATA,
-                CHECK if in_multi else SET_ACL,
+                Op.CREATE,
+                Op.CREATE2,
+                Op.CREATE_CONTAINER,
+                Op.CREATE_TTL,
+                Op.DELETE,
+                Op.SET_DATA,
+                Op.CHECK if in_multi else Op.SET_ACL,
             ]
         )
         name = self.path()
@@ -109,34 +79,34 @@ class Requests:
                 flags = (
                     0  # keepright has one more znode there (D41), which affects sequence numbers.
                 )
-            if kind == CREATE_TTL and not in_multi:
+            if kind == Op.CREATE_TTL and not in_multi:
                 flags = 5 if name.startswith("/zookeeper") else self.random.choice([5, 6])
-            ttl = long(100_000) if kind == CREATE_TTL else b""
+            ttl = long(100_000) if kind == Op.CREATE_TTL else b""
             return kind, path + self.data() + self.access() + number(flags) + ttl
-        if kind == SET_DATA:
+        if kind == Op.SET_DATA:
             return kind, path + self.data() + self.version()
-        if kind == SET_ACL:
+        if kind == Op.SET_ACL:
             return kind, path + self.access() + self.version()
         return kind, path + self.version()
 
     def read(self):
         kinds = [
-            EXISTS,
-            GET_DATA,
-            GET_CHILDREN,
-            GET_CHILDREN2,
-            GET_ACL,
-            EPHEMERALS,
-            DESCENDANTS,
-            ADD_WATCH,
+            Op.EXISTS,
+            Op.GET_DATA,
+            Op.GET_CHILDREN,
+            Op.GET_CHILDREN2,
+            Op.GET_ACL,
+            Op.EPHEMERALS,
+            Op.DESCENDANTS,
+            Op.ADD_WATCH,
         ]
-        kind = self.random.choice(kinds + [CHECK_WATCHES, REMOVE_WATCHES] * self.all_open)
+        kind = self.random.choice(kinds + [Op.CHECK_WATCHES, Op.REMOVE_WATCHES] * self.all_open)
         path = text(self.path())
-        if kind in (EXISTS, GET_DATA, GET_CHILDREN, GET_CHILDREN2):
+        if kind in (Op.EXISTS, Op.GET_DATA, Op.GET_CHILDREN, Op.GET_CHILDREN2):
             return kind, path + bytes([self.random.random() < 0.5])
-        if kind == ADD_WATCH:
+        if kind == Op.ADD_WATCH:
             return kind, path + number(self.random.randrange(3))
-        if kind in (CHECK_WATCHES, REMOVE_WATCHES):
+        if kind in (Op.CHECK_WATCHES, Op.REMOVE_WATCHES):
             return kind, path + number(self.random.randrange(1, 7))
         return kind, path
 
@@ -147,14 +117,14 @@ class Requests:
         if lot < 0.85:
             return self.read()
         if lot < 0.95:
-            return MULTI, several(
+            return Op.MULTI, several(
                 self.change(in_multi=True) for _ in range(self.random.randrange(1, 5))
             )
         reads = (
-            (self.random.choice([GET_DATA, GET_CHILDREN]), text(self.path()) + b"\0")
+            (self.random.choice([Op.GET_DATA, Op.GET_CHILDREN]), text(self.path()) + b"\0")
             for _ in range(3)
         )
-        return MULTI_READ, several(reads)
+        return Op.MULTI_READ, several(reads)
 
 
 @pytest.mark.parametrize("offset", [0, 1])

@@ -1,6 +1,7 @@
 """A client that uses the wire protocol directly, and standalone servers of both kinds."""
 
 import contextlib
+import enum
 import os
 import socket
 import struct
@@ -10,29 +11,41 @@ import time
 
 from harness.ensemble import free_ports, zookeeper_command
 
-CREATE, DELETE, EXISTS, GET_DATA, SET_DATA, GET_ACL, SET_ACL, GET_CHILDREN, PING = (
-    1,
-    2,
-    3,
-    4,
-    5,
-    6,
-    7,
-    8,
-    11,
-)
-GET_CHILDREN2, CHECK, MULTI, CREATE2, CHECK_WATCHES, REMOVE_WATCHES = 12, 13, 14, 15, 17, 18
-CREATE_CONTAINER, CREATE_TTL, MULTI_READ, AUTH, EPHEMERALS, DESCENDANTS, ADD_WATCH = (
-    19,
-    21,
-    22,
-    100,
-    103,
-    104,
-    106,
-)
-ERROR = -1
-CREATES = {CREATE, CREATE2, CREATE_CONTAINER, CREATE_TTL}
+
+class Op(enum.IntEnum):
+    """The opcodes of requests."""
+
+    CLOSE = -11
+    ERROR = -1
+    CREATE = 1
+    DELETE = 2
+    EXISTS = 3
+    GET_DATA = 4
+    SET_DATA = 5
+    GET_ACL = 6
+    SET_ACL = 7
+    GET_CHILDREN = 8
+    SYNC = 9
+    PING = 11
+    GET_CHILDREN2 = 12
+    CHECK = 13
+    MULTI = 14
+    CREATE2 = 15
+    RECONFIG = 16
+    CHECK_WATCHES = 17
+    REMOVE_WATCHES = 18
+    CREATE_CONTAINER = 19
+    CREATE_TTL = 21
+    MULTI_READ = 22
+    AUTH = 100
+    SET_WATCHES = 101
+    EPHEMERALS = 103
+    DESCENDANTS = 104
+    SET_WATCHES2 = 105
+    ADD_WATCH = 106
+
+
+CREATES = {Op.CREATE, Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL}
 USERS = [None, "ann", "bob"]
 OPEN = [(31, "world", "anyone")]
 STARTS_WITHIN = 60
@@ -96,25 +109,27 @@ class Response:
             kind, done, _ = self.take(">i?i")
             if done:
                 return found
-            found.append((kind, self.take(">i") if kind == ERROR else self.of(kind, in_multi=True)))
+            found.append(
+                (kind, self.take(">i") if kind == Op.ERROR else self.of(kind, in_multi=True))
+            )
 
     def of(self, kind, in_multi=False):
         """Decode the body of a successful response."""
-        if not self.body or kind in (DELETE, CHECK):
+        if not self.body or kind in (Op.DELETE, Op.CHECK):
             return None
-        if kind == CREATE:
+        if kind == Op.CREATE:
             return self.string()
-        if kind in (CREATE2, CREATE_CONTAINER, CREATE_TTL, GET_DATA):
+        if kind in (Op.CREATE2, Op.CREATE_CONTAINER, Op.CREATE_TTL, Op.GET_DATA):
             return self.string(), self.stat()
-        if kind in (EXISTS, SET_DATA, SET_ACL):
+        if kind in (Op.EXISTS, Op.SET_DATA, Op.SET_ACL):
             return self.stat()
-        if kind in (GET_CHILDREN, EPHEMERALS):
+        if kind in (Op.GET_CHILDREN, Op.EPHEMERALS):
             return self.strings()
-        if kind == GET_CHILDREN2:
+        if kind == Op.GET_CHILDREN2:
             return self.strings(), self.stat()
-        if kind == GET_ACL:
+        if kind == Op.GET_ACL:
             return self.access(), self.stat()
-        if kind in (MULTI, MULTI_READ) and not in_multi:
+        if kind in (Op.MULTI, Op.MULTI_READ) and not in_multi:
             return self.results()
         return self.body[self.at :]
 
@@ -128,7 +143,7 @@ class Client:
         self.send(number(0) + long(0) + number(40_000) + long(0) + text(b"\0" * 16) + b"\0")
         self.frame()
         if user:
-            self.ask(AUTH, number(0) + text("digest") + text(f"{user}:secret"))
+            self.ask(Op.AUTH, number(0) + text("digest") + text(f"{user}:secret"))
 
     def send(self, message):
         self.connection.sendall(number(len(message)) + message)
@@ -193,7 +208,7 @@ class Server:
         """Return the events that each client has received since the last call."""
         received = []
         for client in self.clients:
-            client.ask(PING, b"")
+            client.ask(Op.PING, b"")
             received.append(sorted(client.events))
             client.events = []
         return received
