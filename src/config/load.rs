@@ -67,6 +67,21 @@ impl Config {
     }
 }
 
+impl Default for Parser {
+    fn default() -> Self {
+        Self {
+            is_declared: |key| keys::row(key).is_some(),
+            origin: Origin::default(),
+            values: BTreeMap::new(),
+            members: Draft::default(),
+            given_id: None,
+            errors: Vec::new(),
+            warnings: Vec::new(),
+            misspelled: Vec::new(),
+        }
+    }
+}
+
 impl Parser {
     /// Reads the files and the command-line options.
     pub(crate) fn read_all(&mut self, file: &Path, options: &[String]) {

@@ -3,17 +3,17 @@
 //! `load.rs` fills the [`Parser`]. The modules that combine several keys then read them from it.
 
 use crate::error::{ConfigError, Origin};
-use crate::keys;
 use members::Draft;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// The values, errors and warnings that have been collected from the configuration so far.
-#[derive(Default)]
 pub(crate) struct Parser {
+    /// Returns whether a key has a row in `keys.rs`. Reading any other key is a bug.
+    pub(crate) is_declared: fn(&str) -> bool,
     /// The line that is being read. After the last line, it is the main file as a whole.
     pub(crate) origin: Origin,
-    /// The value of each key in [`keys::KEYS`] that is set, and the line that sets it.
+    /// The value of each declared key that is set, and the line that sets it.
     pub(crate) values: BTreeMap<String, (String, Origin)>,
     pub(crate) members: Draft,
     /// The server id from the command line.
@@ -35,7 +35,7 @@ impl Parser {
     /// Returns the value of a key, if it is set. Every value that the key accepts must fit `T`.
     pub(crate) fn get<T: FromStr>(&self, key: &str) -> Option<T> {
         assert!(
-            keys::row(key).is_some(),
+            (self.is_declared)(key),
             "{key} is missing from the list of keys"
         );
         let (text, _) = self.values.get(key)?;

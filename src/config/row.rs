@@ -54,7 +54,7 @@ macro_rules! rows {
             kind: $kind,
             $(store: {
                 let fits = $crate::row::fits($kind, |config| &config$(.$field)+);
-                assert!(fits, concat!("the kind does not fit config", $(".", stringify!($field)),+));
+                assert!(fits, concat!("wrong kind for config", $(".", stringify!($field)),+));
                 Some(|config, text| config$(.$field)+ = $crate::row::Field::from_valid(text))
             },)?
             $(store: {
@@ -104,7 +104,8 @@ macro_rules! parsed_fields {
     )+};
 }
 parsed_fields!(bool => Kind::Switch);
-parsed_fields!(u16, u32, u64, usize, i32, i64 => Kind::Number(0, Self::MAX as u64));
+parsed_fields!(u16, u32, usize, i32, i64 => Kind::Number(0, Self::MAX as u64));
+parsed_fields!(u64 => Kind::Number(0, Self::MAX));
 parsed_fields!(String, PathBuf => Kind::Text);
 
 impl<T: Field> Field for Option<T> {

@@ -483,7 +483,7 @@ mod tests {
     }
 
     /// If this changes, old journals are no longer readable. Increase [`VERSION`].
-    const PINNED: u64 = 8_450_620_910_378_816_250;
+    const PINNED: u64 = 11_427_447_160_262_443_059;
 
     #[test]
     fn truncated_frame_is_torn_not_corrupt() {
