@@ -151,15 +151,14 @@ fn fsck_reports_every_corrupt_file_with_offset_and_fix() {
 fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
     let (dir, _, log) = directory();
     let bytes = fs::read(&log).unwrap();
-    // Simulate a last record that was never durable, so no high-water mark may cover it.
-    fs::write(&log, &bytes[..bytes.len() - 3]).unwrap();
-    fs::remove_file(dir.path().join("version-2/keepright.highwater")).unwrap();
+    // Simulate a last record that was never durable.
+    fs::write(&log, [&bytes[..], &bytes[16..40]].concat()).unwrap();
     let lock = fs::File::open(dir.path().join("keepright.lock")).unwrap();
     lock.try_lock().unwrap();
     let (code, out, _) = on("fsck", dir.path());
     assert_eq!(code, 0, "{out}");
     assert!(out.contains("left by an interrupted write; the next startup drops it"));
-    assert!(out.contains("history up to zxid 0x100000004"));
+    assert!(out.contains("history up to zxid 0x100000005"));
     assert!(out.contains("a server is using this directory"));
 }
 

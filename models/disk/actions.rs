@@ -3,7 +3,7 @@
 use crate::bounds::{Bounds, Start};
 use crate::changes::Change;
 use crate::invariants::{self, Findings};
-use crate::model::{Model, RETAINED_SNAPSHOTS, SMALL_LIMITS, file_name};
+use crate::model::{METADATA_BYTES, Model, RETAINED_SNAPSHOTS, SMALL_LIMITS, file_name};
 use crate::mutants::Bug;
 use crate::payload::{Format, Storage};
 use crate::starts::script;
@@ -41,7 +41,13 @@ impl Model {
         let (limits, compression) = if options.small_limits {
             (SMALL_LIMITS, Compression::Snappy)
         } else {
-            (Limits::default(), Compression::None)
+            (
+                Limits {
+                    metadata_bytes: METADATA_BYTES,
+                    ..Limits::default()
+                },
+                Compression::None,
+            )
         };
         Self {
             bounds,
@@ -105,7 +111,7 @@ impl Model {
         let can_write = state.budget.writes > 0;
         if can_write && server.queued_changes < self.bounds.options.group {
             let mut changes = Change::ALL.to_vec();
-            // Recovery cannot distinguish the two histories if the replacement marker is lost.
+            // Recovery cannot distinguish the two histories if the metadata is lost.
             changes.retain(|change| {
                 *change != Change::ReplaceWithOlder || !self.bounds.has_corruption()
             });

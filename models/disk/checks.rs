@@ -1,9 +1,9 @@
 //! Evaluates the invariants of the disk model after each recovery and each write.
 
-use crate::bounds::Corruptions;
 use crate::invariants::{
     DETECTED, EPOCHS, Findings, IDEMPOTENT, REPAIRED, SAVES_SURVIVE, SNAPSHOTS, STARTS, VOTES,
 };
+use crate::metadata;
 use crate::model::{Model, file_name};
 use crate::payload::Storage;
 use crate::state::{Duty, Execution, Expected, Server, State, Task, View};
@@ -23,8 +23,7 @@ impl Model {
             Err(error) => check_rejection(&mut findings, expected, error),
             Ok(server) => {
                 if execution.task == Task::Start {
-                    let has_mark = self.bounds.options.corruption != Corruptions::Unmarked;
-                    check_recovery(&mut findings, expected, &server.storage, has_mark);
+                    check_recovery(&mut findings, expected, &server.storage);
                     if execution.failing.is_none() {
                         self.check_repairs(&mut findings, state, &server.storage);
                     }
@@ -65,11 +64,10 @@ impl Model {
                 name,
             );
         }
-        let name = "keepright.lineage";
-        require(
-            storage.disk_state == DiskState::Intact || read(name).is_some(),
-            name,
-        );
+        let [first, second] = self
+            .metadata_paths()
+            .map(|path| metadata::fields(state.files.read(&path)));
+        require(first.is_some() && first == second, "a copy of the metadata");
     }
 
     /// Checks that the server's snapshot is the newest one on the disk, and that a purge keeps as
@@ -124,9 +122,8 @@ fn check_rejection(findings: &mut Findings, expected: &Expected, error: &str) {
     findings.witness(DETECTED, expected.corruption.is_some());
 }
 
-/// Compares the result of a successful recovery with the expected states. `has_mark` is false if
-/// corruption also removes the high-water mark.
-fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storage, has_mark: bool) {
+/// Compares the result of a successful recovery with the expected states.
+fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storage) {
     let found = View::of(storage);
     let allowed = &expected.allowed;
     let reported = &allowed[0];
@@ -155,26 +152,7 @@ fn check_recovery(findings: &mut Findings, expected: &Expected, storage: &Storag
     let stays_wiped = is_wiped(&found) || !allowed.iter().all(is_wiped);
     findings.ensure(VOTES, may_vote && stays_wiped, &explain);
 
-    // Without its copy in the mark, a lost epoch follows from the other epoch and the history.
-    let is_lost = |name| {
-        !has_mark
-            && expected
-                .corruption
-                .as_ref()
-                .is_some_and(|it| file_name(&it.path) == name)
-    };
-    let last = storage.history.last_zxid().epoch();
-    let accepted = if is_lost("acceptedEpoch") {
-        reported.current.max(last)
-    } else {
-        reported.accepted
-    };
-    let current = match reported.disk_state {
-        _ if !is_lost("currentEpoch") => reported.current,
-        DiskState::Intact => last,
-        DiskState::New | DiskState::Wiped => Default::default(),
-    };
-    let keeps_epochs = found.accepted >= accepted && found.current >= current;
+    let keeps_epochs = found.accepted >= reported.accepted && found.current >= reported.current;
     findings.ensure(
         EPOCHS,
         keeps_epochs && found.accepted >= found.current,

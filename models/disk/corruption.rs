@@ -1,6 +1,7 @@
 //! Corruption of the files of a server that is down. Unlike a power loss, it affects durable data.
 
 use crate::bounds::Corruptions;
+use crate::metadata;
 use crate::model::{Model, file_name};
 use crate::payload::{LOG_HEADER_BYTES, RECORD_BYTES};
 use crate::state::{Corruption, Duty, Kind, State};
@@ -12,8 +13,6 @@ use types::{Epoch, Zxid};
 const SECTOR_BYTES: usize = 512;
 /// The offset of the body in a record.
 const BODY_OFFSET: usize = 12;
-/// The content of the marker in another server's log directory.
-const FOREIGN_MARKER: &str = "1\nadler32 00320032\n";
 /// The offsets of a byte in each field of a record: its checksum, length, body and end marker.
 const RECORD_FIELDS: [usize; 4] = [7, 11, 23, RECORD_BYTES - 1];
 /// The offsets of the high bytes of a record's header. A changed bit there makes the checksum
@@ -29,9 +28,20 @@ impl Model {
             let path = path.into();
             all.push(Corruption { path, kind, duty });
         };
-        for (dir, duty) in self.dirs.iter().zip([Duty::StartAsNew, Duty::Detect]) {
-            add(dir, Kind::LoseAll, duty);
+        // A power loss may have torn the copy that the corruption leaves.
+        let copies = self.metadata_paths();
+        let if_copy_remains = |lost: &Path, duty| {
+            let mut others = copies.iter().filter(|path| !path.starts_with(lost));
+            if others.any(|path| metadata::fields(files.read(path)).is_some()) {
+                duty
+            } else {
+                Duty::StartAsNew
+            }
+        };
+        for dir in &self.dirs {
+            add(dir, Kind::LoseAll, if_copy_remains(dir, Duty::Detect));
         }
+        add(&copies[0], Kind::LoseMetadata, Duty::StartAsNew);
         let logs = files.list(self.log_dir());
         let mut logs = logs.filter(|path| has_transactions(files, path));
         if let (Some(first), Some(_)) = (logs.next(), logs.next()) {
@@ -43,16 +53,15 @@ impl Model {
             let content = files.read(path).unwrap_or_default();
             let is_snapshot = name.starts_with("snapshot.");
             let is_epoch = name.ends_with("Epoch");
-            let repair_if = |is_redundant| {
-                if is_redundant {
-                    Duty::Repair
-                } else {
-                    Duty::Detect
-                }
+            let is_metadata = name.ends_with("meta");
+            let duty = if is_metadata {
+                if_copy_remains(path, Duty::Repair)
+            } else if is_epoch || is_snapshot && self.has_two_snapshots(files) {
+                Duty::Repair
+            } else {
+                Duty::Detect
             };
-            let has_fallback = is_snapshot && self.has_two_snapshots(files);
-            let is_redundant = has_fallback || is_epoch || name == "keepright.highwater";
-            add(path, Kind::Lose, repair_if(is_redundant));
+            add(path, Kind::Lose, duty);
             if self.bounds.options.corruption < Corruptions::All || content.is_empty() {
                 continue;
             }
@@ -64,19 +73,18 @@ impl Model {
             }
             // The checksum of a small file rejects these changes whatever the other files contain,
             // so they are not combined with interrupted writes.
-            let is_staged = ["keepright.incoming", "keepright.replace"].contains(&name);
-            if is_snapshot || is_staged || state.expected.allowed.len() == 1 {
-                add(
-                    path,
-                    Kind::Truncate(content.len() / 2),
-                    repair_if(has_fallback),
-                );
-                add(path, Kind::Flip(0), repair_if(has_fallback));
+            if !is_epoch && !is_metadata || state.expected.allowed.len() == 1 {
+                let used = content.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+                add(path, Kind::Truncate(used / 2), duty);
+                add(path, Kind::Flip(0), duty);
             }
             if is_epoch && let Some(earlier) = content[0].checked_sub(b'1') {
                 add(path, Kind::Restore(Epoch(earlier.into())), Duty::Repair);
             }
-            if name == "keepright.logs" {
+            if path == copies[0]
+                && duty == Duty::Repair
+                && metadata::fields(Some(content)).is_some()
+            {
                 add(path, Kind::Foreign, Duty::Reject);
             }
         }
@@ -86,7 +94,7 @@ impl Model {
         all
     }
 
-    /// Weakens the duty of `corruption` to what recovery can do without the high-water mark.
+    /// Weakens the duty of `corruption` to what recovery can do without the durable end.
     /// Returns `false` if the specification requires nothing in that case.
     fn without_mark(&self, state: &State, corruption: &mut Corruption) -> bool {
         let name = file_name(&corruption.path);
@@ -94,11 +102,7 @@ impl Model {
         let [reported] = &state.expected.allowed[..] else {
             return false;
         };
-        if name == "keepright.lineage" && kind == Kind::Lose
-            || matches!(kind, Kind::Restore(_))
-            || name == "keepright.highwater"
-            || name == "keepright.flushed"
-        {
+        if name.ends_with("meta") || name.ends_with("Epoch") || kind == Kind::LoseAll {
             return false;
         }
         let is_file = name.starts_with("log.") || name.starts_with("snapshot.");
@@ -128,7 +132,9 @@ impl Model {
 
     /// Returns whether there are two snapshots of the same history.
     fn has_two_snapshots(&self, files: &FileSystem) -> bool {
-        self.snapshots(files).len() > 1 && !files.exists(&self.dirs[0].join("keepright.replace"))
+        let is_replacing =
+            |path: &std::path::PathBuf| metadata::has_line(files.read(path), "replacing true");
+        self.snapshots(files).len() > 1 && !self.metadata_paths().iter().any(is_replacing)
     }
 
     /// Returns the ways to corrupt the content of a log.
@@ -136,8 +142,8 @@ impl Model {
         let files = &state.files;
         let mut later = files.list(self.log_dir()).filter(|other| *other > path);
         let is_last = !later.any(|other| has_transactions(files, other));
-        // The flush marker is exact unless the power has failed, and the high-water mark always
-        // covers the first record of a log.
+        // The durable end is exact unless the power has failed, and it always covers the first
+        // record of a log.
         let cut_at = |offset| {
             if state.expected.lost_power && is_last && offset >= LOG_HEADER_BYTES + RECORD_BYTES {
                 Duty::DetectBelowMark
@@ -186,13 +192,25 @@ impl Model {
         Corruption { path, kind, .. }: &Corruption,
     ) {
         if self.bounds.options.corruption == Corruptions::Unmarked {
-            files.set(&self.dirs[0].join("keepright.highwater"), None);
-            let marker = self.log_dir().join("keepright.flushed");
-            files.set(&marker, files.exists(&marker).then(|| b"corrupt".into()));
+            for path in self.metadata_paths() {
+                if let Some(changed) =
+                    metadata::with_lines(files.read(&path), &["end 0", "snapshot 0"])
+                {
+                    files.set(&path, Some(changed));
+                }
+            }
         }
         let mut content = files.read(path).unwrap_or_default();
         match *kind {
-            Kind::Foreign => content = FOREIGN_MARKER.into(),
+            Kind::Foreign => {
+                return files.set(path, metadata::with_lines(Some(content), &["pair 1"]));
+            }
+            Kind::LoseMetadata => {
+                return self
+                    .metadata_paths()
+                    .iter()
+                    .for_each(|path| files.set(path, None));
+            }
             Kind::Forge(start) => {
                 let entry = self.format.decode_entry(&content[start + BODY_OFFSET..]);
                 let mut entry = entry.expect("only a valid record is forged");

@@ -118,8 +118,8 @@ fn describe_task(task: Task) -> &'static str {
         Task::Start => "recovers its directories",
         Task::Write => "writes the queued saves",
         Task::Snapshot => "writes the snapshot and purges",
-        Task::Idle => "raises the high-water mark",
-        Task::SyncMarker => "flushes the flush marker",
+        Task::Idle => "commits the durable end",
+        Task::SyncEnd => "flushes the durable end",
         Task::Stop => "shuts down",
     }
 }
@@ -151,6 +151,7 @@ fn describe_corruption(Corruption { path, kind, .. }: &Corruption) -> String {
         Kind::Lose => format!("{name} is lost"),
         Kind::LoseAll => format!("all files in {} are lost", path.display()),
         Kind::Truncate(length) => format!("{name} is truncated to {length} bytes"),
+        Kind::LoseMetadata => "both copies of the metadata are lost".to_owned(),
         Kind::LosePrefix => format!("{name} and all snapshots are lost"),
         Kind::Flip(offset) => format!("a bit of {name} changes at offset {offset}"),
         Kind::Forge(offset) => format!("the record at offset {offset} of {name} is forged"),

@@ -15,6 +15,7 @@ mod corruption;
 mod definition;
 mod explain;
 pub mod invariants;
+mod metadata;
 mod model;
 pub mod mutants;
 mod payload;

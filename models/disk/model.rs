@@ -20,9 +20,13 @@ pub(crate) const SMALL_LIMITS: Limits = Limits {
     write_buffer_bytes: RECORD_BYTES,
     min_preallocated_log_bytes: RECORD_BYTES as u64,
     shrink_step_bytes: RECORD_BYTES as u64,
+    metadata_bytes: METADATA_BYTES,
 };
 
-/// The free space of a full disk. It suffices for the small files, but not for a record.
+/// The preallocated size of a copy of the metadata, which suffices for the epochs of a search.
+pub(crate) const METADATA_BYTES: usize = 512;
+
+/// The free space of a full disk while the server runs. It does not suffice for a record.
 pub(crate) const FULL_DISK_FREE_BYTES: usize = RECORD_BYTES - 1;
 
 /// One server and its disk, within bounds.

@@ -17,8 +17,8 @@ pub enum Bug {
     OmitSync(&'static str),
     /// Directories are not flushed.
     OmitSyncDir,
-    /// These files are never replaced by a new version.
-    OmitRename(&'static [&'static str]),
+    /// These files are never overwritten. The strings are complete names.
+    OmitWrite(&'static [&'static str]),
     /// Recovery flushes the last log without writing its tail again.
     OmitRewrite,
     /// A purge also removes the oldest remaining one of these files.
@@ -34,14 +34,20 @@ pub const ALL: &[Case<Bug, Bounds>] = &[
         mutant: Bug::OmitSync("log."),
     },
     Case {
-        name: "epoch_file_not_flushed",
+        name: "staged_snapshot_not_flushed",
         invariant: "restart_succeeds",
-        bounds: Bounds::new(Start::Empty, 1, 0, 1),
-        mutant: Bug::OmitSync("acceptedEpoch"),
+        bounds: Bounds::new(Start::Member, 1, 1, 1),
+        mutant: Bug::OmitSync("keepright.incoming"),
+    },
+    Case {
+        name: "second_copy_not_written",
+        invariant: "reported_epochs_survive",
+        bounds: Bounds::new(Start::Member, 1, 0, 1).corruption(Corruptions::Loss),
+        mutant: Bug::OmitWrite(&["keepright.meta"]),
     },
     Case {
         name: "rename_not_flushed",
-        invariant: "reported_epochs_survive",
+        invariant: "reported_saves_survive",
         bounds: Bounds::new(Start::Zookeeper, 1, 1, 1),
         mutant: Bug::OmitSyncDir,
     },
@@ -49,7 +55,7 @@ pub const ALL: &[Case<Bug, Bounds>] = &[
         name: "disk_state_not_stored",
         invariant: "empty_disk_does_not_vote",
         bounds: Bounds::new(Start::Empty, 1, 1, 1),
-        mutant: Bug::OmitRename(&["keepright.lineage", "keepright.highwater"]),
+        mutant: Bug::OmitWrite(&["keepright.meta", "keepright.logmeta"]),
     },
     Case {
         name: "last_log_not_rewritten",
@@ -64,10 +70,10 @@ pub const ALL: &[Case<Bug, Bounds>] = &[
         mutant: Bug::PurgeOldest("snapshot."),
     },
     Case {
-        name: "no_high_water_mark",
+        name: "durable_end_not_stored",
         invariant: "corruption_is_detected",
         bounds: Bounds::new(Start::Member, 1, 0, 1).corruption(Corruptions::Loss),
-        mutant: Bug::OmitRename(&["keepright.highwater"]),
+        mutant: Bug::OmitWrite(&["keepright.meta", "keepright.logmeta"]),
     },
     Case {
         name: "purge_removes_needed_log",
@@ -82,10 +88,7 @@ impl Bug {
     pub(crate) fn omits(self, operation: &FileOp) -> bool {
         match (self, operation) {
             (Self::OmitSync(prefix), FileOp::Sync(path)) => file_name(path).starts_with(prefix),
-            (Self::OmitRename(prefixes), FileOp::Rename(_, path)) => {
-                let name = file_name(path);
-                prefixes.iter().any(|prefix| name.starts_with(prefix))
-            }
+            (Self::OmitWrite(names), FileOp::Write(path, ..)) => names.contains(&file_name(path)),
             (Self::OmitSyncDir, FileOp::SyncDir(_)) => true,
             _ => false,
         }

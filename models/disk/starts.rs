@@ -6,7 +6,7 @@ use crate::model::Model;
 use crate::payload::{Entry, FAILED_REQUEST, RECORD_BYTES, Storage, entry_after};
 use crate::state::{Action, Task, View};
 use storage::Codec;
-use storage::testing::{FileSystem, log_file, wiped_lineage};
+use storage::testing::{FileSystem, log_file, wiped_metadata};
 use types::{Epoch, Zxid};
 use zab::{DiskState, History};
 
@@ -21,7 +21,7 @@ pub fn script(start: Start) -> Vec<Action> {
     let member = [
         run(Task::Start),
         save(&[Accept, Adopt, Mark(DiskState::Intact), Append]),
-        run(Task::SyncMarker),
+        run(Task::SyncEnd),
         save(&[Append]),
     ];
     let rest = match start {
@@ -33,7 +33,7 @@ pub fn script(start: Start) -> Vec<Action> {
             run(Task::Stop),
             run(Task::Start),
             save(&[Append, Accept, Adopt, Append, Accept, Adopt, Accept]),
-            run(Task::SyncMarker),
+            run(Task::SyncEnd),
         ],
         Start::Fragmented => {
             let restart = || [Task::Stop, Task::Start].map(Action::Run).to_vec();
@@ -48,7 +48,7 @@ pub fn script(start: Start) -> Vec<Action> {
                 restart(),
                 new_epoch(),
                 save(&[Accept]),
-                run(Task::SyncMarker),
+                run(Task::SyncEnd),
             ]
         }
         Start::Purging => vec![
@@ -57,7 +57,7 @@ pub fn script(start: Start) -> Vec<Action> {
             save(&[Append, Append, Compact(1)]),
             run(Task::Snapshot),
             save(&[Append]),
-            run(Task::SyncMarker),
+            run(Task::SyncEnd),
         ],
         Start::Returned => vec![run(Task::Stop), vec![Action::RunZooKeeper]],
     };
@@ -80,8 +80,9 @@ impl Model {
         }
         match start {
             Start::Wiped => {
-                let (path, content) = wiped_lineage(&self.layout);
-                files.set(&path, Some(content));
+                for (path, content) in wiped_metadata(&self.layout) {
+                    files.set(&path, Some(content));
+                }
                 storage.disk_state = DiskState::Wiped;
             }
             Start::Zookeeper => {

@@ -75,10 +75,10 @@ pub enum Task {
     Write,
     /// Writes the snapshot that is due, and purges old files.
     Snapshot,
-    /// Raises the high-water mark after an idle second.
+    /// Commits the durable end after an idle second.
     Idle,
-    /// Flushes the flush marker.
-    SyncMarker,
+    /// Flushes the durable end in one copy of the metadata.
+    SyncEnd,
     /// Shuts down cleanly.
     Stop,
 }
@@ -101,7 +101,7 @@ pub struct Expected {
     pub allowed: Vec<View>,
     /// The result of the last recovery, if no save and no corruption has followed it.
     pub recovered: Option<Storage>,
-    /// The zxid that the high-water mark must have reached (S10), or `None` before the first
+    /// The zxid that the flushed end must have reached (S10), or `None` before the first
     /// startup. It is tracked only if corruption is possible.
     pub marked: Option<Zxid>,
     /// Whether the power has failed since the last recovery. It is tracked only in the same case.
@@ -201,6 +201,8 @@ pub enum Kind {
     LoseAll,
     /// Loses the first log together with all snapshots.
     LosePrefix,
+    /// Loses both copies of the metadata.
+    LoseMetadata,
     /// Truncates the file to this length.
     Truncate(usize),
     /// Changes one bit at this offset.
@@ -211,7 +213,7 @@ pub enum Kind {
     Restore(Epoch),
     /// Replaces the record at this offset with another one that has a valid checksum.
     Forge(usize),
-    /// Replaces the marker of the log directory with that of another server.
+    /// Replaces the metadata of the log directory with that of another server.
     Foreign,
 }
 
@@ -223,13 +225,13 @@ pub enum Duty {
     /// The server must lose nothing, or it must not start.
     Detect,
     /// After a power loss, the corruption can look like an interrupted write, so only the
-    /// transactions up to the high-water mark are protected (S10, S11).
+    /// transactions up to the flushed end are protected (S10, S11).
     DetectBelowMark,
     /// The files do not belong together, so the server must not start.
     Reject,
-    /// The high-water mark is lost too, so only the transactions up to this zxid are protected. The
+    /// The durable end is lost too, so only the transactions up to this zxid are protected. The
     /// remaining files prove that they existed.
     DetectUpTo(Zxid),
-    /// Nothing remains of `dataDir`. If the server starts, it must not count toward a quorum.
+    /// No copy of the metadata remains. If the server starts, it must not count in a quorum.
     StartAsNew,
 }

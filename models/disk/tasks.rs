@@ -19,7 +19,11 @@ impl Model {
         let mut reported_after = None;
         let (result, mut memory) = Memory::run(origin.files.clone(), failing, || {
             if self.bounds.options.full_disk && origin.budget.step > self.script.len() {
-                Memory::fill(FULL_DISK_FREE_BYTES);
+                Memory::fill(if task == Task::Start {
+                    0
+                } else {
+                    FULL_DISK_FREE_BYTES
+                });
             }
             self.execute(origin, task, &mut reported_after)
         });
@@ -109,7 +113,7 @@ impl Model {
             }
             Task::Snapshot => server.log.write_snapshot(),
             Task::Idle => server.log.idle(),
-            Task::SyncMarker => server.log.sync_flush_marker(),
+            Task::SyncEnd => server.log.sync_end(),
             Task::Stop => server.log.close(),
         }
         Ok(server)
@@ -175,7 +179,7 @@ impl Model {
                 ..Expected::default()
             });
         }
-        // These are the moments at which S10 requires an update of the high-water mark.
+        // These are the moments at which S10 requires a flush of the durable end.
         let marked = match (task, &origin.phase) {
             (Task::Start, _) => storage,
             (Task::Idle | Task::Stop, _) if execution.failing.is_none() => storage,

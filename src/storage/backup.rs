@@ -6,7 +6,7 @@
 //! A server may run during a backup. It appends to its last log and creates new files, and the
 //! purge lock stops it from removing old ones. It truncates its history only when it follows
 //! another leader, which also changes its lineage. The copy is therefore consistent if afterwards
-//! no file is missing and the epoch and lineage files are unchanged. Otherwise the backup is
+//! no file is missing and the epochs and the lineage are unchanged. Otherwise the backup is
 //! retried.
 //!
 //! Every kind of backup first reads the outline of the directory, and
@@ -25,6 +25,7 @@ use crate::format::{Codec, scan};
 use crate::layout::Layout;
 use crate::manifest;
 pub use crate::manifest::Manifest;
+use crate::metadata;
 use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
 use crate::purge_lock::PurgeLock;
 use crate::recovery::{Recovered, examine, pending_replacement};
@@ -154,7 +155,7 @@ struct Contents<'a> {
 
 /// A listing of a data directory at one moment.
 struct Files {
-    /// The epoch and lineage files, with their content.
+    /// The epoch files and the metadata, with their content.
     small: Vec<(PathBuf, Vec<u8>)>,
     snapshots: Vec<(Zxid, PathBuf)>,
     logs: Vec<(Zxid, PathBuf)>,
@@ -163,12 +164,15 @@ struct Files {
 impl Files {
     fn of(layout: &Layout) -> Result<Self, StorageError> {
         let mut small = Vec::new();
-        for path in [
-            layout.accepted_epoch(),
-            layout.current_epoch(),
-            layout.lineage(),
-        ] {
-            // A directory from ZooKeeper has no lineage, and may have no epoch files.
+        if let Some(metadata) = metadata::read(layout)? {
+            small.extend(
+                layout
+                    .metadata()
+                    .map(|path| (path, metadata.for_backup().encode())),
+            );
+        }
+        for path in [layout.accepted_epoch(), layout.current_epoch()] {
+            // A directory from ZooKeeper may have no epoch files.
             if let Some(bytes) = read_if_exists(&path)? {
                 small.push((path, bytes));
             }
@@ -319,7 +323,7 @@ fn verify<'a>(
 /// Fails if a directory cannot be listed.
 pub fn may_lack_logs(layout: &Layout) -> Result<bool, StorageError> {
     let files = Files::of(layout)?;
-    Ok(files.logs.is_empty() && !files.snapshots.is_empty() && !layout.high_water_mark().exists())
+    Ok(files.logs.is_empty() && !files.snapshots.is_empty() && metadata::read(layout)?.is_none())
 }
 
 fn must_be_new(file: &Path) -> Result<(), BackupError> {
@@ -569,8 +573,8 @@ fn restored_state(
         for (_, path) in later {
             fs::remove_file(path).map_err(file_error(path))?;
         }
-        // An archive from another tool may have a mark, from which recovery would rebuild them.
-        Disk::default().remove(&copy.high_water_mark())?;
+        // The metadata in an archive from another tool would make recovery rebuild them.
+        Disk::default().overwrite_and_flush(&Files::of(copy)?.small, None)?;
         found = load(copy)?.storage;
     }
     if new_ensemble::is_empty(&found.history) {

@@ -1,4 +1,4 @@
-//! Small text files with a checksum, such as the epoch files and the marker files.
+//! Small text files with a checksum, such as the epoch files.
 //!
 //! The first line is the content. The second line is its Adler-32 checksum, which keeps a corrupt
 //! byte from being read as a different number. ZooKeeper reads only the first line, and its own
@@ -45,6 +45,15 @@ pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageErro
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(StorageError::io("read", path)(error)),
+    }
+}
+
+/// Like [`read_if_exists`], for a file that can be restored. If the disk cannot read it, the result
+/// is empty, which is never a valid content.
+pub(crate) fn read_redundant(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
+    match read_if_exists(path) {
+        Err(error) if error.is_damage() => Ok(Some(Vec::new())),
+        result => result,
     }
 }
 

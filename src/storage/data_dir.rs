@@ -4,12 +4,13 @@ use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
+use crate::metadata::{Metadata, MetadataFile};
 use crate::recovery::{self, LoadStats, Recovered};
 use crate::store::Store;
-use crate::{lineage, pairing, purge};
+use crate::{pairing, purge};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use zab::{DiskId, DiskState, Lineage, Payload, Snapshot, Storage};
+use zab::{DiskState, Payload, Snapshot, Storage};
 
 /// A data directory that this process has locked and recovered.
 pub struct DataDir<P: Payload, C> {
@@ -52,10 +53,10 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         let locks = layout.lock()?;
         disk.pin_dirs(&layout.dirs())?;
         let recover = |examined| {
-            pairing::join(&layout, &disk)?;
+            pairing::examine(&layout)?;
             recovery::recover(&layout, &codec, &disk, examined)
         };
-        let recovered = match recover(examined) {
+        let (recovered, metadata) = match recover(examined) {
             Err(error) if error.is_disk_full() => {
                 purge::free_space(&layout, &codec, &disk);
                 recover(None)?
@@ -65,7 +66,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         let snapshot = recovered.storage.history.snapshot();
         Ok(Self {
             rebuilt: (snapshot.zxid > recovered.base).then(|| snapshot.clone()),
-            store: Store::new(layout, codec, disk, recovered.storage)?,
+            store: Store::new(layout, codec, disk, recovered.storage, metadata),
             locks,
             warnings: recovered.warnings,
             loading: recovered.loading,
@@ -107,6 +108,15 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         self.store.set_disk_state(disk_state)
     }
 
+    /// Durably records whether this server takes part in a migration from ZooKeeper.
+    ///
+    /// # Errors
+    /// Fails if a file system call fails.
+    pub fn set_migrating(&mut self, is_migrating: bool) -> Result<(), StorageError> {
+        self.store
+            .record(&|metadata| metadata.is_migrating = is_migrating)
+    }
+
     /// Returns how long recovery took.
     pub fn loading(&self) -> LoadStats {
         self.loading
@@ -136,13 +146,7 @@ impl Layout {
             disk.create_dir(&dir)?;
             moved.push((dir, to));
         }
-        lineage::write(
-            self,
-            &disk,
-            DiskState::Wiped,
-            DiskId::NONE,
-            &Lineage::default(),
-        )?;
+        MetadataFile::create(self, &disk, Metadata::wiped())?;
         Ok(moved)
     }
 

@@ -177,54 +177,74 @@ impl Disk {
         named.inspect_err(|_| self.discard_temporary(&temporary))
     }
 
-    /// Writes several small files like [`Self::write_file`], but flushes them concurrently. After
-    /// a power loss, any of the files may be new and the others old.
-    pub(crate) fn write_files(&self, files: &[(PathBuf, Vec<u8>)]) -> Result<(), StorageError> {
-        self.write_files_after(None, files)
+    /// Overwrites small files in place, which needs no free space. A power loss can tear them.
+    /// Flushes them concurrently with each other and with `written`.
+    pub(crate) fn overwrite_and_flush(
+        &self,
+        files: &[(PathBuf, Vec<u8>)],
+        written: Option<(&OpenFile, &Path)>,
+    ) -> Result<(), StorageError> {
+        let mut all = Vec::from_iter(written.map(|(file, path)| (file.clone(), path)));
+        for (path, bytes) in files {
+            all.push((
+                self.overwrite_unflushed(path, &OpenFile::default(), bytes)?,
+                path,
+            ));
+        }
+        let targets = all
+            .iter()
+            .map(|(file, path)| FlushTarget::Bytes(file, path));
+        self.flush_together(&Vec::from_iter(targets))
     }
 
-    /// Like [`Self::write_files`], but also flushes `new`, a file that was just
-    /// [created](Self::create), and its directory entry. `new` is durable before any of `files` is
-    /// renamed. This adds no latency.
-    pub(crate) fn write_files_after(
+    /// Overwrites a small file in place without flushing it, and returns it. Reuses `open` if that is
+    /// still the file at `path`.
+    ///
+    /// A new file replaces one that is missing, is read-only, has a bad block, or also belongs to
+    /// another directory.
+    pub(crate) fn overwrite_unflushed(
         &self,
-        new: Option<(&OpenFile, &Path)>,
-        files: &[(PathBuf, Vec<u8>)],
-    ) -> Result<(), StorageError> {
-        for (path, _) in files {
-            self.check_pinned(path)?;
-        }
-        let write = || {
-            let mut written = Vec::new();
-            for (path, bytes) in files {
-                let temporary = temporary(path);
-                let file = self.fill(&temporary, |file| file.write_all(bytes))?;
-                written.push((file, temporary));
-            }
-            let mut targets = Vec::new();
-            if let Some((file, path)) = new {
-                targets.push(FlushTarget::Bytes(file, path));
-                targets.extend(path.parent().map(FlushTarget::Names));
-            }
-            for (file, path) in &written {
-                targets.push(FlushTarget::Bytes(file, path));
-            }
-            self.flush_together(&targets)?;
-            if let Some((file, path)) = new {
-                self.check_file(file, path)?;
-            }
-            for ((path, _), (_, temporary)) in files.iter().zip(&written) {
-                self.name(temporary, path)?;
-            }
-            let mut dirs: Vec<_> = files.iter().filter_map(|(path, _)| path.parent()).collect();
-            dirs.dedup();
-            dirs.into_iter().try_for_each(|dir| self.sync_dir(dir))
+        path: &Path,
+        open: &OpenFile,
+        bytes: &[u8],
+    ) -> Result<OpenFile, StorageError> {
+        self.check_pinned(path)?;
+        let is_open = open.file().is_ok() && open.ensure_at(path).is_ok();
+        let file = if is_open {
+            Ok(open.clone())
+        } else {
+            OpenFile::open(path)
         };
-        write().inspect_err(|_| {
-            for (path, _) in files {
-                self.discard_temporary(&temporary(path));
+        if let (Ok(file), Some(before)) = (file, files::length_if_unshared(path)) {
+            let length = bytes.len() as u64;
+            let mut written = self.write(&file, path, 0, bytes);
+            if written.is_ok() && before > length {
+                written = self.call(Call::SetLength(path, length), |_| {
+                    file.file()?.set_len(length)
+                });
             }
-        })
+            if !written
+                .as_ref()
+                .is_err_and(|error| error.raw_os_error() == Some(nix::libc::EIO))
+            {
+                return written
+                    .map(|()| file)
+                    .map_err(StorageError::io("write", path));
+            }
+        }
+        // Do not reuse a leftover temporary file: if its flush failed, a later flush would not help.
+        self.remove(&temporary(path))?;
+        self.write_file(path, |file| file.write_all(bytes))?;
+        OpenFile::open(path).map_err(StorageError::io("open", path))
+    }
+
+    /// Like [`Self::sync`], but concurrently flushes the directory entry of a file that was just
+    /// [created](Self::create).
+    pub(crate) fn sync_new(&self, file: &OpenFile, path: &Path) -> Result<(), StorageError> {
+        let mut targets = vec![FlushTarget::Bytes(file, path)];
+        targets.extend(path.parent().map(FlushTarget::Names));
+        self.flush_together(&targets)?;
+        self.check_file(file, path)
     }
 
     /// Creates and writes a file without the final flush.
@@ -282,14 +302,9 @@ impl Disk {
 
     /// Renames a file within its directory.
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
-        self.name(from, to)?;
-        self.sync_parent(to)
-    }
-
-    /// Renames a file without flushing the directory.
-    fn name(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
         self.call(Call::Rename(from, to), |_| fs::rename(from, to))
-            .map_err(StorageError::io("rename", from))
+            .map_err(StorageError::io("rename", from))?;
+        self.sync_parent(to)
     }
 
     /// Removes a file if it exists.
@@ -367,7 +382,7 @@ impl Disk {
         truncate().map_err(StorageError::io("truncate", path))
     }
 
-    /// Creates a file that must not exist yet. [`Self::write_files_after`] makes its directory
+    /// Creates a file that must not exist yet. [`Self::sync_new`] makes its directory
     /// entry durable.
     pub(crate) fn create(&self, path: &Path) -> Result<OpenFile, StorageError> {
         self.check_pinned(path)?;

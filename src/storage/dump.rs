@@ -11,7 +11,7 @@ use crate::format::Tail;
 use crate::layout::Layout;
 use crate::recovery::read_log;
 use crate::zookeeper::ZooKeeperCodec;
-use crate::{durable_end, snapshots};
+use crate::{metadata, snapshots};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value, json};
@@ -65,7 +65,7 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
         unreadable = dump_snapshot(layout, &mut show)?;
     }
     if selection.log {
-        let flushed = durable_end::holes_after(layout);
+        let flushed = metadata::holes_after(layout);
         for (_, file) in layout.list_logs()? {
             match dump_log(&file, flushed, selection, &mut show) {
                 // A running server may purge old logs during the dump.

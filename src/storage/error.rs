@@ -149,6 +149,20 @@ pub enum StorageError {
         /// The reason why the content is invalid.
         problem: String,
     },
+    /// A newer version of keepright has written a file.
+    #[error(
+        "{} has format version {found}, but this keepright supports only versions up to \
+         {supported}. Nothing was changed. Run the newer keepright that wrote the file",
+        file.display()
+    )]
+    NewerFormat {
+        /// The file.
+        file: PathBuf,
+        /// The version of the file.
+        found: u32,
+        /// The newest version that this program can read.
+        supported: u32,
+    },
     /// Another process holds the lock of the directory.
     #[error(
         "another server uses {} (its lock file is held); stop that server, or give this server its \
@@ -261,6 +275,20 @@ impl StorageError {
     pub fn is_disk_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, Self::Io { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
+    }
+
+    /// Returns whether the content of a file is corrupt or unreadable. Other errors, such as a lack
+    /// of permissions or descriptors, prove nothing about the file.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => match source.raw_os_error().map(Errno::from_raw) {
+                // File systems with checksums use the last two for a mismatch.
+                Some(Errno::EIO | Errno::EBADMSG | Errno::EILSEQ) => true,
+                Some(_) => false,
+                None => source.kind() == io::ErrorKind::Other,
+            },
+            other => matches!(other, Self::Corrupt { .. } | Self::Unreadable { .. }),
+        }
     }
 
     /// Creates the error for invalid bytes at `offset` of `file`.

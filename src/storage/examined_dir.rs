@@ -44,6 +44,7 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
         let history = if !layout.snapshots().is_dir() {
             History::default()
         } else if !layout.logs().is_dir() {
+            crate::metadata::read(&layout)?; // Fails for a newer format.
             let newest = snapshots::read_newest(&layout, &codec)?;
             History::from_snapshot(newest.readable.unwrap_or_default().1)
         } else {
@@ -63,6 +64,13 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// Returns the stored history. It may not be durable until the directory is open.
     pub fn history(&self) -> &History<P> {
         &self.history
+    }
+
+    /// Returns the value that [`DataDir::set_migrating`] has stored last.
+    pub fn is_migrating(&self) -> bool {
+        self.content
+            .as_ref()
+            .is_some_and(|it| it.metadata.is_migrating)
     }
 
     /// Creates the directories if necessary, locks them, and prepares them for new writes.
@@ -95,7 +103,7 @@ fn list(layout: &Layout) -> Listing {
 mod tests {
     use super::*;
     use crate::layout::file_name;
-    use crate::tests::replacement_marker;
+    use crate::metadata::tests::commit_replacement;
     use crate::tests::{Op, Plain, Script, all, layout, open, scratch, snapshot_at, write};
 
     #[test]
@@ -122,8 +130,7 @@ mod tests {
             let layout = layout(&dir);
             drop(open(&layout).unwrap());
             let target = layout.snapshot(snapshot.zxid);
-            let marker = replacement_marker(&file_name(&target));
-            std::fs::write(layout.replacement_marker(), marker).unwrap();
+            commit_replacement(&layout, &file_name(&target));
             let path = if is_staged { layout.incoming() } else { target };
             snapshots::write(&layout, &Plain, &Disk::default(), &snapshot, &path).unwrap();
             let before = list(&layout);

@@ -5,13 +5,13 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use crate::epochs::EpochFile;
 use crate::error::StorageError;
 use crate::layout::{Layout, is_locked};
-use crate::recovery::{
-    Repair, examine, pending_replacement, read_log, stored_epoch, temporary_files,
-};
+use crate::metadata::{self, Copies, CopyState};
+use crate::recovery::{examine, pending_replacement, read_log, temporary_files};
 use crate::zookeeper::ZooKeeperCodec;
-use crate::{durable_end, format::Tail, pairing, snapshots, zookeeper_verdict};
+use crate::{format::Tail, pairing, snapshots, zookeeper_verdict};
 use service::ZooKeeper;
 use std::path::{Path, PathBuf};
 use types::Zxid;
@@ -152,17 +152,50 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         let state = snapshot_state(marker.map_or(Zxid::ZERO, |it| it.zxid), &file).0;
         found(file, state, None);
     }
-    let flushed = durable_end::holes_after(layout);
+    let flushed = metadata::holes_after(layout);
     for (_, file) in layout.list_logs()? {
         let state = log_state(&file, flushed);
         let verdict = zookeeper_verdict::of_log(&file);
         found(file, state, Some(verdict));
     }
+    // An error here is also the result of the recovery below.
+    let copies = Copies::read(layout).ok();
+    let has_metadata = copies.as_ref().is_some_and(|it| it.newest().is_some());
+    let hint = if has_metadata {
+        "none is needed, because the server restores this file from the metadata"
+    } else {
+        RESYNC_OR_RESTORE_HINT
+    };
+    for (file, copy) in layout
+        .metadata()
+        .into_iter()
+        .zip(copies.iter().flat_map(|it| &it.0))
+    {
+        let state = match copy {
+            CopyState::Valid(it) => FileState::Valid(format!(
+                "update {}, durable up to {:#x}",
+                it.sequence, it.end.0
+            )),
+            CopyState::Missing if has_metadata => {
+                FileState::Repairable("is missing; the server restores it".to_owned())
+            }
+            CopyState::Missing => continue,
+            CopyState::Damaged => corrupt(None, "its checksum does not match", hint),
+        };
+        found(file, state, None);
+    }
     for file in [layout.accepted_epoch(), layout.current_epoch()] {
-        let state = match stored_epoch(&file) {
-            Ok(Some((epoch, _))) => FileState::Valid(format!("epoch {epoch}")),
-            Ok(None) => FileState::Repairable(
-                "is missing; the epoch of the last transaction is used".to_owned(),
+        let state = match EpochFile::read(&file) {
+            Ok(EpochFile::Checksummed(epoch) | EpochFile::Plain(epoch)) => {
+                FileState::Valid(format!("epoch {epoch}"))
+            }
+            Ok(EpochFile::Missing) => {
+                FileState::Repairable("is missing; the server restores it".to_owned())
+            }
+            Ok(EpochFile::Damaged(_)) => corrupt(
+                None,
+                "it is not an epoch, or its checksum does not match",
+                hint,
             ),
             Err(error) => corrupt(None, error, RESYNC_OR_RESTORE_HINT),
         };
@@ -292,7 +325,7 @@ fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
 fn corrupt_log(file: &Path, offset: u64, problem: &str) -> FileState {
     let hint = format!(
         "{RESYNC_OR_RESTORE_HINT}. As a last resort, discard all later transactions, even acknowledged ones: run `truncate -s {offset} {}`, \
-                 then remove the later logs and snapshots, keepright.highwater and keepright.flushed",
+                 then remove the later logs and snapshots, keepright.meta and keepright.logmeta",
         file.display()
     );
     corrupt(Some(offset), problem, &hint)
@@ -312,8 +345,6 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
     let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
     let history = &found.storage.history;
     let snapshot = history.snapshot();
-    let rewritten =
-        |repair: &&Repair| matches!(repair, Repair::WriteEpoch(..) | Repair::FirstSnapshot);
     let mut text = format!(
         "history up to zxid 0x{:x}: a snapshot at 0x{:x} with {} znodes, and {} transactions after it; \
          accepted epoch {}, current epoch {}",
@@ -336,9 +367,8 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
     if pending_replacement(layout)?.is_some() {
         text += "; a pending replacement first removes the previous history";
     }
-    let added = found.repairs.iter().filter(rewritten).count();
-    if added > 0 {
-        text += &format!(" (startup adds {added} files that ZooKeeper does not need)");
+    if found.storage.disk_state == zab::DiskState::Wiped {
+        text += "; the disk counts as wiped until a leader has synchronized it";
     }
     Ok(text)
 }

@@ -10,6 +10,10 @@ use types::storage::{Compression, Purge, Settings};
 
 /// The file that a server locks in `dataDir` and in `dataLogDir`.
 const LOCK_FILE: &str = "keepright.lock";
+/// The copy of the metadata next to the snapshots.
+pub(crate) const METADATA: &str = "keepright.meta";
+/// The copy of the metadata next to the logs.
+pub(crate) const LOG_METADATA: &str = "keepright.logmeta";
 
 /// The location of a server's files, and the settings for writing and purging them.
 #[derive(Clone, Debug)]
@@ -74,7 +78,9 @@ impl Layout {
         let logs = self.list_logs().unwrap_or_default();
         let snapshots = self.list_snapshots().unwrap_or_default();
         let read = logs.into_iter().chain(snapshots).map(|(_, path)| path);
-        let read = read.chain([self.accepted_epoch(), self.current_epoch(), self.lineage()]);
+        let read = read
+            .chain([self.accepted_epoch(), self.current_epoch()])
+            .chain(self.metadata());
         let written = roots.map(|dir| (dir.join(LOCK_FILE), true));
         for (path, is_written) in read.map(|path| (path, false)).chain(written) {
             match File::options().read(true).write(is_written).open(&path) {
@@ -110,16 +116,12 @@ impl Layout {
         self.snapshots().join("currentEpoch")
     }
 
-    pub(crate) fn lineage(&self) -> PathBuf {
-        self.snapshots().join("keepright.lineage")
-    }
-
-    pub(crate) fn high_water_mark(&self) -> PathBuf {
-        self.snapshots().join("keepright.highwater")
-    }
-
-    pub(crate) fn flushed(&self) -> PathBuf {
-        self.logs().join("keepright.flushed")
+    /// Returns the paths of the metadata's copies: next to the logs, and next to the snapshots.
+    pub(crate) fn metadata(&self) -> [PathBuf; 2] {
+        [
+            self.logs().join(LOG_METADATA),
+            self.snapshots().join(METADATA),
+        ]
     }
 
     pub(crate) fn snapshot(&self, zxid: Zxid) -> PathBuf {
@@ -135,11 +137,6 @@ impl Layout {
     /// Returns the path at which a snapshot is staged before it replaces the whole history.
     pub(crate) fn incoming(&self) -> PathBuf {
         self.snapshots().join("keepright.incoming")
-    }
-
-    /// Returns the path of the marker file that commits the replacement of the history.
-    pub(crate) fn replacement_marker(&self) -> PathBuf {
-        self.snapshots().join("keepright.replace")
     }
 
     /// Takes the lock of each directory. The locks are released when the files are dropped.

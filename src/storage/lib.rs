@@ -8,13 +8,10 @@
 //! dataDir/keepright.lock                  locked while a server runs
 //! dataDir/version-2/acceptedEpoch         a decimal number, then a checksum line
 //! dataDir/version-2/currentEpoch          a decimal number, then a checksum line
-//! dataDir/version-2/keepright.lineage     the ids of the epochs (lineage.rs)
-//! dataDir/version-2/keepright.highwater   the durable high-water mark (high_water.rs)
-//! dataDir/version-2/keepright.snapshots   pairs dataDir with its dataLogDir (pairing.rs)
+//! dataDir/version-2/keepright.meta        epochs, lineage and durable end (metadata/mod.rs)
 //! dataDir/version-2/snapshot.<zxid>       the state up to that zxid, optionally .gz or .snappy
 //! dataLogDir/version-2/log.<zxid>         the transactions from that zxid on
-//! dataLogDir/version-2/keepright.flushed  the last flushed zxid (flushed.rs)
-//! dataLogDir/version-2/keepright.logs     pairs dataLogDir with its dataDir (pairing.rs)
+//! dataLogDir/version-2/keepright.logmeta  the second copy of keepright.meta
 //! ```
 //!
 //! [`ExaminedDir`] recovers the directory at startup, and [`LogWriter`] then writes to it. The
@@ -31,7 +28,7 @@ mod data_dir;
 mod diff;
 mod disk;
 pub mod dump;
-mod durable_end;
+mod epochs;
 mod error;
 mod examined_dir;
 #[cfg(any(test, feature = "simulation"))]
@@ -41,9 +38,7 @@ mod fault_model;
 #[path = "tests/file_system.rs"]
 mod file_system;
 mod files;
-mod flushed;
 pub mod format;
-mod high_water;
 mod identity;
 pub mod inspect;
 mod layout;
@@ -53,6 +48,7 @@ mod manifest;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/memory.rs"]
 mod memory;
+mod metadata;
 pub mod new_ensemble;
 mod other_processes;
 mod pacing;

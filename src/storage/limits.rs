@@ -14,12 +14,15 @@ pub struct Limits {
     pub min_preallocated_log_bytes: u64,
     /// The step by which a large file is shrunk before it is removed.
     pub shrink_step_bytes: u64,
+    /// The length of a copy of the metadata is a multiple of this size.
+    pub metadata_bytes: usize,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
             max_segment_bytes: 64 << 20,
+            metadata_bytes: 8 << 10,
             write_buffer_bytes: 1 << 20,
             min_preallocated_log_bytes: 4 << 10,
             shrink_step_bytes: 4 << 20,

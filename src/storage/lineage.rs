@@ -1,10 +1,10 @@
-//! The lineage file, which stores the ensemble id, the epochs of the history and whether the disk
-//! was wiped.
+//! The line of the metadata that stores the ensemble id, the epochs of the history and whether the
+//! disk was wiped.
 //!
-//! The file has one checksummed line, and ZooKeeper ignores it. The line starts with the disk
-//! state: `kept` (intact), `new` or `forgot` (wiped). The ensemble id, the id of this disk and the
-//! disk table follow, if they exist. Then there is one field per epoch, oldest first. It contains
-//! the epoch's number, its id, the last zxid before it (hexadecimal) and the ids of its voters:
+//! The line starts with the disk state: `kept` (intact), `new` or `forgot` (wiped). The ensemble
+//! id, the id of this disk and the disk table follow, if they exist. Then there is one field per
+//! epoch, oldest first. It contains the epoch's number, its id, the last zxid before it
+//! (hexadecimal) and the ids of its voters:
 //!
 //! ```text
 //! kept ensemble=1/3-9f0c disk=5e disks=1/5e,2/c4,3/9f 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
@@ -12,11 +12,6 @@
 //!
 //! Spec: `spec/server/server.md`, `spec/extensions/lineage.md`.
 
-use crate::checksummed::{read_checksummed, with_checksum};
-use crate::disk::Disk;
-use crate::error::StorageError;
-use crate::layout::Layout;
-use std::path::PathBuf;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskId, DiskState, DiskTable, EnsembleId, EpochRecord, Lineage};
@@ -28,34 +23,8 @@ const DISK: &str = "disk=";
 /// The prefix of the field that contains the disk table.
 const DISKS: &str = "disks=";
 
-/// Reads the lineage file, if it exists.
-pub(crate) fn read(layout: &Layout) -> Result<Option<(DiskState, DiskId, Lineage)>, StorageError> {
-    read_checksummed(&layout.lineage(), "a lineage", parse)
-}
-
-pub(crate) fn write(
-    layout: &Layout,
-    disk: &Disk,
-    disk_state: DiskState,
-    disk_id: DiskId,
-    lineage: &Lineage,
-) -> Result<(), StorageError> {
-    disk.write_files(&[file(layout, disk_state, disk_id, lineage)])
-}
-
-/// Returns the path and the content of the lineage file.
-pub(crate) fn file(
-    layout: &Layout,
-    disk_state: DiskState,
-    disk_id: DiskId,
-    lineage: &Lineage,
-) -> (PathBuf, Vec<u8>) {
-    let line = with_checksum(&format(disk_state, disk_id, lineage));
-    (layout.lineage(), line.into_bytes())
-}
-
 /// Returns the word for a disk state in a file.
-pub(crate) fn format_disk_state(disk_state: DiskState) -> &'static str {
+fn format_disk_state(disk_state: DiskState) -> &'static str {
     match disk_state {
         DiskState::Intact => "kept",
         DiskState::New => "new",
@@ -63,7 +32,7 @@ pub(crate) fn format_disk_state(disk_state: DiskState) -> &'static str {
     }
 }
 
-pub(crate) fn parse_disk_state(word: &str) -> Option<DiskState> {
+fn parse_disk_state(word: &str) -> Option<DiskState> {
     let mut all = [DiskState::Intact, DiskState::New, DiskState::Wiped].into_iter();
     all.find(|disk_state| format_disk_state(*disk_state) == word)
 }
@@ -159,6 +128,7 @@ fn record(word: &str) -> Option<EpochRecord> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::Layout;
     use crate::tests::{layout, open, scratch, write};
     use proptest::prelude::*;
     use std::fs;
@@ -280,7 +250,7 @@ mod tests {
         let dir = scratch();
         let layout = layout(&dir);
         three_epochs(&layout);
-        fs::remove_file(layout.lineage()).unwrap();
+        crate::metadata::tests::as_from_zookeeper(&layout);
         let opened = open(&layout).unwrap();
         assert_eq!(opened.storage().history.entries().len(), 6);
         assert_eq!(opened.storage().lineage, Lineage::default());

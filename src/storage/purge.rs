@@ -10,14 +10,15 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge_lock::PurgeLock;
-use crate::{files, snapshots};
+use crate::{metadata, snapshots};
 use types::storage::Purge;
 use zab::Payload;
 
 /// Purges ahead of the schedule because the disk is full, unless purging is disabled.
 pub(crate) fn free_space<P: Payload>(layout: &Layout, codec: &impl Codec<P>, disk: &Disk) {
     // During a replacement, the snapshots with the highest zxids may belong to the old history.
-    if layout.purge != Purge::Never && !files::exists(&layout.replacement_marker()) {
+    let is_settled = metadata::read(layout).is_ok_and(|it| it.is_none_or(|it| !it.is_replacing));
+    if layout.purge != Purge::Never && is_settled {
         purge_or_log(layout, codec, disk);
     }
 }

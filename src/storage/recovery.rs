@@ -3,30 +3,26 @@
 //! Recovery fails if it finds that a transaction that may have been acknowledged is missing. It
 //! discards only the remains of an interrupted write at the end of a log file.
 //!
-//! It copies no log, so it needs space only for a few small files. It reads one log at a time, and
+//! It copies no log, and it overwrites the small files in place. It reads one log at a time, and
 //! keeps only the transactions that the previous process had in memory.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
-use crate::checksummed::{
-    LineFile, parse_line_file, read_checksummed, read_if_exists, with_checksum,
-};
-use crate::disk::{Disk, temporary};
-use crate::durable_end::DurableEnd;
+use crate::disk::Disk;
+use crate::epochs::{EpochFiles, epoch_files};
 use crate::error::StorageError;
 use crate::files;
-use crate::flushed;
 use crate::format::{self, Codec, RECORD_HEADER_BYTES, Scan, Tail, has_hole};
-use crate::high_water::{self, HighWaterMark};
 use crate::layout::{Layout, file_name, zxid_of};
-use crate::lineage;
+use crate::metadata::{self, Copies, Metadata, MetadataFile};
+use crate::pairing;
 use crate::replay::Replay;
 use crate::snapshots::{self, Newest};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use types::persistent::Vector;
 use types::{Epoch, Zxid};
-use zab::{DiskId, DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retained};
+use zab::{DiskState, Entry, History, Lineage, Payload, Snapshot, Storage, retained};
 
 /// The number of transactions before the snapshot that stay in memory, so that a learner can catch
 /// up without a full snapshot (ZooKeeper's `commitLogCount`).
@@ -52,49 +48,64 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     codec: &C,
     disk: &Disk,
     examined: Option<Recovered<P>>,
-) -> Result<Recovered<P>, StorageError> {
+) -> Result<(Recovered<P>, MetadataFile), StorageError> {
     for dir in layout.dirs() {
         disk.sync_dir(&dir)?;
     }
     let mut found = examined.map_or_else(|| examine(layout, codec), Ok)?;
-    finish_replacement(layout, disk)?;
+    let file = MetadataFile::open(layout, disk, &found.copies)?;
+    finish_replacement(layout, disk, &found.metadata)?;
     for path in temporary_files(layout)? {
         disk.remove(&path)?;
     }
 
-    let mut files = Vec::new();
     for repair in found.repairs.drain(..) {
         match repair {
             Repair::Remove(path) => disk.remove(&path)?,
-            // The flush marker and the high-water mark refer to this log, so it must be durable
-            // before they are.
+            // The metadata refers to this log, so the log must be durable first.
             Repair::Seal(path, offset, tail) => disk.seal(&path, offset, &tail)?,
-            Repair::WriteEpoch(path, epoch) => files.push(epoch_file(path, epoch)),
-            Repair::WriteLineage(disk_state) => {
-                files.push(lineage::file(
-                    layout,
-                    disk_state,
-                    DiskId::NONE,
-                    &Lineage::default(),
-                ));
+            Repair::FirstSnapshot => {
+                let path = layout.snapshot(Zxid::ZERO);
+                snapshots::write(layout, codec, disk, &Snapshot::default(), &path)?;
             }
-            Repair::FirstSnapshot => files.push(first_snapshot(layout, codec)?),
         }
     }
-    files.push(flushed::file(layout, found.storage.history.last_zxid()));
-    let mark = HighWaterMark::of(&found.storage);
-    if mark != found.mark {
-        files.push(high_water::file(layout, disk, mark, None)?);
+    let storage = &found.storage;
+    let mut next = Metadata {
+        accepted: storage.accepted_epoch,
+        current: storage.current_epoch,
+        snapshot: storage.history.snapshot().zxid,
+        is_replacing: false,
+        is_open: true,
+        logs: pairing::log_path(layout),
+        ..found.metadata.clone()
+    };
+    next.set_lineage(storage);
+    next.set_end(layout, storage.history.last_zxid())?;
+    let file = match file {
+        Some(mut file) => {
+            file.commit(disk, next)?;
+            file
+        }
+        None => MetadataFile::create(layout, disk, next)?,
+    };
+    // A checksum in these files states that the metadata exists and has ZooKeeper's last epochs, so
+    // they come last. They are always written, because the previous process may not have flushed them.
+    disk.overwrite_and_flush(&epoch_files(layout, file.content()), None)?;
+    for path in metadata::unversioned_files(layout) {
+        if files::exists(&path) {
+            disk.remove(&path)?;
+        }
     }
-    disk.write_files(&files)?;
-    Ok(found)
+    Ok((found, file))
 }
 
 /// The content of a data directory, and the repairs that it needs before new writes.
 pub(crate) struct Recovered<P: Payload> {
     pub(crate) storage: Storage<P>,
-    /// The high-water mark that was found.
-    mark: HighWaterMark,
+    /// The metadata that was found, and the condition of its copies.
+    pub(crate) metadata: Metadata,
+    copies: Copies,
     /// The zxid of the snapshot file that was loaded. The snapshot of the history is later if
     /// recovery has rebuilt it from the log.
     pub(crate) base: Zxid,
@@ -107,16 +118,11 @@ pub(crate) struct Recovered<P: Payload> {
 
 /// A change that recovery makes to the directory.
 pub(crate) enum Repair {
-    /// Removes the last log if it has no transactions, because a new log may need its name. Also
-    /// removes a record of the durable end that another program has made invalid.
+    /// Removes the last log if it has no transactions, because a new log may need its name.
     Remove(PathBuf),
     /// [Seals](Disk::seal) the last log. Has the offset and the bytes of the valid records that are
     /// not known to be durable.
     Seal(PathBuf, usize, Vec<u8>),
-    /// Writes an epoch file that is missing, outdated or has no checksum.
-    WriteEpoch(PathBuf, Epoch),
-    /// Writes an empty lineage, which records that the directory is new or wiped.
-    WriteLineage(DiskState),
     /// Writes a snapshot of the empty state, because ZooKeeper rejects a log without a snapshot.
     FirstSnapshot,
 }
@@ -128,23 +134,15 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
 ) -> Result<Recovered<P>, StorageError> {
     let mut repairs = Vec::new();
     let mut warnings = Vec::new();
-    let durable = DurableEnd::read(layout)?;
-    let mark = durable.mark;
-    // Only another program writes an epoch without a checksum. It may have truncated the history.
-    let of_accepted = stored_epoch(&layout.accepted_epoch())?;
-    let is_foreign = matches!(of_accepted, Some((epoch, false)) if epoch > mark.accepted);
+    let copies = Copies::read(layout)?;
+    let epochs = EpochFiles::read(layout)?;
+    let known = copies.recovered(layout, &epochs, &mut warnings)?;
+    let metadata = known.clone().unwrap_or_default();
+    let is_foreign = epochs.are_foreign(&metadata);
     let begin = Instant::now();
-    let (newest, known, logs) = match pending_replacement(layout)? {
-        Some(replacement) => (
-            replacement.read(layout, codec)?,
-            Some(replacement.lineage),
-            Vec::new(),
-        ),
-        None => (
-            snapshots::read_newest(layout, codec)?,
-            lineage::read(layout)?,
-            layout.list_logs()?,
-        ),
+    let (newest, logs) = match Replacement::of(layout, &metadata) {
+        Some(replacement) => (replacement.read(layout, codec)?, Vec::new()),
+        None => (snapshots::read_newest(layout, codec)?, layout.list_logs()?),
     };
     let with_snapshot = Instant::now();
     for (_, path, problem) in &newest.unreadable {
@@ -157,9 +155,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         repairs.push(Repair::FirstSnapshot);
     }
 
-    // If the lineage file is lost, a new or wiped disk must not become an intact one.
-    let without_file = (mark.disk_state, DiskId::NONE, Lineage::default());
-    let (mut disk_state, disk_id, lineage) = known.clone().unwrap_or(without_file);
+    let lineage = metadata.lineage.clone();
     let base = newest
         .readable
         .as_ref()
@@ -167,16 +163,12 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     let logs = Logs {
         files: logs,
         lineage: &lineage,
-        holes_after: durable.holes_after(),
-        durable: if is_foreign {
-            Zxid::ZERO
-        } else {
-            durable.zxid()
-        },
+        holes_after: metadata.holes_after(),
+        durable: if is_foreign { Zxid::ZERO } else { metadata.end },
         snapshot: if is_foreign {
             Zxid::ZERO
         } else {
-            mark.snapshot
+            metadata.snapshot
         },
     };
     let (history, mut replay, transactions) =
@@ -201,7 +193,10 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         let file = log.map_or_else(|| layout.logs(), |(_, path)| path);
         // A directory from ZooKeeper that starts with the empty state cannot lack earlier files. If
         // none of its digests matches, they were computed in a different way.
-        let is_complete = known.is_none() && base == Zxid::ZERO;
+        let is_imported = metadata.disk_state == DiskState::Intact
+            && metadata.disk_id == zab::DiskId::NONE
+            && lineage == Lineage::default();
+        let is_complete = is_imported && base == Zxid::ZERO;
         if mismatch.some_agree || !is_complete {
             return Err(StorageError::DigestMismatch { file, mismatch });
         }
@@ -213,30 +208,30 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     }
     let last = history.last_zxid();
     let end = checked.and_then(Result::ok);
-    let (accepted_epoch, current_epoch) =
-        read_epochs(layout, last.epoch(), mark, disk_state, &mut repairs)?;
-    if is_foreign {
-        // These records must be gone before the epoch file gets its checksum.
-        let invalid = durable.records_beyond(layout, last);
-        repairs.extend(invalid.into_iter().map(Repair::Remove));
+    let has_one_copy = copies.0.iter().filter_map(|it| it.valid()).count() == 1;
+    let (accepted_epoch, current_epoch) = epochs.recover(
+        layout,
+        known.as_ref(),
+        has_one_copy,
+        last.epoch(),
+        &mut warnings,
+    )?;
+    if !is_foreign {
+        metadata.check_end(layout, last)?;
+    }
+    let is_new = known.is_none() && last == Zxid::ZERO && current_epoch == Epoch(0);
+    let disk_state = if is_new {
+        DiskState::New
     } else {
-        durable.check(layout, last)?;
-    }
-    if known.is_none() {
-        if disk_state == DiskState::Intact && last == Zxid::ZERO && current_epoch == Epoch(0) {
-            disk_state = DiskState::New;
-        }
-        if disk_state != DiskState::Intact {
-            repairs.push(Repair::WriteLineage(disk_state));
-        }
-    }
+        metadata.disk_state
+    };
     let storage = Storage {
         accepted_epoch,
         current_epoch,
         history,
         lineage,
         disk_state,
-        disk_id,
+        disk_id: metadata.disk_id,
         incarnation: 0,
         damage: None,
     };
@@ -250,7 +245,8 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     }
     Ok(Recovered {
         storage,
-        mark,
+        metadata,
+        copies,
         base,
         repairs,
         warnings,
@@ -259,16 +255,22 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     })
 }
 
-/// The content of a replacement marker, which commits the replacement of the history (SNAP).
+/// A replacement of the history (SNAP) that is committed, but may be unfinished.
 pub(crate) struct Replacement {
     /// The snapshot file that replaces the history.
     snapshot: PathBuf,
     pub(crate) zxid: Zxid,
-    /// The lineage of the new history.
-    lineage: (DiskState, DiskId, Lineage),
 }
 
 impl Replacement {
+    fn of(layout: &Layout, metadata: &Metadata) -> Option<Self> {
+        let name = metadata.is_replacing.then_some(&metadata.end_file)?;
+        Some(Self {
+            snapshot: layout.snapshots().join(name),
+            zxid: zxid_of(name, "snapshot.")?,
+        })
+    }
+
     /// Reads the snapshot, which may not have its final name yet.
     fn read<P: Payload, C: Codec<P>>(
         &self,
@@ -291,28 +293,23 @@ impl Replacement {
     }
 }
 
-/// Reads the replacement marker, if there is one.
+/// Returns the replacement that the metadata records, if there is one.
 pub(crate) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>, StorageError> {
-    let parse = |line: &str| {
-        let (name, lineage) = line.split_once(' ')?;
-        Some(Replacement {
-            snapshot: layout.snapshots().join(name),
-            zxid: zxid_of(name, "snapshot.")?,
-            lineage: lineage::parse(lineage)?,
-        })
-    };
-    let marker = layout.replacement_marker();
-    read_checksummed(&marker, "a snapshot name and a lineage", parse)
+    Ok(metadata::read(layout)?.and_then(|metadata| Replacement::of(layout, &metadata)))
 }
 
-/// Completes a pending replacement of the history, if there is one. Every step is idempotent and
-/// the marker is removed last, so a crash at any point is safe. The caller must have verified the
-/// snapshot.
-pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
-    let Some(marker) = pending_replacement(layout)? else {
+/// Completes a pending replacement of the history, if there is one. Every step is idempotent, so
+/// a crash at any point is safe. The caller must have verified the snapshot, and must then record
+/// the completion in the metadata.
+pub(crate) fn finish_replacement(
+    layout: &Layout,
+    disk: &Disk,
+    metadata: &Metadata,
+) -> Result<(), StorageError> {
+    let Some(replacement) = Replacement::of(layout, metadata) else {
         return Ok(());
     };
-    let target = marker.snapshot;
+    let target = replacement.snapshot;
     if files::exists(&layout.incoming()) {
         disk.rename(&layout.incoming(), &target)?;
     }
@@ -330,15 +327,11 @@ pub(crate) fn finish_replacement(layout: &Layout, disk: &Disk) -> Result<(), Sto
             disk.remove(&path)?;
         }
     }
-    // Do not reuse a leftover temporary file: if its flush failed, a second flush would not help.
-    disk.remove(&temporary(&layout.lineage()))?;
-    let (disk_state, disk_id, lineage) = marker.lineage;
-    lineage::write(layout, disk, disk_state, disk_id, &lineage)?;
-    disk.remove(&layout.replacement_marker())
+    Ok(())
 }
 
 /// Lists the temporary files that interrupted writes left behind. They include a staged snapshot,
-/// because without a replacement marker the old history is still valid.
+/// because without a committed replacement the old history is still valid.
 pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageError> {
     let mut files = Vec::new();
     if files::exists(&layout.incoming()) {
@@ -661,86 +654,4 @@ pub(crate) fn end_of<P: Payload, C: Codec<P>>(
     let records = read.entries.iter().zip(&read.scan.records);
     let kept = records.take_while(|((_, entry), _)| entry.zxid <= zxid);
     Ok(kept.last().map(|(_, body)| body.end as u64 + 1))
-}
-
-/// Reads the accepted and the current epoch.
-///
-/// If a file is missing, the epoch is that of the last transaction, as in ZooKeeper. A repair then
-/// writes the file, so that the epoch is never inferred again.
-fn read_epochs(
-    layout: &Layout,
-    last: Epoch,
-    mark: HighWaterMark,
-    disk_state: DiskState,
-    repairs: &mut Vec<Repair>,
-) -> Result<(Epoch, Epoch), StorageError> {
-    let of_current = stored_epoch(&layout.current_epoch())?;
-    // A new disk counts toward a quorum once it has a current epoch. Its transactions may come from
-    // an unfinished synchronization, so they must not give it one.
-    let inferred = match disk_state {
-        DiskState::Intact => last.max(mark.current),
-        DiskState::New | DiskState::Wiped => mark.current,
-    };
-    let stored = of_current.map_or(inferred, |(epoch, _)| epoch);
-    let of_accepted = stored_epoch(&layout.accepted_epoch())?;
-    let promised = of_accepted.map_or(stored, |(epoch, _)| epoch);
-    // If both files were old copies, a previous recovery may have crashed between rewriting them.
-    if promised.max(mark.accepted) < stored {
-        return Err(StorageError::Epoch {
-            file: layout.accepted_epoch(),
-            text: promised.to_string(),
-            problem: format!("is below the current epoch {stored}"),
-        });
-    }
-    // Epochs never decrease, so a file below the high-water mark is an old copy.
-    let current = stored.max(mark.current);
-    // A transaction implies that its epoch was accepted. A higher accepted epoch is always safe.
-    let accepted = promised.max(last).max(mark.accepted);
-    for (path, found, epoch) in [
-        (layout.current_epoch(), of_current, current),
-        (layout.accepted_epoch(), of_accepted, accepted),
-    ] {
-        if found != Some((epoch, true)) {
-            repairs.push(Repair::WriteEpoch(path, epoch));
-        }
-    }
-    Ok((accepted, current))
-}
-
-/// Reads an epoch file, if it exists. Returns the epoch and whether the file has a checksum.
-pub(crate) fn stored_epoch(path: &Path) -> Result<Option<(Epoch, bool)>, StorageError> {
-    let Some(bytes) = read_if_exists(path)? else {
-        return Ok(None);
-    };
-    let reject = |problem: &str| StorageError::Epoch {
-        file: path.to_owned(),
-        text: String::from_utf8_lossy(&bytes).trim().to_owned(),
-        problem: problem.to_owned(),
-    };
-    let (line, sealed) = match parse_line_file(&bytes) {
-        LineFile::Checksummed(line) => (line, true),
-        LineFile::Plain(line) => (line, false),
-        LineFile::Corrupt => return Err(reject("is corrupt: its checksum does not match")),
-    };
-    match line.parse() {
-        Ok(epoch) => Ok(Some((Epoch(epoch), sealed))),
-        Err(_) => Err(reject("is not an epoch")),
-    }
-}
-
-/// Returns the path and the content of an epoch file.
-pub(crate) fn epoch_file(path: PathBuf, epoch: Epoch) -> (PathBuf, Vec<u8>) {
-    (path, with_checksum(&epoch.to_string()).into_bytes())
-}
-
-/// Returns the path and the content of the snapshot of the empty state.
-fn first_snapshot<P: Payload, C: Codec<P>>(
-    layout: &Layout,
-    codec: &C,
-) -> Result<(PathBuf, Vec<u8>), StorageError> {
-    let path = layout.snapshot(Zxid::ZERO);
-    let mut bytes = Vec::new();
-    snapshots::encode(layout, codec, &Snapshot::default(), &mut bytes)
-        .map_err(StorageError::io("write", &path))?;
-    Ok((path, bytes))
 }

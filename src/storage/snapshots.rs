@@ -41,7 +41,7 @@ pub(crate) fn write<P: Payload, C: Codec<P>>(
 }
 
 /// Writes the content of a snapshot file, compressed as configured.
-pub(crate) fn encode<P: Payload, C: Codec<P>>(
+fn encode<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
     snapshot: &Snapshot<P::Snapshot>,

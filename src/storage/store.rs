@@ -16,11 +16,13 @@
 //! If the new history shares nothing with the log (SNAP), step 3 replaces the history instead:
 //!
 //! 1. The snapshot is written and flushed under a name that recovery ignores.
-//! 2. A replacement marker is written. This is the commit point. The marker includes the new
-//!    lineage, because the old lineage would misidentify the new history.
-//! 3. The snapshot is renamed, the old logs and snapshots are removed, and finally the marker is
-//!    removed. Recovery first completes any replacement whose marker it finds, so no old log tail
+//! 2. The metadata records the replacement. This is the commit point. The same update stores the
+//!    new lineage, because the old lineage would misidentify the new history.
+//! 3. The snapshot is renamed, the old logs and snapshots are removed, and finally the metadata
+//!    records the completion. Recovery first completes a recorded replacement, so no old log tail
 //!    survives.
+//!
+//! Steps 4 and 5 of a save share one update of the metadata if no transaction lies between them.
 //!
 //! `verification::torn` lists the intermediate states, for the tests of this module and for the
 //! model checker.
@@ -30,23 +32,18 @@
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
 
-use crate::checksummed::with_checksum;
 use crate::diff::{LogChange, diff};
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::flushed::FlushMarker;
 use crate::format::{Codec, append_record};
-use crate::high_water::{self, HighWaterMark};
 use crate::layout::{Layout, file_name};
-use crate::lineage;
-use crate::recovery::{end_of, epoch_file, finish_replacement};
+use crate::metadata::{Metadata, MetadataFile};
+use crate::recovery::{end_of, finish_replacement};
 use crate::save::Save;
 use crate::segment::Segment;
 use crate::snapshots;
-use std::io::Write;
-use std::path::PathBuf;
-use types::{Epoch, Zxid};
-use zab::{DiskId, DiskState, Entry, History, Lineage, Payload, Snapshot, Storage};
+use types::Zxid;
+use zab::{DiskState, Entry, History, Payload, Snapshot, Storage};
 
 /// Writes saves to a recovered data directory.
 #[derive(Clone)]
@@ -56,13 +53,9 @@ pub(crate) struct Store<P: Payload, C> {
     pub(crate) disk: Disk,
     /// The state after the last save that was applied.
     saved: Storage<P>,
-    /// The high-water mark that is on disk.
-    mark: HighWaterMark,
-    flushed: FlushMarker,
+    pub(crate) metadata: MetadataFile,
     /// The zxid of the last transaction that was appended.
     end: Zxid,
-    /// The value of [`HighWaterMark::snapshot`] for the next mark.
-    snapshot: Zxid,
     log: Option<Segment>,
     /// Encoded records that are not yet written to the file.
     buffer: Vec<u8>,
@@ -88,16 +81,15 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         codec: C,
         disk: Disk,
         saved: Storage<P>,
-    ) -> Result<Self, StorageError> {
+        metadata: MetadataFile,
+    ) -> Self {
         let end = saved.history.last_zxid();
-        Ok(Self {
-            flushed: FlushMarker::open(&layout, end)?,
+        Self {
             layout,
             codec,
             disk,
-            mark: HighWaterMark::of(&saved),
+            metadata,
             end,
-            snapshot: saved.history.snapshot().zxid,
             saved,
             log: None,
             buffer: Vec::new(),
@@ -107,7 +99,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             max_deferred_bytes: 0,
             logged_bytes: usize::MAX,
             written_bytes: 0,
-        })
+        }
     }
 
     pub(crate) fn saved(&self) -> &Storage<P> {
@@ -120,7 +112,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     pub(crate) fn variables(&self) -> impl std::hash::Hash + Eq {
         let log = self.log.as_ref();
         let log = log.map(|log| (&log.path, log.length, log.allocated, log.dirty, log.is_new));
-        let positions = (self.mark, self.flushed.zxid, self.end, self.snapshot);
+        let positions = (self.metadata.variables(), self.end);
         (
             &self.saved,
             positions,
@@ -164,34 +156,24 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Durably records whether the disk is intact, new or wiped.
     pub(crate) fn set_disk_state(&mut self, disk_state: DiskState) -> Result<(), StorageError> {
-        self.set_lineage(disk_state, self.saved.disk_id, self.saved.lineage.clone())
+        self.saved.disk_state = disk_state;
+        self.record(&|metadata| metadata.disk_state = disk_state)
     }
 
-    fn set_lineage(
-        &mut self,
-        disk_state: DiskState,
-        disk_id: DiskId,
-        lineage: Lineage,
-    ) -> Result<(), StorageError> {
-        if (disk_state, disk_id, &lineage)
-            == (
-                self.saved.disk_state,
-                self.saved.disk_id,
-                &self.saved.lineage,
-            )
-        {
+    /// Durably changes the metadata, after all earlier writes. Does nothing if `change` has no effect.
+    pub(crate) fn record(&mut self, change: &dyn Fn(&mut Metadata)) -> Result<(), StorageError> {
+        let changed = |file: &MetadataFile| {
+            let mut next = file.content().clone();
+            change(&mut next);
+            next
+        };
+        if changed(&self.metadata) == *self.metadata.content() {
             return Ok(());
         }
         self.flush()?;
-        let file = lineage::file(&self.layout, disk_state, disk_id, &lineage);
-        self.saved.disk_id = disk_id;
-        self.saved.lineage = lineage;
-        if disk_state == self.saved.disk_state {
-            return self.disk.write_files(&[file]);
-        }
-        // The mark has a copy of the disk state, in case the lineage file is lost.
-        self.saved.disk_state = disk_state;
-        self.write_mark(self.mark.accepted, self.end, Some(file))
+        let next = changed(&self.metadata);
+        self.metadata
+            .commit_with_epochs(&self.layout, &self.disk, next)
     }
 
     /// Appends a transaction to the log without flushing it.
@@ -214,11 +196,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Applies a full save. It is durable after the next [`Self::flush`].
     pub(crate) fn apply(&mut self, next: Storage<P>) -> Result<(), StorageError> {
-        if next.accepted_epoch != self.saved.accepted_epoch {
-            self.flush()?;
-            let epoch = epoch_file(self.layout.accepted_epoch(), next.accepted_epoch);
-            self.write_mark(next.accepted_epoch, self.end, Some(epoch))?;
-        }
+        self.record(&|metadata| metadata.accepted = next.accepted_epoch)?;
         let change = match diff(&self.saved.history, &next.history) {
             LogChange::Truncate(to)
                 if self.provisional_snapshots && to < self.saved.history.snapshot().zxid =>
@@ -231,11 +209,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             LogChange::Append(after) => after,
             LogChange::Truncate(to) => {
                 self.flush()?;
-                self.set_lineage(
-                    self.saved.disk_state,
-                    self.saved.disk_id,
-                    self.saved.lineage.begun_by(to),
-                )?;
                 self.truncate(to)?;
                 to
             }
@@ -245,17 +218,16 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                 zxid
             }
         };
-        self.set_lineage(next.disk_state, next.disk_id, next.lineage.clone())?;
+        if next.history.last_zxid() > after {
+            self.record(&|metadata| metadata.set_lineage(&next))?;
+        }
         for entry in next.history.after(after) {
             self.log(entry)?;
         }
-        if next.current_epoch != self.saved.current_epoch {
-            self.flush()?;
-            let epoch = epoch_file(self.layout.current_epoch(), next.current_epoch);
-            // The mark has a copy of the epoch, in case the epoch file is lost.
-            self.saved.current_epoch = next.current_epoch;
-            self.write_mark(self.mark.accepted, self.end, Some(epoch))?;
-        }
+        self.record(&|metadata| {
+            metadata.set_lineage(&next);
+            metadata.current = next.current_epoch;
+        })?;
         let before = std::mem::replace(&mut self.saved, next).history;
         let snapshot = self.saved.history.snapshot();
         if snapshot.zxid != before.snapshot().zxid {
@@ -273,77 +245,39 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let Some(log) = &mut self.log else {
             return Ok(());
         };
-        match (log.is_new, log.dirty) {
-            (true, _) => self.raise_mark()?,
-            (false, true) => self.disk.sync(&log.file, &log.path)?,
-            (false, false) => {}
+        if log.is_new {
+            self.disk.sync_new(&log.file, &log.path)?;
+            // Both copies must name the new log. Otherwise the loss of the whole file, or of its device,
+            // could go unnoticed.
+            let next = Metadata {
+                end: self.end,
+                end_file: file_name(&log.path),
+                ..self.metadata.content().clone()
+            };
+            self.metadata.commit(&self.disk, next)?;
+        } else if log.dirty {
+            self.disk.sync(&log.file, &log.path)?;
         }
-        if let Some(log) = &mut self.log {
-            (log.is_new, log.dirty) = (false, false);
-        }
+        (log.is_new, log.dirty) = (false, false);
         let max_bytes = self.disk.limits.max_segment_bytes;
         self.log.take_if(|log| log.length >= max_bytes);
-        self.flushed.set(&self.disk, self.end)
+        self.metadata.advance(&self.disk, self.end)
     }
 
-    /// Makes the flush marker durable. This is cheaper than writing the high-water mark.
-    pub(crate) fn sync_flush_marker(&self) -> Result<(), StorageError> {
-        self.flushed.sync(&self.disk)
+    /// Flushes the durable end in one copy of the metadata.
+    pub(crate) fn sync_end(&mut self) -> Result<(), StorageError> {
+        self.metadata.sync_end(&self.disk)
     }
 
-    /// Records a clean shutdown. Call it after a flush.
+    /// Flushes the durable end in both copies of the metadata.
+    pub(crate) fn commit_end(&mut self) -> Result<(), StorageError> {
+        let next = self.metadata.content().clone();
+        self.metadata.commit(&self.disk, next)
+    }
+
+    /// Records a clean shutdown.
     pub(crate) fn finish(&mut self) -> Result<(), StorageError> {
-        self.raise_mark()?;
-        self.disk.remove(&self.layout.flushed())
-    }
-
-    /// Raises the high-water mark to the end of the history. The log must be flushed, unless its
-    /// file is new.
-    pub(crate) fn raise_mark(&mut self) -> Result<(), StorageError> {
-        self.write_mark(self.mark.accepted, self.end, None)
-    }
-
-    /// Writes the high-water mark and `other`, with one shared flush. A newly created log
-    /// file becomes durable before both.
-    fn write_mark(
-        &mut self,
-        accepted: Epoch,
-        zxid: Zxid,
-        other: Option<(PathBuf, Vec<u8>)>,
-    ) -> Result<(), StorageError> {
-        let mark = HighWaterMark {
-            accepted,
-            current: self.saved.current_epoch,
-            zxid,
-            disk_state: self.saved.disk_state,
-            snapshot: self.snapshot,
-        };
-        let mut files = Vec::new();
-        if mark != self.mark {
-            // A failed write may still reach the disk, so make sure that the next write is not
-            // skipped.
-            self.mark.zxid = Zxid(u64::MAX);
-            let last_log = self.log.as_ref().map(|log| &*log.path);
-            files.push(high_water::file(&self.layout, &self.disk, mark, last_log)?);
-        }
-        files.extend(other);
-        let new = self.log.as_ref().filter(|log| log.is_new);
-        let new = new.map(|log| (&log.file, &*log.path));
-        self.disk.write_files_after(new, &files)?;
-        self.mark = mark;
-        Ok(())
-    }
-
-    /// Lowers the flush marker and the high-water mark before the transactions above `to` are
-    /// removed. Otherwise recovery would report them as missing.
-    fn lower_marks(&mut self, to: Zxid) -> Result<(), StorageError> {
-        let kept = self.mark.zxid.min(self.end).min(to);
-        self.flushed.set(&self.disk, self.end.min(to))?;
-        self.end = to;
-        if to < self.snapshot {
-            self.snapshot = Zxid::ZERO;
-        }
-        self.write_mark(self.mark.accepted, kept, None)
+        self.record(&|metadata| metadata.is_open = false)
     }
 
     /// Returns the new snapshot to write, if one is due and is not deferred. After each new
@@ -353,10 +287,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let Some(due) = self.snapshot_due.take() else {
             return Ok(None);
         };
-        self.snapshot = due.zxid;
-        // The mark may still be at the start of the log file. Once the snapshot covers that zxid,
-        // the loss of the file would go unnoticed, although the file extends beyond the snapshot.
-        self.raise_mark()?;
+        // This also commits the durable end. If a power loss left it at a zxid that the snapshot covers,
+        // the loss of the log file would go unnoticed, although the file extends beyond the snapshot.
+        self.record(&|metadata| metadata.snapshot = due.zxid)?;
         if let Some(ended) = self.log.take() {
             ended.file.ensure_at(&ended.path)?;
         }
@@ -386,7 +319,15 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         {
             return Err(StorageError::BelowSnapshot { file, to: to.0 });
         }
-        self.lower_marks(to)?;
+        // The metadata changes first. Otherwise recovery would report the transactions as missing.
+        let mut next = self.metadata.content().clone();
+        next.lineage = next.lineage.begun_by(to);
+        next.set_end(&self.layout, to)?;
+        if to < next.snapshot {
+            next.snapshot = Zxid::ZERO;
+        }
+        self.metadata.commit(&self.disk, next)?;
+        self.end = to;
         for (first, path) in self.layout.list_logs()?.into_iter().rev() {
             if first > to {
                 self.disk.remove(&path)?;
@@ -410,21 +351,17 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
         // This file is about to become the only copy of the history.
         snapshots::verify(&self.codec, snapshot.zxid, &incoming)?;
-        self.lower_marks(snapshot.zxid)?;
         let name = file_name(&self.layout.snapshot(snapshot.zxid));
-        let marker = format!(
-            "{name} {}",
-            lineage::format(next.disk_state, next.disk_id, &next.lineage)
-        );
-        let content = |file: &mut dyn Write| file.write_all(with_checksum(&marker).as_bytes());
-        self.disk
-            .write_file(&self.layout.replacement_marker(), content)?;
-        finish_replacement(&self.layout, &self.disk)?;
-        self.saved.disk_state = next.disk_state;
-        self.saved.disk_id = next.disk_id;
-        self.saved.lineage = next.lineage.clone();
-        self.snapshot = snapshot.zxid;
-        self.raise_mark()?;
+        self.record(&|metadata| {
+            metadata.set_lineage(next);
+            metadata.end = snapshot.zxid;
+            metadata.end_file.clone_from(&name);
+            metadata.snapshot = snapshot.zxid;
+            metadata.is_replacing = true;
+        })?;
+        self.end = snapshot.zxid;
+        finish_replacement(&self.layout, &self.disk, self.metadata.content())?;
+        self.record(&|metadata| metadata.is_replacing = false)?;
         tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");
         Ok(())
     }

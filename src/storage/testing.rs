@@ -14,6 +14,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::format::{Codec, HEADER, append_record};
 use crate::layout::Layout;
+use crate::metadata::Metadata;
 use crate::save::Save;
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
@@ -25,7 +26,7 @@ use std::hash::{Hash, Hasher};
 use std::path::PathBuf;
 use std::sync::Arc;
 use types::Zxid;
-use zab::{DiskId, DiskState, Entry, Lineage, Payload, Snapshot};
+use zab::{Entry, Payload, Snapshot};
 
 /// Opens a data directory like [`DataDir::open`], on a disk with these faults.
 ///
@@ -64,9 +65,11 @@ pub fn open_with_limits<P: Payload, C: Codec<P>>(
     DataDir::open_on(layout, codec, disk)
 }
 
-/// Returns the path and the content of the only file that `keepright reset-data` leaves.
-pub fn wiped_lineage(layout: &Layout) -> (PathBuf, Vec<u8>) {
-    crate::lineage::file(layout, DiskState::Wiped, DiskId::NONE, &Lineage::default())
+/// Returns the paths and the contents of the files that `keepright reset-data` leaves.
+pub fn wiped_metadata(layout: &Layout) -> [(PathBuf, Vec<u8>); 2] {
+    layout
+        .metadata()
+        .map(|path| (path, Metadata::wiped().encode()))
 }
 
 /// Returns the content of a log file with these transactions.
@@ -141,12 +144,12 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
     /// Does the work of a log writer that has been idle for a second. As there, a failure is not
     /// fatal.
     pub fn idle(&mut self) {
-        let _ = self.store.raise_mark();
+        let _ = self.store.commit_end();
     }
 
     /// Does the work that a busy log writer does once per second. As there, a failure is not fatal.
-    pub fn sync_flush_marker(&self) {
-        let _ = self.store.sync_flush_marker();
+    pub fn sync_end(&mut self) {
+        let _ = self.store.sync_end();
     }
 
     /// Shuts the log down cleanly. A failure is ignored, because the log is still complete.

@@ -24,8 +24,8 @@ use zab::{Payload, Snapshot, Storage};
 /// The writer adds no further saves to a group commit of this size. Without a limit, sustained load
 /// could delay the flush forever.
 const MAX_GROUP_SAVES: usize = 1024;
-/// The idle time after which the writer updates the high-water mark. Under load, it flushes the
-/// flush marker at the same interval.
+/// The idle time after which the writer commits the durable end to both copies of the metadata.
+/// Under load, it flushes one copy at the same interval.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A notification from the log writer.
@@ -136,7 +136,7 @@ where
     }
 }
 
-/// Waits for the next saves. Returns `None` when the queue is closed. Updates the high-water mark
+/// Waits for the next saves. Returns `None` when the queue is closed. Commits the durable end
 /// if no save arrives for a while.
 fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
@@ -145,13 +145,13 @@ fn next<P: Payload, C: Codec<P>>(
     match saves.recv_timeout(IDLE_INTERVAL) {
         Ok(save) => return Some(save),
         Err(RecvTimeoutError::Disconnected) => return None,
-        Err(RecvTimeoutError::Timeout) => log_marker_failure(store.raise_mark()),
+        Err(RecvTimeoutError::Timeout) => log_end_failure(store.commit_end()),
     }
     saves.recv().ok()
 }
 
-/// Logs a failure to update a marker file. It is not fatal, because the log itself is complete.
-fn log_marker_failure(recorded: Result<(), StorageError>) {
+/// Logs a failure to record the durable end. It is not fatal, because the log itself is complete.
+fn log_end_failure(recorded: Result<(), StorageError>) {
     if let Err(error) = recorded {
         tracing::warn!(%error, "failed to record the durable end of the log");
     }
@@ -187,7 +187,7 @@ fn write_log<P: Payload, C: Codec<P>>(
             }
         };
         if recorded.elapsed() >= IDLE_INTERVAL {
-            log_marker_failure(store.sync_flush_marker());
+            log_end_failure(store.sync_end());
             recorded = Instant::now();
         }
         snapshots.log.set(store.written_bytes);
@@ -198,7 +198,7 @@ fn write_log<P: Payload, C: Codec<P>>(
             snapshots.write(snapshot);
         }
     }
-    log_marker_failure(store.finish());
+    log_end_failure(store.finish());
 }
 
 /// Makes the saves durable with one flush, and then passes their number to `report`. Returns the
@@ -221,7 +221,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     #[test]
-    fn writer_drops_outdated_history_and_updates_the_high_water_mark_on_exit() {
+    fn writer_drops_outdated_history_and_updates_the_metadata_on_exit() {
         let dir = scratch();
         let layout = layout(&dir);
         let mut store = open(&layout).unwrap().store;
@@ -233,8 +233,8 @@ mod tests {
         let snapshots = SnapshotWriter::spawn(layout.clone(), Plain, store.disk.clone());
         write_log(&mut store, &queued, &snapshots.unwrap(), drop);
         assert!(store.outdated.is_none());
-        let (mark, _) = crate::high_water::read(&layout).unwrap();
-        assert_eq!(mark.zxid.counter(), 3);
+        let metadata = crate::metadata::read(&layout).unwrap().unwrap();
+        assert_eq!((metadata.end.counter(), metadata.is_open), (3, false));
     }
 
     #[test]

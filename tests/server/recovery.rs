@@ -134,7 +134,7 @@ fn a_backup_of_snapshots_without_logs_needs_the_log_directory() {
     assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
     stop(&mut server);
     // ZooKeeper's directories have no such file.
-    fs::remove_file(server.dir.path().join("version-2/keepright.highwater")).unwrap();
+    fs::remove_file(server.dir.path().join("version-2/keepright.meta")).unwrap();
     let dir = server.dir.path().to_str().unwrap();
     let file = format!("{dir}/backup");
     let (_, error, code) = run(&["backup", dir, &file], "");

@@ -3,7 +3,7 @@
 
 use super::encoding::{self, LOG_HEADER, MIN_RECORD_BYTES, checksummed};
 use super::random::{Random, Verdict};
-use super::rules::{Directory, LogFile};
+use super::rules::{Directory, LogFile, Metadata};
 use crate::bounds::{Bounds, Start};
 use crate::changes::{Change, end_of, epoch_record, snapshot};
 use crate::model::Model;
@@ -116,23 +116,7 @@ pub fn generate(random: &mut Random, model: &Model) -> (Directory, FileSystem) {
         let path = model.log_dir().join(format!("log.{:x}", log.name.0));
         files.set(&path, Some(encode_and_corrupt(random, log, index == 0)));
     }
-    for (name, mut bytes) in [metadata(random, &mut dir), markers(random, &mut dir)].concat() {
-        if bytes.ends_with(b"\n") && random.one_in(60) {
-            match random.below(3) {
-                0 => bytes = checksummed(random.pick(&["kept x", "1 2 0 log.1"])),
-                _ => random.flip(&mut bytes),
-            }
-            match name {
-                "keepright.flushed" => dir.flushed = Some(Zxid::ZERO),
-                _ => dir.is_invalid = true,
-            }
-        }
-        let parent = match name {
-            "keepright.flushed" | "keepright.logs" => model.log_dir(),
-            _ => &model.dirs[0],
-        };
-        files.set(&parent.join(name), Some(bytes));
-    }
+    add_small_files(random, model, &mut dir, &mut files);
     for (parent, misplaced) in model.dirs.iter().zip(["log.1", "snapshot.1"]) {
         if model.dirs.len() == 2 && random.one_in(30) {
             files.set(&parent.join(misplaced), Some(Vec::new()));
@@ -232,9 +216,13 @@ fn encode_and_corrupt(random: &mut Random, log: &mut LogFile, is_last: bool) -> 
     bytes
 }
 
-/// Chooses the epoch files, the lineage, the high-water mark and the flush marker.
-fn metadata(random: &mut Random, dir: &mut Directory) -> Vec<(&'static str, Vec<u8>)> {
-    let mut files = Vec::new();
+/// Chooses the epoch files and the copies of the metadata.
+fn add_small_files(
+    random: &mut Random,
+    model: &Model,
+    dir: &mut Directory,
+    files: &mut FileSystem,
+) {
     let zxids = Vec::from_iter((0..=dir.history.len()).map(|end| end_of(&dir.history[..end])));
     let last = end_of(&dir.history).epoch().0;
     let epochs = [
@@ -255,77 +243,81 @@ fn metadata(random: &mut Random, dir: &mut Directory) -> Vec<(&'static str, Vec<
     for (index, name, choices) in [(0, "acceptedEpoch", 6), (1, "currentEpoch", 4)] {
         let epoch = random.pick(&epochs[..choices]);
         let has_checksum = random.one_in(2);
-        if !random.one_in(4) {
+        if random.one_in(4) {
+            continue;
+        }
+        let line = epoch.to_string();
+        let mut bytes = if has_checksum {
+            checksummed(&line)
+        } else {
+            line.into()
+        };
+        if has_checksum && random.one_in(20) {
+            random.flip(&mut bytes);
+            dir.has_corrupt_epoch = true;
+        } else {
             dir.epochs[index] = Some((epoch, has_checksum));
-            let line = epoch.to_string();
-            files.push((
-                name,
-                if has_checksum {
-                    checksummed(&line)
-                } else {
-                    line.into()
-                },
-            ));
         }
+        files.set(&model.dirs[0].join(name), Some(bytes));
     }
-    if random.one_in(2) {
-        let accepted = random.pick(&epochs);
-        let zxid = random.pick(&zxids);
-        let state = random.pick(&states);
-        let current = random.pick(&epochs).min(accepted);
-        dir.mark = (accepted, current, zxid, state);
-        let line = format!(
-            "{accepted} {current} {:x} log.1 {}",
-            zxid.0,
-            encoding::disk_state(state)
-        );
-        files.push((
-            "keepright.highwater",
-            checksummed(line.trim_end_matches(" kept")),
-        ));
+    if random.one_in(3) {
+        return;
     }
-    if random.one_in(2) {
-        let zxid = dir.flushed.insert(random.pick(&zxids));
-        files.push((
-            "keepright.flushed",
-            checksummed(&format!("{:016x}", zxid.0)),
-        ));
-    }
-    if random.one_in(2) {
-        let (state, lineage) = dir
-            .lineage
-            .insert((random.pick(&states), Lineage::default()));
-        for pair in zxids.windows(2).filter(|pair| pair[1].counter() == 1) {
-            *lineage = lineage.begin(epoch_record(pair[1].epoch(), pair[0]));
-        }
-        files.push((
-            "keepright.lineage",
-            checksummed(&encoding::lineage(*state, lineage)),
-        ));
-    }
-    files
-}
-
-/// Chooses the markers that pair the directories (S9).
-fn markers(random: &mut Random, dir: &mut Directory) -> Vec<(&'static str, Vec<u8>)> {
-    if !random.one_in(5) {
-        return Vec::new();
-    }
-    let state = random.pick(&[None, Some("joining"), Some("joined")]);
-    let id = random.pick(&[None, Some("a1"), Some("b2")]);
-    dir.is_invalid |= match (state, id) {
-        (None, _) => id.is_some() && !dir.logs.is_empty(),
-        (Some(state), None) => state == "joined",
-        (Some(_), Some(id)) => id != "a1",
+    let is_split = model.dirs.len() == 2;
+    let has_moved = random.one_in(8);
+    let logs = match (has_moved, is_split) {
+        (true, _) => "/old logs/version-2",
+        (false, true) => "/logs/version-2",
+        (false, false) => "",
     };
-    let path = random.pick(&["/logs/version-2", "/old logs/version-2"]);
-    let data = state.map(|state| {
-        (
-            "keepright.snapshots",
-            checksummed(&format!("a1 {state} {path}")),
-        )
-    });
-    data.into_iter()
-        .chain(id.map(|id| ("keepright.logs", checksummed(id))))
-        .collect()
+    let paths = model.metadata_paths();
+    let mut pairs = [None; 2];
+    // The two copies have independent contents, and either can be the newer one.
+    for (sequence, index) in (9..).zip(random.pick(&[[0, 1], [1, 0]])) {
+        let accepted = random.pick(&epochs);
+        let mut it = Metadata {
+            accepted,
+            current: random.pick(&epochs).min(accepted),
+            end: random.pick(&zxids),
+            is_open: random.one_in(2),
+            disk_state: random.pick(&states),
+            lineage: Lineage::default(),
+        };
+        if random.one_in(2) {
+            for pair in zxids.windows(2).filter(|pair| pair[1].counter() == 1) {
+                it.lineage = it.lineage.begin(epoch_record(pair[1].epoch(), pair[0]));
+            }
+        }
+        let pair = if random.one_in(30) { "b2" } else { "a1" };
+        let mut bytes = crate::metadata::seal(&format!(
+            "end {:016x}\nsequence {sequence}\nfile log.1\naccepted {accepted}\ncurrent {}\n\
+             snapshot 0\nreplacing false\nopen {}\nmigrating false\npair {pair:0>16}\n\
+             logs {logs}\nlineage {}\n",
+            it.end.0,
+            it.current,
+            it.is_open,
+            encoding::lineage(it.disk_state, &it.lineage)
+        ));
+        match random.below(10) {
+            0 => continue,
+            1 => {
+                random.flip(&mut bytes);
+                dir.has_corrupt_copy = true;
+            }
+            _ => {
+                dir.metadata = Some(it);
+                dir.valid_copies += 1;
+                pairs[index] = Some(pair);
+            }
+        }
+        files.set(&paths[index], Some(bytes));
+    }
+    let has_logs = !dir.logs.is_empty();
+    let has_checksum = dir.epochs.iter().flatten().any(|file| file.1);
+    dir.is_invalid |= match pairs {
+        [Some(one), Some(other)] => one != other,
+        [None, Some(_)] => !files.exists(&paths[0]) && (has_moved || is_split && !has_logs),
+        [Some(_), None] => !files.exists(&paths[1]) && is_split && has_logs && !has_checksum,
+        [None, None] => false,
+    };
 }

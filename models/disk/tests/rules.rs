@@ -16,12 +16,24 @@ pub struct Directory {
     pub logs: Vec<LogFile>,
     /// The accepted and the current epoch, and whether each has a checksum.
     pub epochs: [Option<(Epoch, bool)>; 2],
-    /// The accepted epoch, current epoch, zxid and disk state in the high-water mark.
-    pub mark: (Epoch, Epoch, Zxid, DiskState),
-    pub flushed: Option<Zxid>,
-    pub lineage: Option<(DiskState, Lineage)>,
-    /// Whether a small file is corrupt (S7), or the directories do not belong together (S9).
+    /// Whether an epoch file is corrupt. It then has no value in `epochs`.
+    pub has_corrupt_epoch: bool,
+    /// The content of the newest valid copy of the metadata.
+    pub metadata: Option<Metadata>,
+    pub valid_copies: usize,
+    pub has_corrupt_copy: bool,
+    /// Whether the directories do not belong together (S9).
     pub is_invalid: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Metadata {
+    pub accepted: Epoch,
+    pub current: Epoch,
+    pub end: Zxid,
+    pub is_open: bool,
+    pub disk_state: DiskState,
+    pub lineage: Lineage,
 }
 
 #[derive(Debug, Default)]
@@ -36,23 +48,38 @@ pub struct LogFile {
 impl Directory {
     /// Returns the state that recovery must find, or the rule that must prevent the startup.
     pub fn recovered(&self) -> Result<Storage, String> {
-        require!(!self.is_invalid, "S7 or S9");
-        let (marked_accepted, marked_current, marked, state) = self.mark;
-        let (mut disk_state, lineage) = self.lineage.clone().unwrap_or((state, Lineage::default()));
+        require!(!self.is_invalid, "S9");
+        let checksums = Vec::from_iter(self.epochs.iter().flatten().map(|file| file.1));
+        let was_ours =
+            self.has_corrupt_copy || checksums.contains(&true) && !checksums.contains(&false);
+        let wiped = Metadata {
+            disk_state: DiskState::Wiped,
+            ..Metadata::default()
+        };
+        let known = self.metadata.clone().or(was_ours.then_some(wiped));
+        let is_imported = known.is_none();
+        require!(!is_imported || !self.has_corrupt_epoch, "S7");
+        let known = known.unwrap_or_default();
+        let lineage = known.lineage;
+        let mut disk_state = known.disk_state;
         let history = self.recovered_history(&lineage)?;
         let last = history.last_zxid();
-        let is_intact = disk_state == DiskState::Intact;
-        let [accepted, current] = self.epochs.map(|file| file.map(|(epoch, _)| epoch));
-        let current = current.or(is_intact.then_some(last.epoch()));
-        let current_epoch = current.unwrap_or_default().max(marked_current);
-        let accepted = accepted.unwrap_or(current_epoch).max(marked_accepted);
+        let is_foreign = matches!(self.epochs[0], Some((epoch, false)) if epoch > known.accepted);
+        let current = match self.epochs[1] {
+            Some((_, true)) if self.valid_copies == 1 || disk_state == DiskState::Wiped => Epoch(0),
+            Some((epoch, _)) => epoch,
+            None if is_imported || is_foreign && disk_state == DiskState::Intact => last.epoch(),
+            None => Epoch(0),
+        };
+        let current_epoch = current.max(known.current);
+        let accepted = self.epochs[0]
+            .map_or(current_epoch, |file| file.0)
+            .max(known.accepted);
         require!(current_epoch <= accepted, "R5");
-        let is_foreign = matches!(self.epochs[0], Some((epoch, false)) if epoch > marked_accepted);
-        require!(marked <= last || is_foreign, "S10");
-        require!(self.flushed <= Some(last) || is_foreign, "S11");
+        require!(known.end <= last || is_foreign, "S11");
         let adopted = lineage.last().filter(|it| it.epoch == current_epoch);
         require!(adopted.is_none_or(|it| it.after <= last), "R6");
-        if self.lineage.is_none() && is_intact && (last.0, current_epoch.0) == (0, 0) {
+        if is_imported && (last.0, current_epoch.0) == (0, 0) {
             disk_state = DiskState::New;
         }
         let accepted_epoch = accepted.max(last.epoch());
@@ -108,7 +135,10 @@ impl Directory {
                 .records
                 .last()
                 .map_or(Zxid(log.name.0 - 1), |it| it.zxid);
-            let is_unflushed = self.flushed.is_some_and(|it| it.max(self.mark.2) <= intact);
+            let is_unflushed = self
+                .metadata
+                .as_ref()
+                .is_some_and(|it| it.is_open && it.end <= intact);
             require!(!log.is_corrupt && (!log.has_hole || is_unflushed), "R4");
             let previous_file = end_of(&run);
             for entry @ &Entry { zxid, txn } in &log.records {

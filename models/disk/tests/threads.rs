@@ -70,10 +70,10 @@ pub fn check(random: &mut Random) -> Verdict {
     Ok(())
 }
 
-/// Returns whether the high-water mark reaches the end of the history.
+/// Returns whether the second copy of the metadata reaches the end of the history.
 fn wait_for_mark(layout: &Layout, storage: &Storage) -> bool {
-    let path = layout.data_dir.join("version-2/keepright.highwater");
-    let zxid = format!(" {:x} ", storage.history.last_zxid().0);
+    let path = layout.data_dir.join("version-2/keepright.meta");
+    let zxid = format!("end {:016x}", storage.history.last_zxid().0);
     (0..MAX_PAUSES).any(|_| {
         thread::sleep(PAUSE);
         fs::read_to_string(&path).is_ok_and(|mark| mark.contains(&zxid))

@@ -180,8 +180,11 @@ fn write(random: &mut Random, layout: &Layout, steps: &[Step]) -> Verdict {
         counts.sum::<Result<usize, _>>()? == steps.len(),
         "the log reports a wrong number of saves"
     );
-    let marker = layout.log_dir.join("version-2/keepright.flushed");
-    require!(!marker.exists(), "the shutdown is not recorded");
+    let copy = fs::read(layout.log_dir.join("version-2/keepright.logmeta")).ok();
+    require!(
+        crate::metadata::has_line(copy, "open false"),
+        "the shutdown is not recorded"
+    );
     Ok(())
 }
 

@@ -120,7 +120,12 @@ pub fn check(random: &mut Random) -> Verdict {
     let base = snapshots.pop().unwrap_or_default();
     let is_foreign = random.one_in(2);
     if is_foreign {
-        files.set(&model.dirs[0].join("keepright.lineage"), None);
+        for path in model.metadata_paths() {
+            files.set(
+                &path,
+                crate::metadata::with_lines(files.read(&path), &["lineage kept"]),
+            );
+        }
     }
 
     // The last digest decides, unless ZooKeeper has computed all digests in another way.

@@ -7,6 +7,7 @@ use super::rules::LogFile;
 use crate::bounds::{Bounds, Start};
 use crate::changes::Change;
 use crate::invariants;
+use crate::metadata::has_line;
 use crate::model::{Model, SMALL_LIMITS, file_name};
 use crate::payload::{FAILED_REQUEST, transactions};
 use crate::state::{Action, Phase, State, Task, View};
@@ -105,7 +106,7 @@ fn choose(random: &mut Random, model: &Model, state: &State) -> Action {
         && !matches!(change, Change::Discard(_) | Change::ReplaceWithOlder);
     match (server.queue.len(), random.below(12)) {
         (0, 0) => crash(random),
-        (0, 1 | 2) => Action::Run(random.pick(&[Task::Idle, Task::SyncMarker, Task::Stop])),
+        (0, 1 | 2) => Action::Run(random.pick(&[Task::Idle, Task::SyncEnd, Task::Stop])),
         (0, 3..9) if server.log.has_pending_snapshot() => Action::Run(Task::Snapshot),
         (1.., 0..4) => Action::Run(Task::Write),
         (1.., 4..8) if may_amend => Action::Amend(change),
@@ -126,23 +127,39 @@ fn check_step(model: &Model, before: &State, action: &Action, state: &State) -> 
     let files = &state.files;
     let view = &state.expected.allowed[0];
     let last = view.history.last().map_or(0, |entry| entry.zxid.0);
-    let path = model.log_dir().join("keepright.flushed");
-    let marker = (task != Task::Stop).then(|| checksummed(&format!("{last:016x}")));
-    let is_flushed =
-        task != Task::SyncMarker || files.is_durable(&path) || model.bounds.disk_errors > 0;
-    // After a replacement of the history, the marker stays behind until the next log exists.
-    let is_exact = files.read(&path) == marker || logs(model, state).is_empty();
-    require!(is_exact && is_flushed, "the flush marker violates S11");
-    let mut line = format!("{} {} ", view.accepted, view.current);
-    if matches!(task, Task::Start | Task::Idle | Task::Stop) {
-        line += &format!("{last:x} ");
+    let is_committed = matches!(task, Task::Start | Task::Idle | Task::Stop);
+    // After an I/O error, a copy can stay behind until its next write.
+    let is_reliable = state.budget.disk_errors == model.bounds.disk_errors || is_committed;
+    for (path, is_first) in model.metadata_paths().iter().zip([true, false]) {
+        let mut lines = vec![
+            format!("accepted {}", view.accepted),
+            format!("current {}", view.current),
+            format!("open {}", task != Task::Stop),
+        ];
+        lines.extend((is_first || is_committed).then(|| format!("end {last:016x}")));
+        for line in lines {
+            require!(
+                has_line(files.read(path), &line),
+                "{path:?} lacks `{line}` (S10)"
+            );
+        }
+        let may_be_unflushed = is_first && !is_committed && task != Task::SyncEnd;
+        require!(
+            files.is_durable(path) || may_be_unflushed || !is_reliable,
+            "{path:?} is not durable (S11)"
+        );
     }
-    let mark = files.read(&model.dirs[0].join("keepright.highwater"));
-    let mark = mark.unwrap_or("0 0 0 ".into());
-    require!(
-        mark.starts_with(line.as_bytes()),
-        "the high-water mark violates S10"
-    );
+    for (name, epoch) in [
+        ("acceptedEpoch", view.accepted),
+        ("currentEpoch", view.current),
+    ] {
+        let path = model.dirs[0].join(name);
+        let is_current = files.read(&path) == Some(checksummed(&epoch.to_string()));
+        require!(
+            is_current && files.is_durable(&path),
+            "ZooKeeper would not find {name}"
+        );
+    }
     if task == Task::Snapshot {
         let snapshots = model.snapshots(files);
         let mut needed = logs(model, before);

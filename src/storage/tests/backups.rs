@@ -3,12 +3,11 @@
 use super::zookeeper_files::{create, directory, log};
 use super::*;
 use crate::backup::{self, BackupError, RestorePoint};
-use crate::recovery::epoch_file;
 use znode::Tree;
 
 const LAST: u64 = 9;
 
-/// Returns the directory of a busy server, which has flushed its log beyond the high-water mark.
+/// Returns the directory of a busy server.
 /// It has three snapshots and three logs, and each transaction creates one znode.
 fn busy_server() -> (TempDir, Layout) {
     let (dir, layout) = directory(&[]);
@@ -23,12 +22,11 @@ fn busy_server() -> (TempDir, Layout) {
             tree.apply(zxid, &txn);
         }
     }
-    for (path, bytes) in [
-        flushed::file(&layout, Zxid(LAST)),
-        epoch_file(layout.accepted_epoch(), Epoch(0)),
-    ] {
-        fs::write(path, bytes).unwrap();
-    }
+    edit(&layout, |it| {
+        it.end = Zxid(LAST);
+        it.end_file = "log.7".to_owned();
+        it.is_open = true;
+    });
     (dir, layout)
 }
 

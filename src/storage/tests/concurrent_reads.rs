@@ -53,7 +53,7 @@ fn log_that_grows_during_a_read_is_not_reported_as_incomplete() {
         write(&mut opened.store, &[script.step(Op::Append(3))], 1),
         1
     );
-    // A snapshot starts a new log, and the high-water mark then points into that log.
+    // A snapshot starts a new log, and the durable end then points into that log.
     let more = [script.step(Op::Compact(3, 0)), script.step(Op::Append(2))];
     let work = move || assert_eq!(write(&mut opened.store, &more, 1), 2);
     let busy = Busy(Arc::new(Mutex::new(Some(Box::new(work)))));

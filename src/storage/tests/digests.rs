@@ -104,7 +104,7 @@ fn all_wrong_digests_are_ignored_only_in_a_zookeeper_directory() {
     let codec = ZooKeeperCodec { digests: true };
     let mut opened: DataDir<ZooKeeper, _> = DataDir::open(layout(dir.path()), codec).unwrap();
     assert!(opened.warnings()[0].contains("ignoring the digests"));
-    opened.set_disk_state(zab::DiskState::Wiped).unwrap(); // This creates the lineage file.
+    opened.set_disk_state(zab::DiskState::Wiped).unwrap(); // The directory is no longer an import.
     drop(opened);
     assert!(matches!(
         start(&dir, true),

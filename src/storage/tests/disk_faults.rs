@@ -50,6 +50,7 @@ impl Run {
 
     fn open(&self) -> Result<DataDir<Numbers, Plain>, StorageError> {
         let mut disk = Disk::default();
+        disk.limits.metadata_bytes = 256;
         disk.faults = Some(Arc::clone(&self.faults));
         DataDir::open_on(layout(&self.dir), Plain, disk)
     }
@@ -232,7 +233,7 @@ fn reported_saves_survive_the_loss_of_any_unflushed_sectors() {
 #[test]
 fn power_loss_during_recovery_from_a_kill_loses_no_reported_save() {
     let saves = script(&[Op::Append(1), Op::Append(100)]);
-    // The last two calls flush the log and write the flush marker.
+    // The last two calls flush the log and write the durable end.
     let flush = Run::new(Plan::None, &saves, 1).faults.calls() - 2;
     for at in 0..20 {
         let run = Run::new(Plan::Last(flush, Fault::Fails), &saves, 1);
@@ -337,8 +338,8 @@ fn failed_snapshot_leaves_no_file_and_is_not_fatal() {
     let mut opened = open(&layout).unwrap();
     let saves = script(&[Op::Append(4), Op::Compact(4, 0), Op::Append(1)]);
     assert_eq!(write(&mut opened.store, &saves[..1], 1), 1);
-    // Five calls write the high-water mark, one creates the snapshot file, and the next writes it.
-    let faults = Faults::new(dir.path(), Plan::Once(6, Fault::Torn(3)));
+    // Four calls write the metadata, one creates the snapshot file, and the next writes it.
+    let faults = Faults::new(dir.path(), Plan::Once(5, Fault::Torn(3)));
     opened.store.disk.faults = Some(Arc::new(faults));
     assert_eq!(write(&mut opened.store, &saves[1..], 1), 2);
     assert_eq!(layout.list_snapshots().unwrap().len(), 1);
@@ -418,13 +419,18 @@ fn corrupt_byte_in_any_file_is_detected_and_never_served() {
                 files.push(entry.unwrap().path());
             }
         }
-        // The flush marker contains no data that is served.
-        files.retain(|file| *file != layout.flushed());
-        assert_eq!(files.len(), 10, "{files:?}");
+        assert_eq!(files.len(), 8, "{files:?}");
         let expected = all(&saves[4].history);
         for file in files {
             let name = file.file_name().unwrap().to_str().unwrap().to_owned();
-            let bytes = fs::read(&file).unwrap();
+            let mut bytes = fs::read(&file).unwrap();
+            if name.ends_with("meta") {
+                // The metadata does not depend on the compression, and the rest of it is zeros.
+                if compression != Compression::None {
+                    continue;
+                }
+                bytes.truncate(384);
+            }
             each_change(&bytes, |at, changed| {
                 fs::write(&file, changed).unwrap();
                 match open(&layout) {
@@ -436,12 +442,12 @@ fn corrupt_byte_in_any_file_is_detected_and_never_served() {
                     Ok(found) => {
                         let found = (found.warnings().join("\n"), all(&found.storage().history));
                         assert_eq!(found.1, expected, "{name}, {at}");
-                        // Only a corrupt snapshot is tolerated: the empty one is unused, the log
-                        // covers the newer one, and a gzip file has some bits without meaning.
+                        // The small files have copies, the empty snapshot is unused, the log covers
+                        // the newer one, and a gzip file has some bits without meaning.
                         let reported = found.0.contains(&name);
                         let unused = name.starts_with("snapshot.0");
                         let idle = compression == Compression::Gzip;
-                        assert!(name.starts_with("snapshot."), "{name}, {at}");
+                        assert!(!name.starts_with("log."), "{name}, {at}");
                         assert!(reported || unused || idle, "{name}, {at}: {}", found.0);
                     }
                 }
@@ -463,7 +469,7 @@ fn corrupt_byte_in_a_preallocated_log_is_detected() {
     each_change(&bytes, |at, changed| {
         fs::write(&path, changed).unwrap();
         match open(&layout) {
-            // Only the flush marker distinguishes a lost end marker from a torn write.
+            // Only the durable end distinguishes a lost end marker from a torn write.
             Err(StorageError::MissingTail { .. }) => assert_eq!((at, changed[at]), (end - 1, 0)),
             Err(error) => assert!(error.to_string().contains("at offset"), "{error}"),
             // These changes look like the start of a new record.

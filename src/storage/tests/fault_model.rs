@@ -30,7 +30,7 @@ pub enum Plan {
     Once(usize, Fault),
     /// The call with this index fails, and all later calls fail without effect.
     Last(usize, Fault),
-    /// The disk is full after this many bytes.
+    /// The disk is full when its files have grown by this many bytes.
     Full(usize),
     /// Every call that opens a file fails with `EMFILE`.
     NoDescriptors,
@@ -154,13 +154,16 @@ impl State {
                 Call::Write(..) | Call::Sync(_) | Call::Rename(..) | Call::Remove(_) => None,
             },
             Plan::None | Plan::Once(..) | Plan::Last(..) => None,
-            Plan::Full(left) if length <= *left => {
-                *left -= length;
-                None
-            }
             Plan::Full(left) => {
-                let part = std::mem::take(left);
-                Some((Fault::Torn(part), io::ErrorKind::StorageFull.into()))
+                let Call::Write(path, offset, _) = call else {
+                    return None;
+                };
+                let existing = path.metadata().map_or(0, |file| file.len());
+                let allocated = existing.saturating_sub(offset) as usize;
+                let fitting = left.saturating_add(allocated);
+                *left = left.saturating_sub(length.saturating_sub(allocated));
+                (length > fitting)
+                    .then(|| (Fault::Torn(fitting), io::ErrorKind::StorageFull.into()))
             }
         }
     }

@@ -514,6 +514,10 @@ impl Change {
         let (Self::Write(offset, bytes), size) = (self, self.size()) else {
             return vec![0];
         };
+        // A copy of the metadata can span several sectors. A tear anywhere breaks its checksum.
+        if *offset == 0 && size == length && bytes.ends_with(&[0]) && bytes[0] != 0 {
+            return vec![0, RECORD_HEADER_BYTES / 2];
+        }
         // A disk overwrites one sector atomically, and the length of a preallocation is irrelevant.
         if offset + size <= length.min(SECTOR_BYTES) || bytes.iter().all(|byte| *byte == 0) {
             vec![0]

@@ -107,11 +107,9 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
     let (_dir, layout) = directory(0, &[&[1, 2]]);
     fs::write(layout.accepted_epoch(), "1").unwrap();
     fs::write(layout.current_epoch(), "1").unwrap();
-    fs::write(
-        layout.lineage(),
-        checksummed::with_checksum("kept 1/1-a/3/1"),
-    )
-    .unwrap();
+    edit(&layout, |it| {
+        it.lineage = lineage::parse("kept 1/1-a/3/1").unwrap().2
+    });
     assert!(matches!(
         recovery_error(&layout),
         StorageError::EpochGap { .. }
@@ -119,26 +117,22 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
 }
 
 #[test]
-fn replacement_marker_removes_nothing_unless_its_snapshot_exists() {
+fn replacement_removes_nothing_unless_its_snapshot_exists() {
     let (_dir, layout) = directory(5, &[&[5, 6]]);
-    for (name, files) in [("currentEpoch", 3), ("snapshot.9", 3), ("snapshot.5", 1)] {
-        fs::write(layout.replacement_marker(), replacement_marker(name)).unwrap();
+    for (name, files) in [("snapshot.9", 3), ("snapshot.5", 1)] {
+        commit_replacement(&layout, name);
         assert_eq!(open(&layout).is_ok(), files == 1, "{name}");
         let left = layout.list_logs().unwrap().len() + layout.list_snapshots().unwrap().len();
         assert_eq!(left, files, "{name}");
     }
 }
 
-/// Otherwise a power loss could undo the previous process's removals and renames after the marker
-/// is gone.
+/// Otherwise a power loss could undo the previous process's removals and renames after the
+/// replacement is recorded as complete.
 #[test]
 fn recovery_flushes_both_directories_before_completing_a_replacement() {
     let (dir, layout) = directory(5, &[&[5, 6]]);
-    fs::write(
-        layout.replacement_marker(),
-        replacement_marker("snapshot.5"),
-    )
-    .unwrap();
+    commit_replacement(&layout, "snapshot.5");
     for (call, flushed) in [(0, layout.snapshots()), (1, layout.logs())] {
         let faults = Faults::new(dir.path(), Plan::Last(call, Fault::Fails));
         let mut disk = Disk::default();

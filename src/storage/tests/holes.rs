@@ -21,9 +21,10 @@ fn interrupted() -> (TempDir, Layout, PathBuf) {
     let saves = script(&[Op::Append(1), Op::Append(199), Op::Append(100)]);
     let mut opened = open(&layout).unwrap();
     write(&mut opened.store, &saves[..2], 1);
-    let note = fs::read(layout.flushed()).unwrap();
+    let [copy, _] = layout.metadata();
+    let before = fs::read(&copy).unwrap();
     write(&mut opened.store, &saves[2..], 1);
-    fs::write(layout.flushed(), note).unwrap();
+    fs::write(copy, before).unwrap();
     let log = layout.log(Zxid::new(Epoch(1), 1));
     (dir, layout, log)
 }
@@ -50,7 +51,7 @@ fn start(layout: &Layout) -> Result<usize, u64> {
 }
 
 #[test]
-fn hole_is_truncated_only_after_the_flush_marker() {
+fn hole_is_truncated_only_after_the_durable_end() {
     for sector in 1..(START + 300 * RECORD) / SECTOR_BYTES {
         let (_dir, layout, log) = interrupted();
         wipe(&log, sector);
@@ -95,10 +96,10 @@ fn hole_after_a_clean_shutdown_is_corruption() {
 }
 
 #[test]
-fn unreadable_flush_marker_falls_back_to_the_high_water_mark() {
+fn damaged_copy_falls_back_to_the_durable_end_in_the_other() {
     for (sector, starts) in [(0, false), (14, true)] {
         let (_dir, layout, log) = interrupted();
-        change(&layout.flushed(), |bytes| bytes[3] ^= 1);
+        change(&layout.metadata()[0], |bytes| bytes[3] ^= 1);
         wipe(&log, sector);
         assert_eq!(start(&layout).is_ok(), starts);
     }
@@ -112,27 +113,27 @@ fn watched(dir: &TempDir) -> (DataDir<Numbers, Plain>, Arc<Faults>) {
     (opened, faults)
 }
 
-/// Returns the flush marker's transaction count after a power loss that drops all unflushed data.
+/// Returns the durable end's transaction count after a power loss that drops all unflushed data.
 fn known_after_power_cut(faults: &Faults) -> Option<u32> {
     let left = scratch();
     faults.power_cut(&mut |_| 0, false, left.path());
-    durable_end::holes_after(&layout(&left)).map(Zxid::counter)
+    metadata::holes_after(&layout(&left)).map(Zxid::counter)
 }
 
 #[test]
-fn truncation_lowers_the_flush_marker_durably() {
+fn truncation_lowers_the_durable_end_durably() {
     let dir = scratch();
     let (mut opened, faults) = watched(&dir);
     let saves = script(&[Op::Append(1), Op::Append(8), Op::TruncateAndAppend(5, 0)]);
     write(&mut opened.store, &saves[..2], 1);
-    opened.store.sync_flush_marker().unwrap();
+    opened.store.sync_end().unwrap();
     assert_eq!(known_after_power_cut(&faults), Some(9));
     write(&mut opened.store, &saves[2..], 1);
     assert_eq!(known_after_power_cut(&faults), Some(5));
 }
 
 #[test]
-fn flush_marker_becomes_durable_under_continuous_load() {
+fn durable_end_is_flushed_under_continuous_load() {
     let dir = scratch();
     let (opened, faults) = watched(&dir);
     let (report, events) = std::sync::mpsc::channel();

@@ -96,11 +96,7 @@ fn corrupt_replacement_removes_no_file() {
     let layout = layout(&dir);
     let (log, _) = one_log(&layout, 3);
     fs::write(layout.incoming(), "corrupt").unwrap();
-    fs::write(
-        layout.replacement_marker(),
-        replacement_marker("snapshot.200000001"),
-    )
-    .unwrap();
+    commit_replacement(&layout, "snapshot.200000001");
     assert!(matches!(
         open(&layout),
         Err(StorageError::NoSnapshot { .. })
@@ -137,8 +133,8 @@ fn recovery_rebuilds_a_snapshot_that_was_not_written() {
 }
 
 #[test]
-fn fsck_blames_the_file_that_stops_recovery() {
-    for name in ["log.1", "keepright.highwater"] {
+fn fsck_blames_the_corrupt_file_and_agrees_with_recovery() {
+    for name in ["log.1", "keepright.meta"] {
         let (_dir, layout) = directory(&[]);
         fs::write(
             layout.log(Zxid(1)),
@@ -149,11 +145,11 @@ fn fsck_blames_the_file_that_stops_recovery() {
         open().unwrap();
         let path = layout.logs().join(name);
         let bytes = fs::read(&path).unwrap();
-        fs::write(&path, &bytes[..bytes.len() - 3]).unwrap();
+        fs::write(&path, &bytes[..bytes.len().min(200) - 3]).unwrap();
         let report = fsck(&layout).unwrap();
         assert_eq!(
-            report.start.unwrap_err().to_string(),
-            open().unwrap_err().to_string()
+            report.start.err().map(|error| error.to_string()),
+            open().err().map(|error| error.to_string())
         );
         let finding = report.findings.iter().find(|it| it.file == path).unwrap();
         assert!(matches!(finding.state, FileState::Corrupt { .. }), "{name}");

@@ -37,13 +37,13 @@ fn new_disk_gets_no_current_epoch_from_an_unfinished_synchronization() {
 }
 
 #[test]
-fn disk_state_survives_the_loss_of_the_lineage() {
+fn disk_state_survives_the_loss_of_one_copy() {
     for disk_state in [DiskState::New, DiskState::Wiped, DiskState::Intact] {
         let dir = scratch();
         let layout = layout(&dir);
         one_log(&layout, 1);
         open(&layout).unwrap().set_disk_state(disk_state).unwrap();
-        fs::remove_file(layout.lineage()).unwrap();
+        fs::remove_file(&layout.metadata()[0]).unwrap();
         assert_eq!(open(&layout).unwrap().storage().disk_state, disk_state);
     }
 }

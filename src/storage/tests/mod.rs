@@ -18,6 +18,7 @@ mod stored_files;
 mod threads;
 mod zookeeper_files;
 
+use crate::metadata::tests::{as_from_zookeeper, commit_replacement, edit};
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
 use crate::testing::{Fault, Faults, Plan};
@@ -117,12 +118,6 @@ pub(crate) fn layout(dir: &TempDir) -> Layout {
 
 pub(crate) fn open(layout: &Layout) -> Result<DataDir<Numbers, Plain>, StorageError> {
     DataDir::open(layout.clone(), Plain)
-}
-
-/// Returns the content of a marker that replaces the history with the snapshot `name`.
-pub(crate) fn replacement_marker(name: &str) -> String {
-    let lineage = lineage::format(DiskState::Intact, zab::DiskId::NONE, &Default::default());
-    checksummed::with_checksum(&format!("{name} {lineage}"))
 }
 
 /// Returns all transactions of a history, including those in its snapshot.
@@ -360,11 +355,10 @@ fn log_truncated_at_any_byte_is_recovered_up_to_the_last_complete_record() {
     let bytes = fs::read(&path).unwrap();
     for cut in 0..=bytes.len() {
         fs::write(&path, &bytes[..cut]).unwrap();
-        // A power loss can leave the flush marker this far behind.
-        let (marker, content) = flushed::file(&layout, Zxid::ZERO);
-        fs::write(marker, content).unwrap();
+        // A power loss can leave the durable end this far behind.
+        edit(&layout, |it| it.end = Zxid::new(Epoch(1), 1));
         if (cut as u64) < lengths[0].0 {
-            // The high-water mark covers the first transaction, so a power loss cannot explain
+            // The durable end covers the first transaction, so a power loss cannot explain
             // this.
             assert!(matches!(
                 open(&layout).err(),
@@ -657,8 +651,7 @@ fn missing_epoch_is_inferred_and_invalid_epoch_is_rejected() {
     let dir = scratch();
     let layout = layout(&dir);
     one_log(&layout, 2);
-    let marked = open(&layout).unwrap().set_disk_state(DiskState::Intact);
-    marked.unwrap();
+    as_from_zookeeper(&layout);
     fs::remove_file(layout.accepted_epoch()).unwrap();
     fs::remove_file(layout.current_epoch()).unwrap();
     assert_eq!(open(&layout).unwrap().storage().current_epoch, Epoch(1));
@@ -675,6 +668,7 @@ fn missing_epoch_is_inferred_and_invalid_epoch_is_rejected() {
     fs::write(layout.accepted_epoch(), "0\n").unwrap();
     let promised = open(&layout).unwrap().storage().accepted_epoch;
     assert_eq!(promised, Epoch(1), "the log has transactions of epoch 1");
+    as_from_zookeeper(&layout);
     fs::write(layout.current_epoch(), "x").unwrap();
     assert!(
         open(&layout)

@@ -95,7 +95,7 @@ fn mismatched_log_directory_is_rejected_with_a_hint() {
 }
 
 #[test]
-fn directories_and_logs_can_be_moved_with_their_markers() {
+fn directories_and_logs_can_be_moved_with_their_metadata() {
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "logs");
     fs::create_dir(dir.path().join("disk")).unwrap();
@@ -110,24 +110,25 @@ fn directories_and_logs_can_be_moved_with_their_markers() {
     rejected(&at(&dir, "disk/data", "others"), &[&home]);
 
     let single = at(&dir, "disk/data", "disk/data");
-    move_files(&moved.logs(), &single.logs(), &["log.", "keepright.logs"]);
+    move_files(
+        &moved.logs(),
+        &single.logs(),
+        &["log.", "keepright.logmeta"],
+    );
     starts(&single, &content);
     let split = at(&dir, "disk/data", "disk/more");
     move_files(&single.logs(), &split.logs(), &["log."]);
-    rejected(&split, &["move the files log.* and keepright.logs"]);
-    move_files(&single.logs(), &split.logs(), &["keepright.logs"]);
+    rejected(&split, &["move the files log.* and keepright.logmeta"]);
+    move_files(&single.logs(), &split.logs(), &["keepright.logmeta"]);
     starts(&split, &content);
     drop(layout);
 }
 
 #[test]
-fn directory_without_markers_is_checked_by_zookeepers_rule() {
+fn directory_without_metadata_is_checked_by_zookeepers_rule() {
     let dir = scratch();
     let (layout, content) = server(&dir, "data", "logs");
-    let forget = || {
-        fs::remove_file(layout.snapshots().join("keepright.snapshots")).unwrap();
-        fs::remove_file(layout.logs().join("keepright.logs")).unwrap();
-    };
+    let forget = || as_from_zookeeper(&layout);
     forget();
     rejected(&at(&dir, "logs", "data"), &["swap"]);
     starts(&layout, &content);
@@ -146,30 +147,13 @@ fn resynchronizing_requires_emptying_both_directories() {
     for (_, path) in layout.list_logs().unwrap() {
         fs::remove_file(path).unwrap();
     }
-    // The server was killed, so its flush marker still proves that it had transactions.
+    // The remaining copy of the metadata proves that the server had transactions.
     assert!(matches!(
         open(&layout),
         Err(StorageError::MissingTail { .. })
     ));
-    fs::remove_file(layout.flushed()).unwrap();
+    fs::remove_file(&layout.metadata()[0]).unwrap();
     starts(&layout, &Vec::new());
-}
-
-#[test]
-fn interrupted_pairing_is_completed() {
-    let dir = scratch();
-    let (layout, content) = server(&dir, "data", "logs");
-    let mark = layout.snapshots().join("keepright.snapshots");
-    let text = fs::read_to_string(&mark).unwrap();
-    let line = text.lines().next().unwrap().replace("joined", "joining");
-    for with_logs in [true, false] {
-        fs::write(&mark, checksummed::with_checksum(&line)).unwrap();
-        if !with_logs {
-            fs::remove_file(layout.logs().join("keepright.logs")).unwrap();
-        }
-        starts(&layout, &content);
-        assert_eq!(fs::read_to_string(&mark).unwrap(), text);
-    }
 }
 
 #[test]
@@ -185,20 +169,4 @@ fn must_exist_reports_each_missing_directory() {
         fs::create_dir_all(missing).unwrap();
     }
     layout.must_exist().unwrap();
-}
-
-#[test]
-fn invalid_log_marker_is_rejected_on_every_startup() {
-    let dir = scratch();
-    let layout = at(&dir, "data", "data");
-    fs::create_dir_all(layout.logs()).unwrap();
-    let mark = layout.logs().join("keepright.logs");
-    fs::write(&mark, checksummed::with_checksum("two words")).unwrap();
-    for _ in 0..2 {
-        let rejected = open(&layout).map(drop);
-        assert!(
-            matches!(&rejected, Err(StorageError::Corrupt { file, .. }) if *file == mark),
-            "{rejected:?}"
-        );
-    }
 }

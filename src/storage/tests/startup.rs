@@ -1,4 +1,4 @@
-//! Tests of the state that startup recovers, and of the marker files that it relies on.
+//! Tests of the state that startup recovers, and of the metadata that it relies on.
 
 use super::*;
 use crate::testing::{Fault, Faults, Plan};
@@ -17,11 +17,8 @@ fn unreadable_file_is_not_treated_as_missing() {
     for file in [
         layout.accepted_epoch(),
         layout.current_epoch(),
-        layout.lineage(),
-        layout.high_water_mark(),
-        layout.replacement_marker(),
-        layout.snapshots().join("keepright.snapshots"),
-        layout.logs().join("keepright.logs"),
+        layout.metadata()[0].clone(),
+        layout.metadata()[1].clone(),
     ] {
         let bytes = fs::read(&file).ok();
         let _ = fs::remove_file(&file);
@@ -56,9 +53,7 @@ fn disk_with_a_transaction_or_a_current_epoch_is_not_new() {
         };
         let saves: Vec<_> = ops.iter().map(|op| script.step(*op)).collect();
         write(&mut open(&layout).unwrap().store, &saves, 1);
-        // ZooKeeper writes neither of these files.
-        fs::remove_file(layout.lineage()).unwrap();
-        fs::remove_file(layout.high_water_mark()).unwrap();
+        as_from_zookeeper(&layout);
         assert_eq!(
             open(&layout).unwrap().storage().disk_state,
             disk_state,
@@ -99,7 +94,7 @@ fn recovery_keeps_500_transactions_before_the_snapshot() {
 }
 
 #[test]
-fn truncation_lowers_a_high_water_mark_whose_write_reported_failure() {
+fn truncation_lowers_a_durable_end_whose_write_reported_failure() {
     for call in 0.. {
         let dir = scratch();
         let layout = layout(&dir);
@@ -109,10 +104,10 @@ fn truncation_lowers_a_high_water_mark_whose_write_reported_failure() {
         assert_eq!(write(&mut opened.store, &saves, 1), 2);
         let faults = Arc::new(Faults::new(dir.path(), Plan::Once(call, Fault::FailsLate)));
         opened.store.disk.faults = Some(Arc::clone(&faults));
-        let has_failed = opened.store.raise_mark().is_err();
+        let has_failed = opened.store.commit_end().is_err();
         assert_eq!(has_failed, faults.is_hit());
         opened.store.disk.faults = None;
-        // The mark on disk may or may not cover the transactions that are truncated now.
+        // The end on disk may or may not cover the transactions that are truncated now.
         let cut = script.step(Op::TruncateAndAppend(1, 0));
         assert_eq!(write(&mut opened.store, &[cut], 1), 1);
         drop(opened);
@@ -124,7 +119,7 @@ fn truncation_lowers_a_high_water_mark_whose_write_reported_failure() {
 }
 
 #[test]
-fn idle_writer_updates_the_high_water_mark() {
+fn idle_writer_commits_the_durable_end() {
     let dir = scratch();
     let layout = layout(&dir);
     let (report, events) = std::sync::mpsc::channel();
@@ -138,10 +133,13 @@ fn idle_writer_updates_the_high_water_mark() {
         assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
     }
     let last = saves[1].history.last_zxid();
-    let is_recorded = || high_water::read(&layout).unwrap().0.zxid == last;
+    let is_recorded = || {
+        let copies = metadata::Copies::read(&layout).unwrap();
+        copies.0[1].valid().is_some_and(|it| it.end == last)
+    };
     let mut waits = 0..6000;
     while !is_recorded() {
-        assert!(waits.next().is_some(), "the mark was not updated");
+        assert!(waits.next().is_some(), "the second copy was not updated");
         std::thread::sleep(Duration::from_millis(10));
     }
     drop(writer);

@@ -2,7 +2,7 @@
 //! repairs one file from another and would hide a mistake.
 
 use super::*;
-use crate::high_water::HighWaterMark;
+use crate::metadata::{Copies, Metadata};
 use crate::testing::{Fault, Faults, Plan};
 use std::fs;
 use std::sync::Arc;
@@ -19,8 +19,23 @@ fn written(saves: &[Storage<Numbers>]) -> (TempDir, Layout, DataDir<Numbers, Pla
     (dir, layout, opened)
 }
 
-fn mark(layout: &Layout) -> HighWaterMark {
-    high_water::read(layout).unwrap().0
+/// Returns the copy of the metadata that is written last.
+fn second(layout: &Layout) -> Metadata {
+    Copies::read(layout).unwrap().0[1].valid().unwrap().clone()
+}
+
+fn assert_records(layout: &Layout, saved: &Storage<Numbers>) {
+    let found = second(layout);
+    assert_eq!(
+        (found.accepted, found.current),
+        (saved.accepted_epoch, saved.current_epoch)
+    );
+    assert_eq!(found.end, saved.history.last_zxid());
+    assert_eq!(found.snapshot, saved.history.snapshot().zxid);
+    assert_eq!(
+        (found.disk_state, found.disk_id, &found.lineage),
+        (saved.disk_state, saved.disk_id, &saved.lineage)
+    );
 }
 
 #[test]
@@ -28,20 +43,20 @@ fn accepted_and_current_epoch_are_stored_separately() {
     let mut saves = script(&[Op::Append(2), Op::AcceptEpoch, Op::TruncateAndAppend(1, 0)]);
     saves[2].current_epoch = Epoch(1);
     let (_dir, layout, mut opened) = written(&saves);
-    opened.store.raise_mark().unwrap();
+    opened.store.commit_end().unwrap();
     drop(opened);
     for _ in 0..2 {
         let files = [layout.accepted_epoch(), layout.current_epoch()];
-        let stored = files.map(|file| recovery::stored_epoch(&file).unwrap().unwrap().0);
+        let stored = files.map(|file| epochs::EpochFile::read(&file).unwrap().epoch().unwrap());
         assert_eq!(stored, [Epoch(2), Epoch(1)]);
-        assert_eq!([mark(&layout).accepted, mark(&layout).current], stored);
+        assert_eq!([second(&layout).accepted, second(&layout).current], stored);
         fs::remove_file(layout.current_epoch()).unwrap();
         open(&layout).unwrap();
     }
 }
 
 #[test]
-fn old_accepted_epoch_file_is_repaired_although_the_mark_lacks_the_current_epoch() {
+fn old_accepted_epoch_file_is_repaired() {
     let (_dir, layout, opened) =
         written(&script(&[Op::Append(1), Op::AcceptEpoch, Op::AdoptEpoch]));
     drop(opened);
@@ -50,15 +65,15 @@ fn old_accepted_epoch_file_is_repaired_although_the_mark_lacks_the_current_epoch
 }
 
 #[test]
-fn high_water_mark_covers_a_snapshot_that_replaced_the_history() {
+fn metadata_covers_a_snapshot_that_replaced_the_history() {
     let saves = script(&[Op::Append(1), Op::Replace(0, false)]);
     let (_dir, layout, opened) = written(&saves);
-    assert_eq!(mark(&layout), HighWaterMark::of(&saves[1]));
+    assert_records(&layout, &saves[1]);
     assert_eq!(opened.store.outdated.as_ref(), Some(&saves[0].history));
 }
 
 #[test]
-fn failed_write_of_the_high_water_mark_is_retried() {
+fn failed_write_of_the_metadata_is_retried() {
     let saves = script(&[Op::Append(1), Op::Append(1)]);
     let (dir, layout, mut opened) = written(&saves);
     let faults = Faults::new(dir.path(), Plan::Once(0, Fault::Fails));
@@ -67,17 +82,17 @@ fn failed_write_of_the_high_water_mark_is_retried() {
         .store
         .flush()
         .expect("a flush without new data makes no disk call");
-    opened.store.raise_mark().unwrap_err();
-    opened.store.raise_mark().unwrap();
-    assert_eq!(mark(&layout), HighWaterMark::of(&saves[1]));
+    opened.store.commit_end().unwrap_err();
+    opened.store.commit_end().unwrap();
+    assert_records(&layout, &saves[1]);
 }
 
 #[test]
-fn high_water_mark_is_not_written_after_the_logs_were_moved() {
+fn metadata_is_not_written_after_the_logs_were_moved() {
     let (dir, layout, mut opened) = written(&script(&[Op::Append(1), Op::Append(1)]));
     fs::rename(layout.logs(), dir.path().join("elsewhere")).unwrap();
     assert!(matches!(
-        opened.store.raise_mark(),
+        opened.store.commit_end(),
         Err(StorageError::Moved { .. })
     ));
 }
@@ -88,7 +103,7 @@ fn history_cannot_be_truncated_below_a_stored_snapshot() {
     let (_dir, layout, mut opened) = written(&saves[1..]);
     let rejected = opened.store.apply(saves[0].clone());
     assert!(matches!(rejected, Err(StorageError::BelowSnapshot { .. })));
-    assert_eq!(mark(&layout), HighWaterMark::of(&saves[2]));
+    assert_records(&layout, &saves[2]);
 }
 
 #[test]
@@ -123,7 +138,7 @@ fn epoch_removed_by_a_truncation_is_restored_if_the_save_has_it() {
         (save.disk_state, save.disk_id, save.lineage) = names.clone();
     }
     let (_dir, layout, mut opened) = written(&saves);
-    assert_eq!(lineage::read(&layout).unwrap(), Some(names));
+    assert_records(&layout, &saves[1]);
     opened.set_disk_state(DiskState::Wiped).unwrap();
     assert_eq!(opened.storage().disk_state, DiskState::Wiped);
 }

@@ -303,6 +303,6 @@ fn a_thousand_saves_that_come_together_are_one_write_and_one_flush() {
     assert_eq!(
         faults.calls(),
         2 + 1,
-        "the third call writes the flush marker"
+        "the third call writes the durable end"
     );
 }

@@ -111,15 +111,12 @@ fn log() -> Vec<Txn> {
 }
 
 /// The file names that an input can select.
-const FILES: [&str; 15] = [
+const FILES: [&str; 12] = [
     "acceptedEpoch",
     "currentEpoch",
     "keepright.lineage",
-    "keepright.highwater",
-    "keepright.flushed",
-    "keepright.snapshots",
-    "keepright.logs",
-    "keepright.replace",
+    "keepright.meta",
+    "keepright.logmeta",
     "keepright.incoming",
     "snapshot.0",
     "snapshot.100000003",
@@ -153,6 +150,8 @@ pub const DIRECTORIES: Target = Target {
             if number & REPAIR != 0 {
                 if name.starts_with("log.") {
                     repair_records(&mut content);
+                } else if name.ends_with("meta") {
+                    repair_metadata(&mut content);
                 } else {
                     repair_line(&mut content);
                 }
@@ -222,7 +221,10 @@ fn directory(count: u32) -> TempDir {
 /// Encodes the files of a directory as an input.
 fn pack(dir: &Path) -> Vec<u8> {
     let files = FILES.iter().zip(0..).filter_map(|(name, number)| {
-        let content = fs::read(dir.join("version-2").join(name)).ok()?;
+        let mut content = fs::read(dir.join("version-2").join(name)).ok()?;
+        if name.ends_with("meta") {
+            repair_metadata(&mut content);
+        }
         Some([vec![number | REPAIR], content].concat())
     });
     pieces::join(files)
@@ -244,7 +246,15 @@ fn repair_records(log: &mut [u8]) {
     }
 }
 
-/// Keeps the first line of a metadata file, and appends its checksum.
+/// Removes the zeros at the end of a copy of the metadata, and repairs its checksum.
+fn repair_metadata(content: &mut Vec<u8>) {
+    while content.pop_if(|byte| *byte == 0).is_some() {}
+    if let Some((checksum, text)) = content.split_at_mut_checked(8) {
+        checksum.copy_from_slice(format!("{:08x}", crc32fast::hash(text)).as_bytes());
+    }
+}
+
+/// Keeps the first line of a small file, and appends its checksum.
 fn repair_line(content: &mut Vec<u8>) {
     if let Some(end) = content.iter().position(|byte| *byte == b'\n') {
         content.truncate(end);
