@@ -7,7 +7,7 @@ use crate::layout::Layout;
 use crate::metadata::{Metadata, MetadataFile};
 use crate::recovery::{self, LoadStats, Recovered};
 use crate::store::Store;
-use crate::{pairing, purge};
+use crate::{files, pairing, purge};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use zab::{DiskState, Payload, Snapshot, Storage};
@@ -63,6 +63,10 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
             }
             result => result?,
         };
+        // Recovery has needed no space, but the first write will.
+        if layout.dirs().iter().any(|dir| files::is_nearly_full(dir)) {
+            purge::free_space(&layout, &codec, &disk);
+        }
         let snapshot = recovered.storage.history.snapshot();
         Ok(Self {
             rebuilt: (snapshot.zxid > recovered.base).then(|| snapshot.clone()),

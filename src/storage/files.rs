@@ -79,6 +79,14 @@ pub(crate) fn is_dir(path: &Path) -> bool {
     path.is_dir()
 }
 
+/// Returns whether the disk of `dir` has too little space for the first writes to a log.
+pub(crate) fn is_nearly_full(dir: &Path) -> bool {
+    const MIN_FREE_BYTES: u64 = 1 << 20;
+    in_memory!(|memory| memory.capacity.is_some());
+    rustix::fs::statvfs(dir)
+        .is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) < MIN_FREE_BYTES)
+}
+
 /// Returns the length of a file in bytes, or `None` if it is missing or is linked from elsewhere.
 pub(crate) fn length_if_unshared(path: &Path) -> Option<u64> {
     in_memory!(|memory| Some(memory.read(path).ok()?.len() as u64));

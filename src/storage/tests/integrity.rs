@@ -145,7 +145,11 @@ fn fsck_blames_the_corrupt_file_and_agrees_with_recovery() {
         open().unwrap();
         let path = layout.logs().join(name);
         let bytes = fs::read(&path).unwrap();
-        fs::write(&path, &bytes[..bytes.len().min(200) - 3]).unwrap();
+        fs::write(
+            &path,
+            &bytes[..bytes.iter().rposition(|it| *it != 0).unwrap() - 2],
+        )
+        .unwrap();
         let report = fsck(&layout).unwrap();
         assert_eq!(
             report.start.err().map(|error| error.to_string()),

@@ -21,7 +21,7 @@ pub struct Memory {
     /// The index of the operation that fails.
     failing: Option<usize>,
     /// The limit on the total length of all files.
-    capacity: Option<usize>,
+    pub(crate) capacity: Option<usize>,
 }
 
 impl Memory {
