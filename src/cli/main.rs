@@ -20,6 +20,7 @@ mod set_members;
 mod shell;
 mod status;
 mod tls_options;
+mod version;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use console::errln;
@@ -80,6 +81,9 @@ enum Command {
     /// Replace the servers of a running ZooKeeper ensemble, or return to ZooKeeper.
     #[command(subcommand)]
     Migrate(migrate::Command),
+    /// Show or raise the ensemble version during an upgrade of keepright.
+    #[command(subcommand)]
+    Upgrade(version::Command),
     /// Inspect a configuration file.
     #[command(subcommand)]
     Config(config_check::Command),
@@ -146,6 +150,7 @@ fn main() -> ExitCode {
         }
         ExitCode::from(match arguments.command {
             _ if error.is::<shell::UsageError>() => EXIT_USAGE,
+            Command::Migrate(migrate::Command::Finalize(_)) => 1,
             Command::Status(_) | Command::Migrate(_) => status::EXIT_UNKNOWN,
             Command::Fsck(_) | Command::ResetData(_) | Command::Dump(_) => {
                 data_dir::EXIT_UNREADABLE
@@ -170,6 +175,13 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Cluster(options) => runtime()?.block_on(cluster::run(options))?,
         Command::Shell(options) => shell::run(options)?,
         Command::MoveLeader(options) => move_leader::run(options)?,
+        Command::Migrate(migrate::Command::Finalize(options)) => {
+            version::finalize_migration(options)?
+        }
+        Command::Upgrade(version::Command::Status(options)) => version::status(options)?,
+        Command::Upgrade(version::Command::Finalize(options)) => {
+            version::finalize_upgrade(options)?
+        }
         Command::Ready(options) => ready::run(options)?,
         Command::SetMembers(options) => set_members::run(options)?,
         Command::ResetData(directory) => data_dir::reset_data(directory)?,

@@ -32,6 +32,9 @@ pub enum Command {
     /// Show which server runs what, whether the digests agree, and whether the next step is safe.
     #[command(after_help = HELP)]
     Status(Options),
+    /// End the migration. The ensemble then rejects ZooKeeper servers, which rules out a rollback.
+    #[command(after_help = crate::version::FINALIZE_HELP)]
+    Finalize(crate::version::Options),
 }
 
 #[derive(clap::Args)]

@@ -252,8 +252,6 @@ impl Parser {
             x509: config.security.tls.is_some(),
             no_digest: config.security.no_digest,
         };
-        // A ZooKeeper leader cannot reattach a connection.
-        service.hold_connections &= !service.is_migrating;
         // As in ZooKeeper, a standalone server ignores these two keys.
         if config.members.is_none() {
             service.leader_serves = true;

@@ -77,6 +77,7 @@ macro_rules! path_of {
             Request::Multi(_)
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }
+            | Request::RaiseVersion { .. }
             | Request::CloseSession
             | Request::Sync { path: None }
             | Request::Ping
@@ -104,6 +105,7 @@ impl Request {
             Self::Multi(_) => (Class::OtherWrite, "multi", "MULT"),
             Self::Reconfig(_) => (Class::OtherWrite, "reconfig", "RECO"),
             Self::MoveLeader { .. } => (Class::OtherWrite, "moveLeader", "MOVE"),
+            Self::RaiseVersion { .. } => (Class::OtherWrite, "raiseVersion", "VERS"),
             Self::CloseSession => (Class::OtherWrite, "closeSession", "CLOS"),
             Self::Sync { .. } => (Class::Sync, "sync", "SYNC"),
             Self::Exists { .. } => (Class::SmallRead, "exists", "EXIS"),

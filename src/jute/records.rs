@@ -290,13 +290,18 @@ pub enum Request {
         /// The new leader, or `None` for any eligible server.
         to: Option<ServerId>,
     },
+    /// Raises the ensemble version. Only keepright has this request.
+    RaiseVersion {
+        /// The new version.
+        to: types::version::EnsembleVersion,
+    },
 }
 
 /// The body of a successful reply.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Response {
     /// No body: `delete`, `check`, `ping`, `auth`, `setWatches`, `checkWatches`, `removeWatches`,
-    /// `closeSession` and `moveLeader`.
+    /// `closeSession`, `moveLeader` and `raiseVersion`.
     Empty,
     /// The path of a created znode, or the path of a `sync`.
     Path(String),

@@ -215,6 +215,7 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
         | Request::RemoveWatches { .. }
         | Request::CloseSession
         | Request::MoveLeader { .. }
+        | Request::RaiseVersion { .. }
         | Request::Unimplemented(_)
         | Request::Malformed(_) => Response::Empty,
     })

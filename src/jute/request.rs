@@ -247,6 +247,9 @@ fn decode_body(
         },
         opcode::WHO_AM_I => Request::WhoAmI,
         opcode::CLOSE_SESSION => Request::CloseSession,
+        opcode::RAISE_VERSION => Request::RaiseVersion {
+            to: types::version::EnsembleVersion(reader.i32()?.cast_unsigned()),
+        },
         opcode::MOVE_LEADER => Request::MoveLeader {
             to: decode_successor(reader)?,
         },
@@ -421,6 +424,7 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::KeeperWrite(write) => write.opcode(),
         Request::KeeperRead(read) => read.opcode(),
         Request::MoveLeader { .. } => opcode::MOVE_LEADER,
+        Request::RaiseVersion { .. } => opcode::RAISE_VERSION,
     }
 }
 
@@ -498,6 +502,7 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         }
         Request::KeeperWrite(write) => write.encode(writer),
         Request::KeeperRead(read) => read.encode(writer),
+        Request::RaiseVersion { to } => writer.i32(to.0.cast_signed()),
         Request::MoveLeader { to } => match *to {
             None => writer.i32(ANY_SERVER),
             Some(ServerId(id)) => match i32::try_from(id) {

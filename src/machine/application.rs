@@ -225,6 +225,7 @@ impl Application for App {
             Event::Link(LinkEvent::Message(peer, message)) => Input::Peer(peer, message),
             Event::Link(LinkEvent::Contact(contact)) => Input::Report(Msg::Contact(contact)),
             Event::Link(LinkEvent::Summary(peer, it)) => Input::Report(Msg::Summary(peer, it)),
+            Event::Link(LinkEvent::Build(..)) => return, // A state machine has no ensemble version.
             Event::Link(LinkEvent::Links(links)) => Input::Report(Msg::Links(links)),
             Event::Timeout(timer) => Input::Timeout(timer),
             Event::Saved(count) => Input::Report(Msg::Saved(count)),

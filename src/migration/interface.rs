@@ -25,6 +25,11 @@ pub trait Host<P: Payload> {
     /// Carries out an action on the network.
     fn emit(&mut self, output: Output<P>);
 
+    /// Returns whether the history includes the finalization of the migration.
+    fn is_final(&self) -> bool {
+        false
+    }
+
     /// Returns the configured voters and observers.
     fn membership(&self) -> &Membership {
         &self.zab().config.membership
@@ -112,6 +117,9 @@ pub enum Problem {
     /// The server has sent a packet that the protocol does not allow at that point.
     #[error("ZooKeeper server {0} has sent an unexpected packet; closing the connection")]
     Unexpected(ServerId),
+    /// The server runs ZooKeeper although the migration is final.
+    #[error("server {0} runs ZooKeeper, but the migration is final; start keepright there instead")]
+    Fenced(ServerId),
 }
 
 /// Returns the zxid with which ZooKeeper names the start of `epoch`. No transaction has it.

@@ -215,7 +215,7 @@ impl<P: Replay> Learner<P> {
         }
     }
 
-    fn close(&mut self, host: &mut impl Host<P>) {
+    pub(crate) fn close(&mut self, host: &mut impl Host<P>) {
         if let Some(Connection { leader, .. }) = self.connection.take() {
             host.emit(Output::Close(Link::Leader(leader)));
             if host.state().following() == Some(leader) {

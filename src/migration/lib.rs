@@ -17,6 +17,7 @@
 //! | `election` | votes for a ZooKeeper server, unless a keepright server has a more recent history |
 //! | `learner` | follows or observes a ZooKeeper leader |
 //! | `handover` | gives the history of a keepright leader to a ZooKeeper server, and resigns |
+//! | `fence` | keeps ZooKeeper servers out once the migration is final |
 //! | `resync` | replaces a snapshot from ZooKeeper that a keepright leader's history contradicts |
 //! | [`requests`] | translates the messages of the service for a ZooKeeper leader |
 //! | [`wire`] | encodes and decodes the bytes on the two ports |
@@ -28,6 +29,7 @@
 //! Spec: `spec/server/migration.md`.
 
 mod election;
+mod fence;
 mod handover;
 mod interface;
 mod learner;
@@ -78,6 +80,10 @@ impl<P: Payload> Default for Gateway<P> {
 impl<P: Replay> Gateway<P> {
     /// Handles an event. Call [`Self::review`] after one or several events.
     pub fn handle(&mut self, host: &mut impl Host<P>, event: Event<P>) {
+        if host.is_final() {
+            self.fence(host);
+            return fence::on_event(host, event);
+        }
         match event {
             Event::Notified(peer, notification, members) => {
                 (self.election).on_notification(host, peer, notification, members);
@@ -109,6 +115,9 @@ impl<P: Replay> Gateway<P> {
     /// Takes the steps that Zab's current state allows. Call this whenever Zab has handled inputs,
     /// before their effects leave the server.
     pub fn review(&mut self, host: &mut impl Host<P>) {
+        if host.is_final() {
+            return self.fence(host);
+        }
         self.handover.review(host, self.election.declines(host));
         if self.handover.take_resignation() {
             self.restrict(host, Restriction::Declines);

@@ -15,7 +15,7 @@ use service::PeerMsg;
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::Sender;
-use types::{ServerId, Zxid};
+use types::{ServerId, Zxid, version::EnsembleVersion};
 use zab::{Difference, Message, Payload, Proposal, Snapshot};
 
 /// A synchronization message with more data than this is sent as a transfer.
@@ -45,6 +45,16 @@ pub trait Wire: Clone + Serialize + DeserializeOwned + Send + 'static {
     fn zab_mut(&mut self) -> Option<&mut Message<Self::Payload>>;
     /// Returns whether this message forwards writes to the leader. Such messages stay in order.
     fn is_forward(&self) -> bool;
+
+    /// Converts the message for a peer that supports only this older version. Returns `None` if the
+    /// message has not changed since that version.
+    fn for_version(&self, _: EnsembleVersion) -> Option<Self> {
+        None
+    }
+    /// Converts a received message of any supported version to the form that the actor expects.
+    fn into_latest(self) -> Self {
+        self
+    }
 
     /// Splits a snapshot into the argument of [`Self::begin`], the heads and the bodies.
     fn split(

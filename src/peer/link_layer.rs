@@ -13,7 +13,7 @@ use service::PeerMsg;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use types::{ServerId, quorum::ServerSet};
+use types::{ServerId, quorum::ServerSet, version::Build};
 use zab::{Contact, Payload, PeerSummary, State, Zab};
 
 /// An incoming message counts as making progress for this time after a part of it has arrived.
@@ -23,6 +23,8 @@ const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
 pub enum Event<M> {
     /// Another server has contacted this one, and has reported whether it has data.
     Contact(Contact),
+    /// A new process of this server has connected. This precedes all of its messages.
+    Build(ServerId, Build),
     /// A heartbeat has carried a new summary of this server.
     Summary(ServerId, Box<PeerSummary>),
     /// The servers to which this server now has a working link in both directions.
@@ -80,6 +82,10 @@ impl<M: Wire> LinkLayer<M> {
     /// connection, if the queue is full, or if it is a transaction that is already in transit.
     pub fn send(&mut self, to: ServerId, message: &M) {
         let mut transport = self.transport.lock();
+        let older = transport
+            .older_version(to)
+            .and_then(|it| message.for_version(it));
+        let message = older.as_ref().unwrap_or(message);
         let has_transfer = || transport.serving(to).any(|it| it.outgoing.has_transfer());
         let is_long = encoding::is_long(message);
         if is_long && has_transfer() {
@@ -134,7 +140,7 @@ impl<M: Wire> LinkLayer<M> {
         loop {
             let (peer, received) = self.arrived.pop_front()?;
             match received.finish() {
-                Some(message) => return Some((peer, message)),
+                Some(message) => return Some((peer, message.into_latest())),
                 None => self.undecodable += 1,
             }
         }
@@ -151,6 +157,9 @@ impl<M: Wire> LinkLayer<M> {
         state: &State<M::Payload>,
     ) -> Option<Event<M>> {
         let mut transport = self.transport();
+        if let Some((peer, build)) = transport.builds.pop_first() {
+            return Some(Event::Build(peer, build));
+        }
         while let Some((peer, has_data)) = transport.contacts.pop_first() {
             if state.is_relevant(Contact { peer, has_data }) {
                 return Some(Event::Contact(Contact { peer, has_data }));

@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
-use types::{ServerId, quorum::ServerSet};
+use types::{ServerId, quorum::ServerSet, version::EnsembleVersion};
 use zab::EnsembleId;
 
 /// The state of the link to one peer.
@@ -78,6 +78,9 @@ pub enum Problem {
     /// A second process uses this server id while the first is connected.
     #[error("conflict: two processes run as server {0}; stop the copy, or correct its myid")]
     Duplicate(ServerId),
+    /// The program of this server is too old for this version.
+    #[error("server {0} does not support ensemble version {1}; upgrade keepright on that server")]
+    UnsupportedVersion(ServerId, EnsembleVersion),
 }
 
 impl Problem {
@@ -92,6 +95,7 @@ impl Problem {
             Self::NotAMember(_) => "not_a_member",
             Self::WrongEnsemble(..) => "wrong_ensemble",
             Self::Duplicate(_) => "duplicate_id",
+            Self::UnsupportedVersion(..) => "unsupported_version",
         }
     }
 }

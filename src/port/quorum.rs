@@ -40,6 +40,11 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         digest += ", agrees";
     }
     line("Digest", &digest);
+    let version = format!(
+        "{}, supported up to {}",
+        quorum.version, quorum.latest_version
+    );
+    line("Ensemble version", &version);
     match quorum.migration {
         Some(Migration::Reversible) => line("Migration", "reversible"),
         Some(Migration::Final) => line("Migration", "final"),
@@ -141,6 +146,8 @@ mod tests {
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
         let quorum = QuorumStatus {
             migration: None,
+            version: types::version::EnsembleVersion(1),
+            latest_version: types::version::EnsembleVersion(2),
             sid: one,
             ensemble: Some(zab::EnsembleId {
                 epoch: Epoch(1),
@@ -178,6 +185,7 @@ Quorum: yes
 Epoch: 2, accepted 2
 History: up to 0x200000001, durable 0x200000001, committed 0x0
 Digest: 0xabc at 0x7, DIFFERS since 0x5
+Ensemble version: 1, supported up to 2
 Voters: 1 2 3
 Group: 1 with weight 3, 2 with weight 1
 Group: 3 with weight 1

@@ -5,6 +5,7 @@
 use config::Config;
 use peer::identity::{Identity, IdentityError};
 use peer::transport::{Settings, Transport};
+use types::version::Build;
 
 /// Returns random bytes from the operating system.
 ///
@@ -50,5 +51,9 @@ pub fn transport(
         incarnation,
         seed,
     };
-    Ok(Transport::new(settings, Identity::load(config)?))
+    let build = Build {
+        is_migrating: config.service.is_migrating,
+        ..Build::CURRENT
+    };
+    Ok(Transport::new(settings, Identity::load(config)?).with_build(build))
 }

@@ -26,6 +26,7 @@ use std::time::{Duration, Instant};
 use storage::Save;
 use tracing::Level;
 use types::quorum::ServerSet;
+use types::version::EnsembleVersion;
 use types::{ServerId, Zxid};
 use zab::{Snapshot, StepOutcome, Storage, Zab};
 use znode::Tree;
@@ -94,6 +95,8 @@ pub struct App<S> {
     /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
     /// which `servers` was computed.
     members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
+    /// The ensemble version that the transport reports.
+    version: EnsembleVersion,
     /// The gateway to ZooKeeper servers, during a migration.
     pub(crate) migration: Option<Box<Migration>>,
     /// The peers that are ZooKeeper servers, and the service's messages for them.
@@ -127,6 +130,7 @@ impl<S: Io> App<S> {
             diagnosis: Diagnosis::default(),
             servers: BTreeMap::new(),
             members_version: None,
+            version: EnsembleVersion::default(),
         };
         let mut server = EventLoop::new(app, link_layer, seed);
         server.step(Input::Start(Box::new(storage)));
@@ -215,6 +219,14 @@ impl<S: Io> App<S> {
                 links.union(&ServerSet::of(self.me))
             }
             Some(_) | None => ServerSet::EMPTY,
+        }
+    }
+
+    /// Passes a new ensemble version to the transport.
+    fn update_version(&mut self, context: &Context<Self>) {
+        let version = self.state().service().version();
+        if std::mem::replace(&mut self.version, version) != version {
+            context.link_layer.transport().set_version(version);
         }
     }
 
@@ -314,6 +326,7 @@ impl<S: Io> Application for App<S> {
             Event::Link(LinkEvent::Message(peer, message)) => Input::Peer(peer, message),
             Event::Link(LinkEvent::Contact(contact)) => Input::Contact(contact),
             Event::Link(LinkEvent::Summary(peer, summary)) => Input::Summary(peer, summary),
+            Event::Link(LinkEvent::Build(peer, build)) => Input::Build(peer, build),
             Event::Link(LinkEvent::Links(links)) => Input::Links(links),
             Event::Timeout(timer) => Input::Timeout(timer),
             Event::Saved(count) => Input::Saved(count),
@@ -333,6 +346,7 @@ impl<S: Io> Application for App<S> {
             journal.flush();
         }
         self.update_peers(context);
+        self.update_version(context);
     }
 
     fn after_output(&mut self, context: &Context<Self>) {

@@ -433,6 +433,10 @@ fn explain_rejection(problem: &Problem) -> Option<(&'static str, &'static str)> 
             "an address leads to another server than its line states",
             "check the server lines and myid on all servers",
         ),
+        Problem::UnsupportedVersion(..) => (
+            "one end does not support the ensemble version",
+            "upgrade keepright on the server with the older release",
+        ),
         Problem::Duplicate(_) => (
             "two processes use the same server id",
             "stop the copy, or correct its myid",

@@ -22,6 +22,7 @@ mod recovery;
 mod signals;
 mod state_log;
 mod systemd;
+pub mod version;
 mod zookeeper;
 
 pub use process::{RunError, run};

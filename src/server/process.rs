@@ -61,6 +61,9 @@ pub enum RunError {
     /// The data directory is unusable.
     #[error(transparent)]
     Storage(#[from] StorageError),
+    /// The ensemble version in the data directory rules out this program or configuration.
+    #[error(transparent)]
+    Version(#[from] crate::version::VersionError),
     /// The UDP sockets for the other servers could not be opened.
     #[error(transparent)]
     PeerSocket(#[from] peer::network::OpenError),

@@ -48,8 +48,8 @@ enum Source {
     Memory(Memory),
 }
 
-/// Reads the data directory. Updates the addresses in `config` from the history.
-pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined, StorageError> {
+/// Reads the data directory. Updates the addresses and the state of the migration in `config`.
+pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined, crate::RunError> {
     log_warnings(config);
     let layout = Layout::from(&*config);
     if !config.create_directories {
@@ -58,6 +58,7 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let digests = config.service.digests;
     let begin = Instant::now();
     let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
+    crate::version::reconcile(config, dir.history(), dir.is_migrating())?;
     Ok(Examined {
         history: dir.history().clone(),
         files: MemberFiles::open(config, file, dir.history()),
@@ -82,6 +83,7 @@ impl Examined {
             tracing::warn!(%note, "recovery warning");
         }
         bootstrap::resolve_disk_state(config, &mut dir)?;
+        dir.set_migrating(config.service.is_migrating)?;
         if config.service.is_migrating {
             dir.allow_provisional_snapshots();
         }

@@ -7,8 +7,10 @@ use crate::requests::keeper::features::Features;
 use crate::sessions::secret;
 use members::{Members, Moves};
 use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
 use std::time::Duration;
 use types::ServerId;
+use types::version::{Build, EnsembleVersion};
 use znode::acl::Schemes;
 
 /// Maximum size of a response from a view. The service handles larger ones.
@@ -73,6 +75,8 @@ pub struct Config {
     /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
     /// does nothing that they could not continue.
     pub is_migrating: bool,
+    /// The ensemble versions that this server supports. Only tests change them.
+    pub versions: RangeInclusive<EnsembleVersion>,
     /// The configured members of the ensemble, or `None` for a standalone server.
     pub members: Option<Members>,
     /// The stored addresses that an operator has replaced in the configuration file.
@@ -105,6 +109,15 @@ pub struct Config {
 }
 
 impl Config {
+    /// Returns the description of this process that its peers receive.
+    pub fn build(&self) -> Build {
+        Build {
+            oldest: *self.versions.start(),
+            latest: *self.versions.end(),
+            is_migrating: self.is_migrating,
+        }
+    }
+
     /// Returns the advertised features of Keeper, or `None` if its operations are disabled.
     pub(crate) fn features(&self) -> Option<Features> {
         self.keeper_operations
@@ -149,6 +162,7 @@ impl Config {
             max_hold: tick_time.saturating_mul(5),
             max_withheld_event_bytes: 16 << 20,
             is_migrating: false,
+            versions: Build::CURRENT.oldest..=Build::CURRENT.latest,
             members: None,
             moves: Moves::default(),
             reconfig: false,

@@ -40,6 +40,7 @@ pub mod replication;
 pub mod requests;
 pub mod sessions;
 pub mod stats;
+pub mod version;
 pub mod watches;
 
 mod addresses;
@@ -79,6 +80,7 @@ impl Service {
     /// Creates a service with a tree that includes the transactions up to `applied`.
     pub fn new(tree: Tree, applied: Zxid) -> Self {
         Self {
+            version: version::of_tree(&tree),
             tree,
             applied,
             last_transactions: LastTransactions::after(applied),
@@ -155,6 +157,9 @@ impl Service {
 
     /// Starts a serving period as a learner of `leader`. `epoch` is the current epoch.
     pub fn begin_following(&mut self, env: &mut Env, leader: ServerId, epoch: Epoch) {
+        if self.may_be_zookeeper(env.config, leader) {
+            self.end(env); // ZooKeeper cannot reattach a connection.
+        }
         self.begin_period(env, epoch);
         let outbox = Outbox::new(self.stream, epoch).with_limits(env.config.forwarding);
         self.role = ServingRole::Learner { leader, outbox };
@@ -183,7 +188,7 @@ impl Service {
             last.record(zxid, txn, &tree);
             proposed = zxid;
         }
-        let mut leading = LeaderState::new(env.config, epoch, tree, proposed, last, &self.clock);
+        let mut leading = LeaderState::new(env.config, epoch, tree, proposed, last, self);
         for (&session, &timeout_ms) in self.tree.sessions() {
             leading.track_session(env.config, session, timeout_ms);
         }
@@ -232,6 +237,7 @@ impl Service {
         let old = std::mem::replace(&mut self.tree, tree);
         let seen = std::mem::replace(&mut self.applied, applied);
         self.last_transactions = LastTransactions::after(applied);
+        self.version = version::of_tree(&self.tree);
         self.clock.restore(&self.tree);
         self.digests.restore();
         mutant!(env.config.hooks, return restored());

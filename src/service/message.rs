@@ -15,6 +15,7 @@ use std::fmt::{self, Display, Formatter};
 use std::net::IpAddr;
 use std::time::Duration;
 use types::quorum::ServerSet;
+use types::version::Build;
 use types::{Epoch, ServerId, Zxid};
 use zab::StepOutcome;
 use znode::{AuthId, ErrorCode, SessionId};
@@ -44,6 +45,9 @@ pub enum Msg {
     Stopping,
     /// From the runtime: the limit on this server's leadership during a migration.
     Restrict(Restriction),
+    /// From the runtime: the versions of a server whose process has connected. It precedes all
+    /// messages of that process.
+    Build(ServerId, Build),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// From a client connection: inputs that arrived together. Their writes form one batch.
@@ -77,6 +81,7 @@ macro_rules! input_message {
             | $crate::Msg::Stopping
             | $crate::Msg::Renew(_)
             | $crate::Msg::Restrict(_)
+            | $crate::Msg::Build(..)
             | $crate::Msg::Client(_)
             | $crate::Msg::Pipeline(_)
     };

@@ -5,9 +5,9 @@
 use crate::Replica;
 use crate::digest::Mismatch;
 use crate::replica::State;
-use crate::sessions::secret::Secret;
 use types::quorum::{Membership, ServerSet};
 use types::small::VecMap;
+use types::version::EnsembleVersion;
 use types::{Epoch, ServerId, Zxid};
 use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Role, Search};
 
@@ -56,6 +56,10 @@ pub struct QuorumStatus {
     pub next_membership: Option<Membership>,
     /// The state of the migration, if this server has `zookeeperPeers` set.
     pub migration: Option<Migration>,
+    /// The ensemble version after the last applied transaction.
+    pub version: EnsembleVersion,
+    /// The latest version that this server supports.
+    pub latest_version: EnsembleVersion,
 }
 
 /// Whether an ensemble can still return to ZooKeeper without a stop.
@@ -63,8 +67,7 @@ pub struct QuorumStatus {
 pub enum Migration {
     /// All sessions have ZooKeeper's passwords.
     Reversible,
-    /// A leader without `zookeeperPeers` has created the ensemble's secret, so ZooKeeper would
-    /// reject the sessions that were opened since.
+    /// An operator has finalized the migration, so this server ignores ZooKeeper servers.
     Final,
 }
 
@@ -155,9 +158,14 @@ impl Replica {
             has_digests: digests.next().is_some(),
             mismatch: state.service().mismatch(),
             migration: self.config().is_migrating.then(|| {
-                Secret::of(state.service().tree())
-                    .map_or(Migration::Reversible, |_| Migration::Final)
+                if state.is_final() {
+                    Migration::Final
+                } else {
+                    Migration::Reversible
+                }
             }),
+            version: state.service().version(),
+            latest_version: self.config().build().latest,
             membership: voter_config.now.clone(),
             next_membership: voter_config.next.map(|(_, next)| next.clone()),
         }

@@ -10,6 +10,8 @@ use crate::watches::Watches;
 use members::Moves;
 use stateright::actor::Id;
 use types::persistent::{OrdMap, OrdSet, Vector};
+use types::small::VecMap;
+use types::version::{Build, EnsembleVersion};
 use types::{Epoch, ServerId, Zxid};
 use znode::{SessionId, Tree};
 
@@ -19,6 +21,10 @@ pub struct Service {
     pub(crate) tree: Tree,
     /// The last transaction that the tree includes.
     pub(crate) applied: Zxid,
+    /// The ensemble version in the tree.
+    pub(crate) version: EnsembleVersion,
+    /// The versions that each other server has last reported.
+    pub(crate) builds: VecMap<ServerId, Build>,
     pub(crate) role: ServingRole,
     /// The current epoch of this server.
     pub(crate) epoch: Epoch,

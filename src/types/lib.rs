@@ -15,6 +15,7 @@ pub mod shard;
 pub mod small;
 pub mod spelling;
 pub mod storage;
+pub mod version;
 
 mod ids;
 

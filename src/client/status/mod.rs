@@ -11,6 +11,7 @@ pub mod migration;
 mod parse;
 mod query;
 mod report;
+pub mod versions;
 
 pub use discover::discover;
 pub use link::Link;

@@ -155,6 +155,9 @@ pub(super) fn requests() -> impl Strategy<Value = Request> {
         Just(Request::WhoAmI),
         prop::option::of((0..=types::ServerId::MAX.0).prop_map(types::ServerId))
             .prop_map(|to| Request::MoveLeader { to }),
+        any::<u32>()
+            .prop_map(types::version::EnsembleVersion)
+            .prop_map(|to| Request::RaiseVersion { to }),
         prop_oneof![Just(20), 23..100i32, 108..i32::MAX].prop_map(Request::Unimplemented),
     ]
 }
@@ -334,6 +337,7 @@ pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
             | Request::RemoveWatches { .. }
             | Request::CloseSession
             | Request::MoveLeader { .. }
+            | Request::RaiseVersion { .. }
             | Request::Unimplemented(_)
             | Request::Malformed(_) => Just(Response::Empty).boxed(),
         };

@@ -196,6 +196,33 @@ fn link_works_if_heartbeats_list_many_large_ids() {
 }
 
 #[test]
+fn older_build_is_admitted_until_the_version_is_raised() {
+    let old = types::version::Build::CURRENT;
+    let next = types::version::EnsembleVersion(old.latest.0 + 1);
+    let mut net = Net::empty();
+    for id in 1..=3 {
+        net.start(id, id, keys(&[1]));
+    }
+    for id in [1, 2] {
+        net.transport(id).own.build.latest = next;
+    }
+    net.run(400);
+    assert_eq!(net.links(1), ids([2, 3]));
+    assert_eq!(net.transport(1).builds[&ServerId(3)], old);
+    let older = [2, 3].map(|id| net.transport(1).older_version(ServerId(id)));
+    assert_eq!(older, [None, Some(old.latest)]);
+
+    net.transport(1).set_version(next);
+    net.run(1000);
+    assert_eq!(net.links(1), ids([2]));
+    let problem = Some(Problem::UnsupportedVersion(ServerId(3), next));
+    assert_eq!(
+        [net.problem(1, 3), net.problem(3, 1)],
+        [problem.clone(), problem]
+    );
+}
+
+#[test]
 fn wrong_server_at_an_address_is_reported() {
     let mut net = Net::empty();
     net.start(1, 1, keys(&[1]));

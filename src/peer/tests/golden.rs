@@ -14,6 +14,7 @@ use service::requests::classify::{Operation, Submission, Write};
 use service::requests::forward::{Forward, StreamId};
 use service::{PeerMsg, ZooKeeper};
 use std::sync::Arc;
+use types::version::{Build, EnsembleVersion};
 use types::{Epoch, EpochId, Round, ServerId, Zxid};
 use zab::lineage::Reason;
 use zab::{
@@ -131,6 +132,9 @@ fn writes() -> Vec<Write> {
             to: Some(ServerId(2)),
         },
         Write::Reattach { seen: ZXID },
+        Write::RaiseVersion {
+            to: EnsembleVersion(2),
+        },
     ]
 }
 
@@ -402,6 +406,12 @@ fn envelopes() -> [String; 2] {
         tick: 5,
         receives_from: [1, 3].map(ServerId).into_iter().collect(),
         suspect: Some(ServerId(3)),
+        build: Build {
+            oldest: EnsembleVersion(2),
+            latest: EnsembleVersion(3),
+            is_migrating: true,
+        },
+        version: EnsembleVersion(2),
     };
     let heartbeat = postcard::to_stdvec(&heartbeat).expect("in memory");
     let frame = encode(&PeerMsg::DeclineLeadership { epoch: EPOCH }).expect("in memory");

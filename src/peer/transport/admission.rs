@@ -97,13 +97,22 @@ impl Transport {
 
     fn on_heartbeat(&mut self, now: Instant, handle: Handle, heartbeat: Heartbeat) {
         let id = self.connection(handle).peer.unwrap_or(heartbeat.from);
-        if !self.connection(handle).is_admitted {
-            let checked = self.identify(handle, &heartbeat);
-            if let Err(problem) = checked.and_then(|()| self.check(&heartbeat)) {
-                let reason = Close::Rejected(Box::new(self.own.clone()), problem.clone());
-                self.connection(handle).close(now, &reason);
-                return self.report(Some(id), Some(handle), problem);
+        let is_new = !self.connection(handle).is_admitted;
+        let mut checked = Ok(());
+        if is_new {
+            checked = self
+                .identify(handle, &heartbeat)
+                .and_then(|()| self.check(&heartbeat));
+        }
+        if let Err(problem) = checked.and_then(|()| self.compare_versions(&heartbeat)) {
+            let reason = Close::Rejected(Box::new(self.own.clone()), problem.clone());
+            self.connection(handle).close(now, &reason);
+            if !is_new {
+                self.update_link(id);
             }
+            return self.report(Some(id), Some(handle), problem);
+        }
+        if is_new {
             self.admit(now, handle, heartbeat.clone());
         }
         self.connection(handle).is_confirmed |= heartbeat.is_admitted;
@@ -190,6 +199,19 @@ impl Transport {
         !unlisted.is_majority_of(&theirs.voters) && !self.identity.verifies_dialing_hosts()
     }
 
+    /// Checks that both servers support the ensemble version, and a common version of the messages.
+    fn compare_versions(&self, heartbeat: &Heartbeat) -> Result<(), Problem> {
+        let need = |it: &Heartbeat| it.version.max(it.build.oldest);
+        let needed = need(&self.own).max(need(heartbeat));
+        match [&self.own, heartbeat]
+            .iter()
+            .find(|it| it.build.latest < needed)
+        {
+            Some(it) => Err(Problem::UnsupportedVersion(it.from, needed)),
+            None => Ok(()),
+        }
+    }
+
     fn compare_ensembles(&self, heartbeat: &Heartbeat) -> Option<Problem> {
         let ours = self.own.summary.as_ref()?.ensemble?;
         let theirs = heartbeat.summary.as_ref()?.ensemble?;
@@ -202,6 +224,7 @@ impl Transport {
         if known.is_none_or(|link| link.latest.incarnation != heartbeat.incarnation) {
             self.close_where(now, &Close::Unused, |it| it.serves(id));
             self.update_link(id); // The actor must learn that the previous process is gone.
+            self.builds.insert(id, heartbeat.build);
             let peer = self.peers.entry(id).or_default();
             let link = peer.link.insert(Link::default());
             (link.latest, link.fixed) = (heartbeat, self.settings.failure_timeout.map(ticks));

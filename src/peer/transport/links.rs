@@ -15,6 +15,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use types::version::{Build, EnsembleVersion};
 use types::{ServerId, quorum::ServerSet};
 use zab::PeerSummary;
 
@@ -40,6 +41,8 @@ const MAX_OMISSIONS: u32 = 4;
 const PAUSE_DECAY_TICKS: u32 = 1200;
 
 /// A link heartbeat. The first one on a connection identifies the sender.
+///
+/// All versions must be able to read it. A later one may only append data, which this one ignores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     pub(crate) from: ServerId,
@@ -58,6 +61,10 @@ pub(crate) struct Heartbeat {
     pub(crate) receives_from: ServerSet,
     /// A partner of the sender that has been silent for suspiciously long.
     pub(crate) suspect: Option<ServerId>,
+    /// The versions that the sender supports.
+    pub(crate) build: Build,
+    /// The ensemble version that the sender has applied.
+    pub(crate) version: EnsembleVersion,
 }
 
 /// The link to one process of a peer. It exists while a connection to that process is admitted.

@@ -28,13 +28,14 @@ use quinn_proto::{RandomConnectionIdGenerator, Transmit};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
+use types::version::{Build, EnsembleVersion};
 use types::{ServerId, quorum::ServerSet};
 pub use upkeep::Resolved;
 use zab::PeerSummary;
 
-/// The ALPN identifier on which two servers agree in their handshake: the name and the version of
-/// the format of heartbeats and frames.
-pub const PROTOCOL: &[u8] = b"keepright/18";
+/// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
+/// heartbeats and frames. The heartbeats then determine the version of the messages.
+pub const PROTOCOL: &[u8] = b"keepright/19";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
@@ -132,6 +133,8 @@ pub struct Transport {
     pub(crate) contacts: BTreeMap<ServerId, bool>,
     /// The unprocessed summaries of admitted servers.
     pub(crate) summaries: BTreeMap<ServerId, PeerSummary>,
+    /// The unprocessed versions of the processes that have been admitted.
+    pub(crate) builds: BTreeMap<ServerId, Build>,
     /// The kinds of problem that were logged for each peer in this minute.
     logged: BTreeSet<(Option<ServerId>, &'static str)>,
     /// The datagrams that respond to packets without a connection.
@@ -190,10 +193,28 @@ impl Transport {
             foreign: ServerSet::EMPTY,
             contacts: BTreeMap::new(),
             summaries: BTreeMap::new(),
+            builds: BTreeMap::new(),
             logged: BTreeSet::new(),
             responses: Vec::new(),
             buffer: Vec::new(),
         }
+    }
+
+    /// Sets the versions that this process reports. Peers read them only when they admit it.
+    pub fn with_build(mut self, build: Build) -> Self {
+        self.own.build = build;
+        self
+    }
+
+    /// Sets the ensemble version. A peer that does not support it is disconnected.
+    pub fn set_version(&mut self, version: EnsembleVersion) {
+        self.own.version = version;
+    }
+
+    /// Returns the version of the messages for `peer`, if it is older than this server's latest.
+    pub(crate) fn older_version(&self, peer: ServerId) -> Option<EnsembleVersion> {
+        let theirs = self.peers.get(&peer)?.link.as_ref()?.latest.build.latest;
+        (theirs < self.own.build.latest).then_some(theirs)
     }
 
     /// Processes received datagrams.

@@ -15,6 +15,7 @@ use runtime::{Application, Context};
 use service::replica::Timer;
 use service::{Input, PeerMsg, ZooKeeper};
 use types::ServerId;
+use types::version::Build;
 use zab::{Contact, Message, PeerState, State, Zab};
 
 /// An action on the connections to ZooKeeper servers.
@@ -110,9 +111,15 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
         self.app.state().zab()
     }
 
+    fn is_final(&self) -> bool {
+        self.app.state().is_final()
+    }
+
     fn run(&mut self, input: migration::Input<ZooKeeper>) {
         let input = match input {
             migration::Input::Follow(leader) => {
+                let build = Input::Build(leader, Build::ZOOKEEPER);
+                self.app.step(build, self.context);
                 let leading = Message::Notification(zab::Notification {
                     round: self.state().role().round(),
                     peer_state: PeerState::Leading { has_quorum: true },

@@ -13,6 +13,7 @@ mod membership;
 mod queue;
 pub(crate) mod state;
 mod transfer;
+mod version;
 
 pub use crate::payload::NO_CXID;
 pub use state::LeaderState;
@@ -28,9 +29,9 @@ use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::Forward;
 use crate::requests::prepare::{self, Requester};
-use crate::sessions::secret::{self, Secret};
+use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
-use crate::state::LastTransactions;
+use crate::state::{LastTransactions, Service};
 use crate::{Config, Env, PeerMsg};
 use members::Moves;
 use state::{CheckpointTimes, Delayed, Differing, Owner, Queued, Transfer};
@@ -49,8 +50,9 @@ impl LeaderState {
         tree: Tree,
         proposed: Zxid,
         last_transactions: LastTransactions,
-        clock: &Clock,
+        service: &Service,
     ) -> Self {
+        let clock = &service.clock;
         let mut waiting = Queue::new();
         if config.members.is_some() {
             waiting.push(Queued::Members);
@@ -62,7 +64,8 @@ impl LeaderState {
         }
         Self {
             began,
-            has_secret: Secret::of(&tree).is_some(),
+            must_initialize: Secret::of(&tree).is_none() && !service.is_migrating(config),
+            builds: service.builds.clone(),
             tree,
             shared: None,
             proposed,
@@ -203,7 +206,7 @@ impl LeaderState {
         let config = env.config;
         let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);
-        let mut next = self.secret(config);
+        let mut next = self.initialization(config);
         // Skip the items that need no transaction, and the writes that must be dropped.
         while next.is_none() {
             next = match self.next_item(config, zxid, ensemble, moves)? {
@@ -257,18 +260,6 @@ impl LeaderState {
         let _ = self.tree.apply_unwatched(zxid, txn);
         self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
-    }
-
-    /// Returns the transaction that creates the ensemble's secret, if there is no secret yet. It
-    /// precedes all other transactions, and it ends a migration.
-    fn secret(&mut self, config: &Config) -> Option<Txn> {
-        if std::mem::replace(&mut self.has_secret, true) || config.is_migrating {
-            return None;
-        }
-        Some(internal_txn(
-            0,
-            secret::creation(&self.tree, &config.entropy)?,
-        ))
     }
 
     /// Stops tracking a session that has been closed.
@@ -345,6 +336,7 @@ impl LeaderState {
                     self.pending_transfer = Some(Transfer { at: zxid, others });
                     TxnBody::Error(None)
                 }),
+            Write::RaiseVersion { to } => self.raise_version(env, requester, &ensemble(), to),
             Write::Reconfigure(request) => {
                 let mut ensemble = ensemble();
                 ensemble.is_changing |= self.delayed.is_some();

@@ -8,6 +8,8 @@ use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::{OrdMap, Vector};
 use types::quorum::{Membership, ServerSet};
+use types::small::VecMap;
+use types::version::Build;
 use types::{Epoch, ServerId, Zxid};
 use znode::{SessionId, Tree};
 
@@ -20,8 +22,10 @@ pub struct LeaderState {
     pub(crate) tree: Tree,
     /// An earlier copy of that tree, which replaces the committed tree when both are equal.
     pub(crate) shared: Option<Box<Tree>>,
-    /// Whether the tree contains the ensemble's secret.
-    pub(super) has_secret: bool,
+    /// Whether the next transaction must create the ensemble's secret.
+    pub(super) must_initialize: bool,
+    /// The versions that each other server has last reported.
+    pub(crate) builds: VecMap<ServerId, Build>,
     /// The last transaction that has been proposed.
     pub(crate) proposed: Zxid,
     pub(super) inboxes: OrdMap<ServerId, Inbox>,

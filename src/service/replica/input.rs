@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Command, Id, Out};
 use types::ServerId;
 use types::quorum::ServerSet;
+use types::version::Build;
 use zab::Timer::{Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, Peer, Probe};
 use zab::{DiskHealth, Storage};
 use znode::SessionId;
@@ -51,6 +52,8 @@ pub enum Input {
     Pipeline(u64, Vec<ClientInput>),
     /// The runtime has output for these sessions, but their leases have ended.
     Renew(Vec<SessionId>),
+    /// A process of this server has connected, and supports these versions.
+    Build(ServerId, Build),
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -120,6 +123,7 @@ impl Input {
             Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
             Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
             Self::Renew(sessions) => (id, Msg::Renew(sessions)),
+            Self::Build(peer, build) => (id, Msg::Build(peer, build)),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -158,6 +162,7 @@ impl Input {
             }
             Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
             Self::Renew(all) => format!("server {server} renews {} sessions", all.len()),
+            Self::Build(peer, _) => format!("server {server} learns the versions of server {peer}"),
             Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {

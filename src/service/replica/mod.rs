@@ -23,6 +23,7 @@ use crate::replica::resend::{Resend, Unaccepted};
 use crate::replication::{self, Replication};
 use crate::requests::view::View;
 use crate::stats::{Mode, Stats};
+use crate::version::LoggedVersion;
 use crate::{Config, Effect, Env, Msg, PeerMsg, Service};
 use members::PeerAddress;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::small::VecMap;
+use types::version::EnsembleVersion;
 use types::{Epoch, ServerId, Zxid};
 use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{SessionId, Tree, Txn};
@@ -61,6 +63,8 @@ pub struct State {
     leases: Leases,
     renewals: Renewals,
     restriction: Restriction,
+    /// The version at the end of the history. Only a server with `zookeeperPeers` updates it.
+    logged: LoggedVersion,
 }
 
 /// The timing of forwarded writes and of their acknowledgements.
@@ -105,6 +109,12 @@ impl State {
         let mut view = self.service.view(config)?;
         view.blocked = self.leases.blocked.clone();
         Some(view)
+    }
+
+    /// Returns whether this server must no longer work with ZooKeeper servers. A finalization counts
+    /// as soon as it is logged, because it may be committed without this server's knowledge.
+    pub fn is_final(&self) -> bool {
+        self.logged.version > EnsembleVersion::ZOOKEEPER
     }
 
     /// Supplies the tree at the end of the history that was passed to [`Replica::on_start`].
@@ -218,6 +228,7 @@ impl Actor for Replica {
             leases: Leases::default(),
             renewals: Renewals::default(),
             restriction: Restriction::None,
+            logged: LoggedVersion::default(),
         };
         ActorStep::new(self, id, &mut state, o).finish();
         state
@@ -276,6 +287,7 @@ impl Replica {
                 step.replication
                     .decline_leadership(step.service.must_not_lead());
             }
+            Msg::Build(peer, build) => step.service.on_build(&mut step.env, peer, build),
             Msg::Stopping => step.on_stopping(),
             Msg::Renew(sessions) => {
                 sessions.iter().for_each(|it| step.renewals.forget(*it));
@@ -339,6 +351,7 @@ struct ActorStep<'a> {
     reads: &'a mut ReadIndexes,
     leases: &'a mut Leases,
     renewals: &'a mut Renewals,
+    logged: &'a mut LoggedVersion,
     /// Whether the step ends by requesting all renewals for which output waits.
     repeats_renewals: bool,
     env: Env<'a>,
@@ -460,6 +473,7 @@ impl<'a> ActorStep<'a> {
             reads: &mut state.reads,
             leases: &mut state.leases,
             renewals: &mut state.renewals,
+            logged: &mut state.logged,
             repeats_renewals: false,
             env: Env::new(&replica.config),
             replication,
@@ -552,6 +566,9 @@ impl<'a> ActorStep<'a> {
             replication.on_msg(replication.id, zab::Msg::Yield(service.yields_leadership()));
             // A leader that yields steps down, so its serving period must end in the same step.
             replication::settle(service, env, replication, since_snapshot);
+        }
+        if env.config.is_migrating {
+            self.logged.update(replication.history());
         }
         self.request_read_index();
         // The effects follow Zab's commands from the same step, so a response never precedes the

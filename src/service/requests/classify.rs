@@ -63,6 +63,11 @@ pub enum Write {
         /// The request fails if the session has a transaction after this one.
         seen: Zxid,
     },
+    /// Raises the ensemble version.
+    RaiseVersion {
+        /// The new version.
+        to: types::version::EnsembleVersion,
+    },
 }
 
 impl Write {
@@ -183,6 +188,8 @@ pub enum ResponseKind {
     KeeperAlone(KeeperResultKind),
     /// The confirmation that the session is closed.
     Closed,
+    /// No content, because the transaction writes a hidden znode.
+    Hidden,
 }
 
 /// The way in which a request is handled.
@@ -227,6 +234,9 @@ impl Disposition {
             },
             Request::Reconfig(requested) => {
                 Self::Write(Write::Reconfigure(requested), ResponseKind::Members)
+            }
+            Request::RaiseVersion { to } => {
+                Self::Write(Write::RaiseVersion { to }, ResponseKind::Hidden)
             }
             Request::MoveLeader { to } => {
                 Self::Write(Write::MoveLeader { to }, ResponseKind::Empty)
@@ -314,6 +324,7 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
         Request::Multi(_)
         | Request::Reconfig(_)
         | Request::MoveLeader { .. }
+        | Request::RaiseVersion { .. }
         | Request::CloseSession
         | Request::Sync { .. }
         | Request::Exists { .. }

@@ -9,7 +9,7 @@
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
-use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper};
+use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper, version};
 use jute::Reply;
 use stateright::actor::Id;
 use types::Zxid;
@@ -48,6 +48,9 @@ impl Service {
     pub fn on_applied(&mut self, env: &mut Env, zxid: Zxid, txn: &Txn, applied: Applied) {
         self.share_with_proposed(env.config, zxid, txn);
         self.applied = zxid;
+        if version::is_changed_by(&txn.body) {
+            self.version = version::of_tree(&self.tree);
+        }
         self.last_transactions.record(zxid, txn, &self.tree);
         self.clock.on_applied(&txn.body, &self.tree);
         if env.config.digests {
@@ -114,6 +117,7 @@ impl Service {
             self.clock.on_applied(&txn.body, &to.state);
         }
         self.tree = to.state;
+        self.version = version::of_tree(&self.tree);
         self.applied = to.zxid;
     }
 

@@ -102,6 +102,7 @@ impl Reader<'_> {
             | Request::Multi(_)
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }
+            | Request::RaiseVersion { .. }
             | Request::CloseSession
             | Request::Sync { .. }
             | Request::Check { .. }
@@ -350,6 +351,7 @@ pub fn written(
         }
         (ResponseKind::Members, Outcome::Reconfigured(data, stat)) => Response::Data(data, stat),
         (ResponseKind::Empty, Outcome::Deleted | Outcome::Checked | Outcome::Synced)
+        | (ResponseKind::Hidden, _)
         | (ResponseKind::Closed, Outcome::SessionClosed) => Response::Empty,
         (ResponseKind::Multi(forms), Outcome::Multi(outcomes)) => {
             let mut outcomes = outcomes.into_iter();

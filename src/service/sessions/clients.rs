@@ -71,6 +71,12 @@ impl Service {
                 && secret::was_replaced(&self.tree)
                 && Secret::of(&self.tree).is_some_and(is_invalid)
         };
+        // A ZooKeeper server reports the start of its epoch as a zxid, which no transaction has. It
+        // stands for the epoch's initial history, which precedes the handshake's transaction.
+        let seen = request.last_zxid_seen;
+        if seen.counter() == 0 && seen.epoch() <= self.epoch && self.is_serving() {
+            return false;
+        }
         request.last_zxid_seen.0 as i64 > self.applied.0 as i64 && !is_from_replaced_ensemble()
     }
 
@@ -109,8 +115,7 @@ impl Service {
         let send_read_only_flag = request.read_only.is_some();
         if !is_new {
             let is_valid = secret::verify(&self.tree, session, &request.password);
-            if !is_valid && Secret::of(&self.tree).is_none() && !config.is_migrating {
-                // This server has not applied the first transaction, so it cannot check passwords.
+            if !is_valid && !self.knows_password(config, session) {
                 return env.send_to_client(id, ClientOutput::Close);
             }
             if !is_valid {
@@ -135,6 +140,32 @@ impl Service {
         };
         self.submit(env, id, cxid, write);
         mutant!(env.config.hooks, handshake_submitted(self, env, id, is_new));
+    }
+
+    /// Returns whether this server can tell that a password for `session` is wrong. It cannot if
+    /// the password may come from a secret that it has not applied yet.
+    fn knows_password(&self, config: &Config, session: SessionId) -> bool {
+        Secret::of(&self.tree).is_some()
+            || self.may_follow_zookeeper(config)
+            || (self.is_migrating(config)
+                && (self.tree.sessions().contains_key(&session) || self.leader_state().is_some()))
+    }
+
+    /// Returns the advice for the operator if a migration rules out `write`.
+    fn conflict_with_migration(&self, config: &Config, write: &Write) -> Option<&'static str> {
+        match write {
+            Write::Reconfigure(_) | Write::MoveLeader { .. } if self.is_migrating(config) => {
+                Some("run `keepright migrate finalize` first")
+            }
+            // A process that started during a migration has neither epoch ids nor a disk id.
+            Write::Reconfigure(_) if config.is_migrating => {
+                Some("restart the servers one at a time first")
+            }
+            Write::RaiseVersion { .. } if self.may_follow_zookeeper(config) => {
+                Some("replace all ZooKeeper servers first")
+            }
+            _ => None,
+        }
     }
 
     pub(crate) fn next_session(&mut self, config: &Config) -> SessionId {
@@ -191,12 +222,10 @@ impl Service {
         if env.config.reads_through_quorum {
             disposition = disposition.through_quorum();
         }
-        if env.config.is_migrating
-            && let Disposition::Write(Write::Reconfigure(_) | Write::MoveLeader { .. }, _) =
-                disposition
+        if let Disposition::Write(write, _) = &disposition
+            && let Some(hint) = self.conflict_with_migration(env.config, write)
         {
-            let hint = "finalize the migration first, by removing zookeeperPeers on all servers";
-            env.warn("rejected a reconfiguration or a leadership transfer", hint);
+            env.warn("rejected a request because of a migration", hint);
             disposition = Disposition::Read(Read::Decided(Err(ErrorCode::ReconfigDisabled)));
         }
         if self.local.contains(session) {

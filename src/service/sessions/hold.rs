@@ -43,6 +43,10 @@ impl Service {
             members.is_some_and(|members| !members.servers().contains_key(&config.sid))
         };
         let has_clients = self.is_serving() || self.is_holding();
+        // ZooKeeper does not log that a session has moved, so a reattachment could not detect that.
+        if self.may_follow_zookeeper(config) {
+            return self.end(env);
+        }
         if !config.hold_connections || !has_clients || self.mismatch().is_some() || is_removed() {
             return self.end(env);
         }

@@ -2,7 +2,8 @@
 //!
 //! The secret is the data of a znode that is hidden from all clients. It is therefore replicated
 //! and durable without any change to the log or snapshot formats. A leader that finds no secret
-//! creates one from random bytes, before it proposes any other transaction.
+//! creates one from random bytes, before it proposes any other transaction. During a migration, it
+//! waits for the operator instead. The same znode stores the [ensemble version](crate::version).
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
 
@@ -10,14 +11,16 @@ use bytes::Bytes;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
+use types::version::EnsembleVersion;
 use znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
 
 /// The path of the znode that stores the secret.
 pub const PATH: &str = crate::requests::visible::SECRET_PATH;
-/// The length of the secret. In the znode, the ids of imported sessions follow it.
+/// The length of the secret. In the znode, the ids of imported sessions follow it, with
+/// eight bytes each. From version 2 on, four bytes with the ensemble version come last.
 pub const SECRET_BYTES: usize = 32;
 /// Maximum number of imported session ids, chosen to fit in a znode of 1 MB.
-const MAX_IMPORTED_SESSIONS: usize = 100_000;
+pub(crate) const MAX_IMPORTED_SESSIONS: usize = 100_000;
 
 /// The secret of an ensemble.
 #[derive(Clone, Copy)]
@@ -26,6 +29,7 @@ pub struct Secret<'a> {
     /// The sorted ids of the sessions that were open when the secret was created. These sessions
     /// were imported from a ZooKeeper data directory.
     imported: &'a [[u8; 8]],
+    pub(crate) version: EnsembleVersion,
 }
 
 /// Returns the password of a session. Without a secret, that is the one that ZooKeeper gives it.
@@ -42,8 +46,14 @@ impl<'a> Secret<'a> {
     /// Returns the secret stored in `tree`.
     pub fn of(tree: &'a Tree) -> Option<Self> {
         let (key, ids) = read_private(tree, PATH)?.split_first_chunk()?;
-        let (imported, _) = ids.as_chunks();
-        Some(Self { key, imported })
+        let (imported, rest) = ids.as_chunks();
+        let number = rest.first_chunk().copied().map(u32::from_be_bytes);
+        let version = number.map_or(EnsembleVersion::FIRST, EnsembleVersion);
+        Some(Self {
+            key,
+            imported,
+            version,
+        })
     }
 
     /// Returns the password of a session.
@@ -73,9 +83,33 @@ pub fn creation(tree: &Tree, entropy: &[u8; SECRET_BYTES]) -> Option<TxnBody> {
     if Secret::of(tree).is_some() {
         return None;
     }
+    write(tree, entropy, EnsembleVersion::FIRST)
+}
+
+/// Returns the transaction that sets the ensemble version. It also creates the secret from
+/// `entropy`, unless the tree already has one.
+pub fn write(
+    tree: &Tree,
+    entropy: &[u8; SECRET_BYTES],
+    version: EnsembleVersion,
+) -> Option<TxnBody> {
+    let number = version.0.to_be_bytes();
+    let suffix: &[u8] = if version > EnsembleVersion::FIRST {
+        &number
+    } else {
+        &[]
+    };
+    if let Some(Secret { key, imported, .. }) = Secret::of(tree) {
+        return Some(TxnBody::SetData {
+            path: PATH.to_owned(),
+            data: [key, imported.as_flattened(), suffix].concat().into(),
+            version: tree.node(PATH)?.version, // It counts only the replacements of the secret.
+        });
+    }
     let mut data = entropy.to_vec();
     let ids = tree.sessions().keys().take(MAX_IMPORTED_SESSIONS);
     data.extend(ids.flat_map(|session| session.0.to_be_bytes()));
+    data.extend(suffix);
     write_private(tree, PATH, data)
 }
 

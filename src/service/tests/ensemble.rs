@@ -3,6 +3,7 @@
 //! The whole-server simulation tests the same code with many more faults.
 
 mod leases;
+mod versions;
 
 use super::*;
 use crate::replica::{State, Timer};

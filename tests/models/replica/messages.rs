@@ -174,7 +174,10 @@ pub fn check_migration((actor, serving): (&Actor, &State)) -> Outcome {
     config.is_migrating = true;
     let replica = Replica::new(actor.replica.zab().clone(), config);
     run(&replica, &mut empty, Input::Start(Box::default()));
-    let found = [empty.as_ref(), Some(serving)].map(|state| replica.quorum(state?).migration);
+    let mut restarted = None;
+    let disk = Box::new(serving.zab().storage().clone());
+    run(&replica, &mut restarted, Input::Start(disk));
+    let found = [empty.as_ref(), restarted.as_ref()].map(|state| replica.quorum(state?).migration);
     same!(
         found,
         [Migration::Reversible, Migration::Final].map(Some),

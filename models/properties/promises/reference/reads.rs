@@ -179,6 +179,7 @@ impl ReferenceTree {
             | Request::Multi(_)
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }
+            | Request::RaiseVersion { .. }
             | Request::CloseSession
             | Request::Check { .. }
             | Request::Auth { .. }

@@ -82,7 +82,7 @@ pub fn check_migration(mut alone: Alone) -> Verdict {
     alone.reload(Reload::Log);
     ensure!(
         Secret::of(alone.service.tree()).is_some(),
-        "does not finalize the migration"
+        "does not create the secret of an imported ensemble"
     );
     alone.open(3, &resumption(&own)).map(drop)
 }
