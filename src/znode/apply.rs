@@ -3,18 +3,14 @@
 //! The result depends only on the tree and the transaction. The leader validates every transaction,
 //! but a log can come from anywhere, so an invalid transaction returns an error and never panics.
 //!
-//! ZooKeeper writes *fuzzy snapshots*: it keeps applying transactions while it writes, so a
-//! snapshot contains some effects of later transactions. Recovery applies those transactions again,
-//! and the result must be the same as if they had been applied once.
-//!
-//! Most operations only assign values, so repeating them is harmless. However, a path can name
-//! several znodes over time, and the snapshot may have a later one than a transaction refers to.
-//! Such a znode is *premature*: its czxid is not below the zxid of the transaction. If it obstructs
-//! a create or a delete, it is discarded with its descendants. The log creates all of them again.
+//! An operation in this module either applies exactly or changes nothing. If a create or a delete
+//! does not apply, the tree may come from a fuzzy snapshot, and the module `fuzzy` takes over.
 //!
 //! Spec: `spec/service/service.md`.
 //!
 //! Departs from ZooKeeper: D39 in `spec/deviations.toml`.
+
+mod fuzzy;
 
 use super::node::{Metadata, Node};
 use super::quota::Growth;
@@ -155,9 +151,11 @@ impl Tree {
                     numbers: Metadata::new(header.zxid, header.time, owner),
                 };
                 self.create(path, &node, *parent_cversion, events)
+                    .or_else(|error| self.redo_create(error, path, &node, *parent_cversion, events))
             }
             TxnBody::Delete { path } => {
-                self.delete(header.zxid, path, events)?;
+                self.delete(header.zxid, path, events)
+                    .or_else(|error| self.redo_delete(error, header.zxid, path, events))?;
                 Ok(Outcome::Deleted)
             }
             TxnBody::SetData {
@@ -203,22 +201,22 @@ impl Tree {
             return Err(ErrorCode::BadArguments);
         }
         // The znode is almost always new, so each of the two paths is looked up only once.
-        let parent_acl = self.edit(above, |parent| {
+        let edited = self.edit(above, |parent| {
             if parent.is_ephemeral() {
                 return Err(ErrorCode::NoChildrenForEphemerals);
             }
+            let before = (parent.cversion, parent.pzxid);
             parent.num_children += 1;
             count_child(parent, parent_cversion, node.czxid);
-            Ok(parent.acl.clone())
+            Ok((parent.acl.clone(), before))
         });
-        let parent_acl = parent_acl.ok_or(ErrorCode::NoNode)??;
+        let (parent_acl, before) = edited.ok_or(ErrorCode::NoNode)??;
         if !self.insert(path, node) {
-            if !self.is_premature(path, node.czxid) {
-                self.edit(above, |parent| parent.num_children -= 1);
-                return Err(ErrorCode::NodeExists);
-            }
-            self.discard(vec![path.to_owned()]);
-            self.insert(path, node);
+            self.edit(above, |parent| {
+                parent.num_children -= 1;
+                (parent.cversion, parent.pzxid) = before;
+            });
+            return Err(ErrorCode::NodeExists);
         }
         events.push(TreeEventKind::Created, path, node.acl);
         events.push(TreeEventKind::ChildrenChanged, above, &parent_acl);
@@ -230,19 +228,9 @@ impl Tree {
 
     fn delete(&mut self, zxid: Zxid, path: &str, events: &mut Events) -> Result<(), ErrorCode> {
         let above = path::parent(path).ok_or(ErrorCode::BadArguments)?;
-        let Some(node) = self.node(path) else {
-            // A fuzzy snapshot may already lack the child but contain an older version of the
-            // parent.
-            self.edit(above, |parent| parent.pzxid = parent.pzxid.max(zxid));
-            return Err(ErrorCode::NoNode);
-        };
+        let node = self.node(path).ok_or(ErrorCode::NoNode)?;
         if node.num_children > 0 {
-            let children = self.child_paths(path);
-            if !children.iter().all(|child| self.is_premature(child, zxid)) {
-                return Err(ErrorCode::NotEmpty);
-            }
-            self.discard(children);
-            return self.delete(zxid, path, events);
+            return Err(ErrorCode::NotEmpty);
         }
         events.push(TreeEventKind::Deleted, path, node.acl);
         let bytes = -(node.data.len() as i64);
@@ -255,32 +243,6 @@ impl Tree {
             events.push(TreeEventKind::ChildrenChanged, above, &acl);
         }
         Ok(())
-    }
-
-    /// Returns whether `path` names a znode that the transaction `zxid` or a later one creates.
-    fn is_premature(&self, path: &str, zxid: Zxid) -> bool {
-        self.node(path).is_some_and(|node| node.czxid >= zxid)
-    }
-
-    fn child_paths(&self, path: &str) -> Vec<String> {
-        let names = self.children(path).unwrap_or_default();
-        names.iter().map(|name| path::join(path, name)).collect()
-    }
-
-    /// Removes premature znodes with their descendants. No client has seen them, so there are no
-    /// events.
-    fn discard(&mut self, mut paths: Vec<String>) {
-        while let Some(path) = paths.pop() {
-            let children = self.child_paths(&path);
-            if children.is_empty() {
-                let bytes = self.node(&path).map_or(0, |node| -(node.data.len() as i64));
-                self.remove(&path, |_| ());
-                self.count_growth(&path, Growth { count: -1, bytes });
-            } else {
-                paths.push(path);
-                paths.extend(children);
-            }
-        }
     }
 
     fn set_data(
@@ -320,14 +282,15 @@ impl Tree {
         self.delete_ephemerals(header, &self.ephemerals(header.session), events);
     }
 
-    /// Deletes each znode in `paths` that belongs to the transaction's session or is premature.
+    /// Deletes each znode in `paths` that belongs to the transaction's session.
     fn delete_ephemerals(&mut self, header: Header, paths: &[String], events: &mut Events) {
         let is_own = |node: Node<'_>| node.is_ephemeral() && node.ephemeral_owner == header.session;
         for path in paths {
-            // A fuzzy snapshot may already lack the znode. Its parent must still be updated.
-            if self.node(path).is_none_or(is_own) || self.is_premature(path, header.zxid) {
-                let _ = self.delete(header.zxid, path, events);
+            if self.node(path).is_some_and(is_own) && self.delete(header.zxid, path, events).is_ok()
+            {
+                continue;
             }
+            self.redo_expiry(header.zxid, path, events);
         }
     }
 
