@@ -12,8 +12,8 @@
 //!    zxid, with another trailer. ZooKeeper 3.9 then appends the zxid again.
 //!
 //! The reader never returns a tree whose checksum does not match, and it holds only a few chunks of
-//! znodes in memory. It verifies the digest if the digest's zxid is the one in the file name. A
-//! fuzzy snapshot has the digest of a later zxid, which cannot be verified here.
+//! znodes in memory. It verifies the digest only in keepright's snapshots. ZooKeeper's digest depends
+//! on its locale, and misses a transaction that is being applied when the snapshot ends.
 //!
 //! ZooKeeper writes the ACLs before the znodes while it keeps applying transactions, so a znode may
 //! refer to an ACL that is not in the list. Such a znode gets [`acl::deny_all`] until recovery
@@ -220,6 +220,7 @@ pub fn read_snapshot_by(
     } = read_records(input, zxid, distribute)?;
     let mut tree = tree.finish()?;
     if let Some((at, expected)) = digest_in(&appendix)
+        && is_own
         && at == zxid
         && expected != tree.digest()
     {

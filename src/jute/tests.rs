@@ -476,14 +476,17 @@ fn snapshot_with_a_wrong_digest_is_rejected() {
     let zxid = tree().last_zxid();
     assert_eq!(read_snapshot(&file[..], zxid).unwrap(), tree());
     // The checksums are valid but the data differs, as after memory corruption on the writer.
-    let mut forged = super::tests::file();
+    let mut forged = Vec::new();
+    write_snapshot(&tree(), false, &mut forged).unwrap();
     append_digest(&mut forged, zxid, tree().digest() ^ 1);
     let error_text = read_snapshot(&forged[..], zxid).unwrap_err().to_string();
     assert!(error_text.contains("digest"), "{error_text}");
-    // A fuzzy snapshot has the digest of a later zxid, which is not verified.
-    let mut fuzzy = super::tests::file();
-    append_digest(&mut fuzzy, Zxid(zxid.0 + 1), 7);
-    assert_eq!(read_snapshot(&fuzzy[..], zxid).unwrap(), tree());
+    // ZooKeeper's digest may be that of a later zxid, or of another locale.
+    for at in [zxid, Zxid(zxid.0 + 1)] {
+        let mut theirs = super::tests::file();
+        append_digest(&mut theirs, at, 7);
+        assert_eq!(read_snapshot(&theirs[..], zxid).unwrap(), tree());
+    }
 }
 
 #[test]

@@ -63,6 +63,12 @@ pub trait Codec<P: Payload>: Clone + Send + 'static {
     fn checks_digests(&self) -> bool {
         false
     }
+
+    /// Returns whether another program may have logged these digests for the correct `state`.
+    /// `starts_file` is whether the first wrong digest is in the first record of a log.
+    fn explains(&self, _state: &P::Snapshot, _: &Mismatch, _starts_file: bool) -> bool {
+        false
+    }
 }
 
 /// Applies a transaction to a state. If the transaction has a digest, returns that digest and the
@@ -81,6 +87,11 @@ pub struct Mismatch {
     pub found: u64,
     /// Whether an earlier digest matched. If so, the writer of the log computes digests as we do.
     pub some_agree: bool,
+    /// The last digest in the log.
+    pub last_written: u64,
+    /// Whether the difference between the digests arose or changed at the start of an epoch. Only
+    /// there can transactions be missing without a gap in the zxids.
+    pub may_lack_epoch: bool,
 }
 
 pub(crate) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";

@@ -185,11 +185,15 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
             for entry in history.after(replay.end.zxid) {
                 replay.step(apply, entry);
             }
-            replay.mismatch.map_or(Ok(replay.end), Err)
+            replay.mismatch.map_or(Ok(replay.end.clone()), Err)
         });
     if let Some(Err(mismatch)) = checked {
         let mut logs = layout.list_logs()?.into_iter().rev();
         let log = logs.find(|(first, _)| *first <= mismatch.zxid);
+        let starts_file = log
+            .as_ref()
+            .is_some_and(|(first, _)| *first == mismatch.zxid);
+        let is_explained = codec.explains(&replay.end.state, &mismatch, starts_file);
         let file = log.map_or_else(|| layout.logs(), |(_, path)| path);
         // A directory from ZooKeeper that starts with the empty state cannot lack earlier files. If
         // none of its digests matches, they were computed in a different way.
@@ -197,11 +201,11 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
             && metadata.disk_id == zab::DiskId::NONE
             && lineage == Lineage::default();
         let is_complete = is_imported && base == Zxid::ZERO;
-        if mismatch.some_agree || !is_complete {
+        if !is_explained && (mismatch.some_agree || !is_complete) {
             return Err(StorageError::DigestMismatch { file, mismatch });
         }
         warnings.push(format!(
-            "{}: ignoring the digests from zxid {:#x} on, because none matches the data (ZooKeeper also only warns about them)",
+            "{}: ignoring the digests from zxid {:#x} on, because ZooKeeper has computed them in another way",
             file.display(),
             mismatch.zxid.0
         ));

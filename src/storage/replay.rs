@@ -7,6 +7,7 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::format::{Apply, Mismatch};
+use types::Epoch;
 use zab::{Entry, Payload, Snapshot};
 
 /// A replay in progress.
@@ -16,11 +17,14 @@ pub(crate) struct Replay<P: Payload> {
     /// The first transaction from which all digests so far are wrong.
     pub(crate) mismatch: Option<Mismatch>,
     some_agree: bool,
+    /// The epoch of the last digest, and its difference from the digest of the state.
+    previous: (Epoch, u64),
 }
 
 impl<P: Payload> Replay<P> {
     pub(crate) fn new(snapshot: Snapshot<P::Snapshot>) -> Self {
         Self {
+            previous: (snapshot.zxid.epoch(), 0),
             end: snapshot,
             mismatch: None,
             some_agree: false,
@@ -33,16 +37,23 @@ impl<P: Payload> Replay<P> {
         let Some((written, found)) = apply(&mut self.end.state, entry) else {
             return;
         };
+        let difference = written.wrapping_sub(found);
+        let (epoch, before) =
+            std::mem::replace(&mut self.previous, (entry.zxid.epoch(), difference));
         if written == found {
             self.mismatch = None;
             self.some_agree = true;
         } else {
-            self.mismatch.get_or_insert(Mismatch {
+            let mismatch = self.mismatch.get_or_insert(Mismatch {
                 zxid: entry.zxid,
                 written,
                 found,
                 some_agree: self.some_agree,
+                last_written: written,
+                may_lack_epoch: false,
             });
+            mismatch.last_written = written;
+            mismatch.may_lack_epoch |= epoch != entry.zxid.epoch() && before != difference;
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::format::{Apply, Codec, Mismatch};
 use crate::parallel::parallel_map;
 use crate::replay::Replay;
 use service::ZooKeeper;
+use service::sessions::secret::Secret;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 use types::Zxid;
@@ -59,6 +60,23 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
     fn checks_digests(&self) -> bool {
         self.digests
     }
+
+    fn explains(&self, tree: &Tree, mismatch: &Mismatch, starts_file: bool) -> bool {
+        // ZooKeeper encodes paths in Java's default character set. These two are the common ones.
+        let mut digests = [0x7f, 0xff]
+            .into_iter()
+            .map(|last| tree.digest_in_charset(last));
+        if digests.any(|digest| digest == mismatch.last_written) {
+            return true;
+        }
+        // Only keepright leads an ensemble that has a secret.
+        if mismatch.may_lack_epoch || Secret::of(tree).is_some() {
+            return false;
+        }
+        // A ZooKeeper leader predicts the digest before it applies a transaction, and is wrong for
+        // some valid requests. If the digests of one file stop matching, no file is missing.
+        (mismatch.some_agree && !starts_file) || tree.walk().any(|(path, _)| !path.is_ascii())
+    }
 }
 
 fn apply(tree: &mut Tree, entry: &Entry<Arc<Txn>>) -> Option<(u64, u64)> {
@@ -68,7 +86,7 @@ fn apply(tree: &mut Tree, entry: &Entry<Arc<Txn>>) -> Option<(u64, u64)> {
 }
 
 /// Replays a history up to `to`. Returns the resulting state and, if the last logged digest
-/// is wrong, the first transaction from which all digests are wrong.
+/// is wrong without an explanation, the first transaction from which all digests are wrong.
 pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>, Option<Mismatch>) {
     let mut replay = Replay::<ZooKeeper>::new(history.snapshot().clone());
     for entry in history
@@ -77,5 +95,8 @@ pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>,
     {
         replay.step(apply, entry);
     }
-    (replay.end, replay.mismatch)
+    let is_explained =
+        |it: &Mismatch| ZooKeeperCodec::default().explains(&replay.end.state, it, false);
+    let mismatch = replay.mismatch.filter(|it| !is_explained(it));
+    (replay.end, mismatch)
 }

@@ -22,7 +22,12 @@ pub struct CorruptZnode(pub String);
 
 /// Returns the contribution of the znode at `path` to the digest.
 pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
-    if path.starts_with("/zookeeper/") {
+    of_encoded(path.as_bytes(), node)
+}
+
+/// Like [`of_node`], for a path in any character set.
+pub(super) fn of_encoded(path: &[u8], node: &Node<'_>) -> u32 {
+    if path.starts_with(b"/zookeeper/") {
         return 0;
     }
     let mut stat = [0; 60];
@@ -42,8 +47,8 @@ pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
         put(&count.to_be_bytes());
     }
     put(&node.ephemeral_owner.0.to_be_bytes());
-    let path = if path == "/" { "" } else { path };
-    let parts = [path.as_bytes(), &node.data, &stat];
+    let path = if path == b"/" { &[] } else { path };
+    let parts = [path, &node.data, &stat];
     if node.data.len() <= MAX_INLINE_BYTES {
         // A checksum over one short buffer takes half as long as a checksum over three.
         return pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&parts, crc32fast::hash);

@@ -199,6 +199,19 @@ impl Tree {
         self.digest
     }
 
+    /// Returns the digest as ZooKeeper computes it if Java's default character set has one byte for
+    /// each character up to `last`: 0x7f for ASCII, and 0xff for ISO 8859-1. Java replaces all other
+    /// characters of a path with `?`. This function visits every znode.
+    pub fn digest_in_charset(&self, last: u8) -> u64 {
+        let encode = |it: char| u8::try_from(it).ok().filter(|it| *it <= last);
+        let affected = self.walk().filter(|(path, _)| !path.is_ascii());
+        affected.fold(self.digest(), |sum, (path, node)| {
+            let encoded = Vec::from_iter(path.chars().map(|it| encode(it).unwrap_or(b'?')));
+            sum.wrapping_sub(digest::of_node(&path, &node).into())
+                .wrapping_add(digest::of_encoded(&encoded, &node).into())
+        })
+    }
+
     /// Iterates over the distinct ACLs of all znodes in sorted order.
     pub fn acls(&self) -> impl ExactSizeIterator<Item = &AclList> {
         self.acls.keys()
