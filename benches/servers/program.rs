@@ -65,7 +65,7 @@ impl Program {
         self
     }
 
-    /// Returns Apache ZooKeeper 3.8 or 3.9, and installs it if it is missing.
+    /// Returns a release of Apache ZooKeeper, and installs it if it is missing.
     pub fn zookeeper(version: &str) -> Result<Self, Box<dyn Error>> {
         let script = support::root().join("tests/system/harness/packages.py");
         let class_path = first_line(

@@ -95,6 +95,7 @@ tests:
     interval: 15s
     input_series:
       - {series: 'digest_mismatches_count{job="keepright", instance="a"}', values: 0x2 1x400}
+      - {series: 'zookeeper_tree_alarm{job="keepright", instance="a"}', values: 1x400}
       - {series: 'fsynctime_sum{job="keepright", instance="a"}', values: 0+3000x400}
       - {series: 'fsynctime_count{job="keepright", instance="a"}', values: 0+20x400}
       - {series: 'open_file_descriptor_count{job="keepright", instance="a"}', values: 900x400}
@@ -111,6 +112,13 @@ tests:
             exp_annotations:
               summary: a has different data than its leader and does not serve clients
               runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
+      - alertname: KeeprightDiffersFromZooKeeper
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, severity: critical}
+            exp_annotations:
+              summary: a may have different data than its ZooKeeper leader
+              runbook_url: docs/src/operators/alerts.md#keeprightdiffersfromzookeeper
       - alertname: KeeprightSlowDisk
         eval_time: 11m
         exp_alerts:

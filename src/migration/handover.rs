@@ -15,7 +15,7 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
-use crate::{Host, Input, Link, Output, Packet, Problem, start_of};
+use crate::{Host, Input, Link, Output, Packet, Problem, Replay, start_of};
 use std::sync::Arc;
 use types::quorum::ServerSet;
 use types::small::VecMap;
@@ -165,7 +165,7 @@ impl Handover {
     }
 
     /// Takes the next steps with each follower. `declines` is whether Zab must not lead.
-    pub(crate) fn review<P: Payload>(&mut self, host: &mut impl Host<P>, declines: bool) {
+    pub(crate) fn review<P: Replay>(&mut self, host: &mut impl Host<P>, declines: bool) {
         for id in self.servers().iter() {
             let synchronized = self.reaching(Stage::Synchronized);
             let Some(follower) = self.followers.get_mut(&id) else {
@@ -209,7 +209,7 @@ impl Follower {
 
     /// Sends the packets that the leader's state allows. Returns `false` if the follower cannot
     /// continue.
-    fn advance<P: Payload>(
+    fn advance<P: Replay>(
         &mut self,
         host: &mut impl Host<P>,
         id: ServerId,
@@ -237,7 +237,7 @@ impl Follower {
         {
             let history = &state.storage().history;
             if self.stage == Stage::Reported {
-                packets.push(self.choose_base(history));
+                packets.push(self.choose_base(history, broadcast.initial));
             } else if self.last < history.start() {
                 return false;
             }
@@ -269,11 +269,17 @@ impl Follower {
     }
 
     /// Returns the DIFF, TRUNC or SNAP after which the follower's history is a prefix of `history`.
-    fn choose_base<P: Payload>(&mut self, history: &History<P>) -> Packet<P> {
+    /// `initial` is the last zxid before this epoch.
+    fn choose_base<P: Replay>(&mut self, history: &History<P>, initial: Zxid) -> Packet<P> {
         let last = self.last;
         let Some(common) = history.floor(last) else {
-            self.last = history.snapshot().zxid;
-            return Packet::Snap(Arc::new(history.snapshot().clone()));
+            // The snapshot may be a fuzzy one from ZooKeeper's files. ZooKeeper's own replay can
+            // keep the data of a deleted znode, so it must receive an exact one.
+            let mut snapshot = history.snapshot().clone();
+            let entries = history.after(snapshot.zxid);
+            P::roll_forward(&mut snapshot, entries.take_while(|it| it.zxid <= initial));
+            self.last = snapshot.zxid;
+            return Packet::Snap(Arc::new(snapshot));
         };
         self.last = common;
         // A ZooKeeper server without transactions in its current epoch may report the start of that

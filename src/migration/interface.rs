@@ -4,12 +4,26 @@ use crate::packet::{Notification, Packet};
 use service::replica::Restriction;
 use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Entry, Message, Payload, State, Zab};
+use zab::{Entry, Message, Payload, Snapshot, State, Zab};
 
 /// A payload whose transactions the gateway can apply to a snapshot.
 pub trait Replay: Payload {
     /// Applies `entry` to `state`, which may already include it and some later transactions.
     fn replay(state: &mut Self::Snapshot, entry: &Entry<Self::Txn>);
+
+    /// Replays those of `entries` that follow the zxid of `snapshot`. A fuzzy snapshot becomes exact
+    /// once they include every transaction that has affected it.
+    fn roll_forward<'a>(
+        snapshot: &mut Snapshot<Self::Snapshot>,
+        entries: impl IntoIterator<Item = &'a Entry<Self::Txn>>,
+    ) {
+        for entry in entries {
+            if entry.zxid > snapshot.zxid {
+                Self::replay(&mut snapshot.state, entry);
+                snapshot.zxid = entry.zxid;
+            }
+        }
+    }
 }
 
 /// The server in which a gateway runs.
@@ -24,6 +38,8 @@ pub trait Host<P: Payload> {
     fn run(&mut self, input: Input<P>);
     /// Carries out an action on the network.
     fn emit(&mut self, output: Output<P>);
+    /// Passes transactions of a ZooKeeper leader to the [audit](crate::audit) before Zab logs them.
+    fn audit(&mut self, _: &mut [Entry<P::Txn>]) {}
 
     /// Returns whether the history includes the finalization of the migration.
     fn is_final(&self) -> bool {

@@ -333,11 +333,19 @@ impl<P: Replay> Connection<P> {
         (self.stage, self.committed) = (Stage::Receiving(base, Vec::new()), end);
     }
 
-    fn log(&mut self, host: &mut impl Host<P>, entry: Entry<P::Txn>) -> Result<(), Failure> {
-        if let Stage::Receiving(_, entries) = &mut self.stage {
-            entries.push(entry);
+    fn log(&mut self, host: &mut impl Host<P>, mut entry: Entry<P::Txn>) -> Result<(), Failure> {
+        // ZooKeeper logs a request that it cannot parse with the previous zxid, which may be the
+        // start of the epoch. Such a record is no transaction.
+        if entry.zxid.counter() == 0 {
             return Ok(());
         }
+        if let Stage::Receiving(_, entries) = &mut self.stage {
+            if entries.last().is_none_or(|last| last.zxid < entry.zxid) {
+                entries.push(entry);
+            }
+            return Ok(());
+        }
+        host.audit(std::slice::from_mut(&mut entry));
         let epoch = self.epoch;
         let zxid = entry.zxid;
         let after = last_zxid(host);
@@ -386,13 +394,8 @@ impl<P: Replay> Connection<P> {
             Base::Own(Zxid::ZERO) => (snap(Arc::default()), Zxid::ZERO),
             Base::Own(to) => (Difference::Trunc { from, to }, to),
             Base::Snapshot(mut snapshot) => {
-                let start = snapshot.zxid;
-                let included = entries.iter().filter(|it| it.zxid > start);
-                for entry in included.take_while(|it| it.zxid <= self.committed) {
-                    let snapshot = Arc::make_mut(&mut snapshot);
-                    P::replay(&mut snapshot.state, entry);
-                    snapshot.zxid = entry.zxid;
-                }
+                let included = entries.iter().take_while(|it| it.zxid <= self.committed);
+                P::roll_forward(Arc::make_mut(&mut snapshot), included);
                 let start = snapshot.zxid;
                 (snap(snapshot), start)
             }
@@ -416,6 +419,7 @@ impl<P: Replay> Connection<P> {
         if last_zxid(host) != start {
             return Err(Failure::DoesNotApply);
         }
+        host.audit(&mut entries);
         let after = start;
         self.synchronize(host, Difference::Diff { after, entries });
         let new_leader = NewLeader {

@@ -19,6 +19,7 @@
 //! | `handover` | gives the history of a keepright leader to a ZooKeeper server, and resigns |
 //! | `fence` | keeps ZooKeeper servers out once the migration is final |
 //! | `resync` | replaces a snapshot from ZooKeeper that a keepright leader's history contradicts |
+//! | [`audit`] | compares this server's tree with that of a ZooKeeper leader |
 //! | [`requests`] | translates the messages of the service for a ZooKeeper leader |
 //! | [`wire`] | encodes and decodes the bytes on the two ports |
 //!
@@ -28,6 +29,7 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
+pub mod audit;
 mod election;
 mod fence;
 mod handover;
@@ -36,6 +38,8 @@ mod learner;
 mod packet;
 pub mod requests;
 mod resync;
+#[cfg(test)]
+mod tests;
 pub mod wire;
 
 pub use interface::{Event, Host, Input, Link, Output, Problem, Replay};

@@ -83,6 +83,13 @@ pub enum WireError {
          and the same value of sslQuorum"
     )]
     Version(i64),
+    /// The peer has started its greeting with its id.
+    #[error(
+        "server {0} runs ZooKeeper 3.4 or older, but a live migration needs 3.5 to 3.9; upgrade \
+         ZooKeeper first, or use the offline import: stop all servers, and start keepright on \
+         their data directories without zookeeperPeers"
+    )]
+    OldRelease(i64),
     /// The leader has changed the members of the ensemble.
     #[error("ZooKeeper has been reconfigured; check this server's server.N lines")]
     Reconfigured,
@@ -180,6 +187,7 @@ impl Decoder {
                 skip_buffer(reader)?;
                 Ok(id)
             }
+            id @ 0..=255 => Err(WireError::OldRelease(id)),
             other => Err(WireError::Version(other)),
         })
     }

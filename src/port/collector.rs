@@ -95,6 +95,8 @@ fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.gauge("ephemerals_count", stats.ephemerals);
     out.gauge("approximate_data_size", stats.data_size);
     out.counter("digest_mismatches_count", stats.digest_mismatches);
+    let is_alarm = status.quorum.zookeeper_tree.is_some_and(|it| it.is_alarm());
+    out.gauge("zookeeper_tree_alarm", u64::from(is_alarm));
     out.gauge("global_sessions", stats.sessions);
     out.gauge("local_sessions", stats.local_sessions);
     out.counter("stale_sessions_expired", status.protocol.expired_sessions);

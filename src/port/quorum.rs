@@ -7,6 +7,7 @@
 
 use super::status::links;
 use peer::status::PeerStatus;
+use service::digest::Comparison;
 use service::quorum::{Migration, QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
@@ -36,7 +37,7 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
     let mut digest = format!("{:#x} at {:#x}", quorum.digest, quorum.applied.0);
     if let Some(mismatch) = quorum.mismatch {
         digest += &format!(", DIFFERS since {:#x}", mismatch.zxid.0);
-    } else if quorum.migration.is_some() && quorum.has_digests {
+    } else if quorum.migration.is_some() && quorum.has_digests && quorum.zookeeper_tree.is_none() {
         digest += ", agrees";
     }
     line("Digest", &digest);
@@ -45,6 +46,15 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         quorum.version, quorum.latest_version
     );
     line("Ensemble version", &version);
+    if let Some(comparison) = quorum.zookeeper_tree {
+        let state = match comparison {
+            Comparison::Agrees => "agrees".to_owned(),
+            Comparison::Pending => "not compared yet".to_owned(),
+            Comparison::DigestDiffers(zxid) => format!("digest differs at {:#x}", zxid.0),
+            Comparison::Differs(zxid) => format!("differs at {:#x}", zxid.0),
+        };
+        line("ZooKeeper's tree", &state);
+    }
     match quorum.migration {
         Some(Migration::Reversible) => line("Migration", "reversible"),
         Some(Migration::Final) => line("Migration", "final"),
@@ -169,6 +179,7 @@ mod tests {
             applied: Zxid(7),
             digest: 0xabc,
             has_digests: true,
+            zookeeper_tree: None,
             mismatch: Some(Mismatch {
                 zxid: Zxid(5),
                 own: 1,

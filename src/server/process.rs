@@ -633,6 +633,8 @@ fn status(server: &Server) -> Status {
     let replica = server.app.replica();
     let state = server.state();
     let transport = server.context.link_layer.transport();
+    let mut quorum = replica.quorum(state);
+    quorum.zookeeper_tree = server.app.zookeeper_tree();
     Status {
         flushes: server.app.io.flushes.times.clone(),
         slow_flushes: server.app.io.flushes.slow,
@@ -643,7 +645,7 @@ fn status(server: &Server) -> Status {
         protocol: server.app.io.progress.metrics().clone(),
         unsaved: server.app.io.flushes.pending(),
         stats: replica.stats(state),
-        quorum: replica.quorum(state),
+        quorum,
         epoch: state.zab().epoch().unwrap_or(Epoch(0)),
         datagrams: transport.counters,
         peers: transport.status(),

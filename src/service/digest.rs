@@ -17,6 +17,7 @@
 use crate::leader::state::Differing;
 use crate::reconfig::EnsembleStatus;
 use crate::replication::Replication;
+use crate::sessions::secret::Secret;
 use crate::state::Digests;
 pub use crate::state::Mismatch;
 use crate::{Env, PeerMsg, Service};
@@ -29,6 +30,26 @@ use znode::Txn;
 const LOG_INTERVAL_TXNS: u64 = 128;
 /// Maximum number of logged digests, as in ZooKeeper.
 const MAX_LOGGED_DIGESTS: usize = 1024;
+
+/// The state of the comparison with the tree of a ZooKeeper leader, during a migration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Comparison {
+    /// The digests or all znodes are equal.
+    Agrees,
+    /// The leader has sent no digest, and the znodes have not been compared yet.
+    Pending,
+    /// The digest of this transaction differs, and the znodes have not been compared since.
+    DigestDiffers(Zxid),
+    /// A znode differed after this transaction.
+    Differs(Zxid),
+}
+
+impl Comparison {
+    /// Returns whether there is a sign that the trees differ.
+    pub fn is_alarm(self) -> bool {
+        matches!(self, Self::DigestDiffers(_) | Self::Differs(_))
+    }
+}
 
 impl Digests {
     /// Logs the digest after `zxid` if the zxid is a multiple of the logging interval.
@@ -95,6 +116,13 @@ impl Service {
     /// Returns the number of failed digest comparisons since startup.
     pub fn mismatches(&self) -> u64 {
         self.digests.mismatches
+    }
+
+    /// Returns whether the leader may have read this transaction from ZooKeeper's files. Its digest
+    /// may then depend on a locale, or precede the end of a fuzzy snapshot. A real difference still
+    /// shows at the first transaction of the current epoch.
+    pub(crate) fn may_be_imported(&self, zxid: Zxid) -> bool {
+        zxid.epoch() < self.epoch && Secret::of(&self.tree).is_none()
     }
 
     /// Reports a mismatch to the leader. This repeats at each session tick, because messages can be

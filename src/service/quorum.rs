@@ -3,7 +3,7 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::Replica;
-use crate::digest::Mismatch;
+use crate::digest::{Comparison, Mismatch};
 use crate::replica::State;
 use types::quorum::{Membership, ServerSet};
 use types::small::VecMap;
@@ -50,6 +50,8 @@ pub struct QuorumStatus {
     pub has_digests: bool,
     /// The mismatch, if the tree differs from that of other servers.
     pub mismatch: Option<Mismatch>,
+    /// The comparison with a ZooKeeper leader's tree. The host of the gateway fills it in.
+    pub zookeeper_tree: Option<Comparison>,
     /// The active membership.
     pub membership: Membership,
     /// The proposed membership, during a reconfiguration.
@@ -157,6 +159,7 @@ impl Replica {
             digest: state.service().tree().digest(),
             has_digests: digests.next().is_some(),
             mismatch: state.service().mismatch(),
+            zookeeper_tree: None,
             migration: self.config().is_migrating.then(|| {
                 if state.is_final() {
                     Migration::Final

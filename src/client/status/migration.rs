@@ -96,7 +96,7 @@ impl MigrationStatus {
             let summary = &ensemble.summary;
             obstacles.push(format!("the ensemble is not healthy ({summary})"));
         }
-        obstacles.extend(status.servers.iter().filter_map(obstacle));
+        obstacles.extend(status.servers.iter().zip(responses).filter_map(obstacle));
         let has_voter = status.zookeeper().any(|it| it.role != Role::Observer);
         if has_voter && leader.is_some_and(|(it, _)| !is_zookeeper(it)) {
             obstacles.push("keepright is still handing the leadership to ZooKeeper".to_owned());
@@ -187,12 +187,22 @@ fn compare(server: &ServerStatus, own: &Responses, leader: Option<&Responses>) -
     if own.quor.contains("DIFFERS") {
         return Some(false);
     }
+    // ZooKeeper's digests can differ although the trees are equal.
+    if let Some(state) = zookeeper_tree(own) {
+        return (state != "not compared yet").then_some(state == "agrees");
+    }
     let own_log = digest_log(&own.hash);
     let leader_log = digest_log(&leader?.hash);
     let mut common = own_log.iter().rev();
     let latest = common.find_map(|(zxid, digest)| Some(leader_log.get(zxid)? == digest));
     let compares_itself = server.role == Role::Leader || own.quor.contains(", agrees");
     latest.or(compares_itself.then_some(true))
+}
+
+/// Returns the result of a keepright server's comparison with a ZooKeeper leader.
+fn zookeeper_tree(own: &Responses) -> Option<&str> {
+    let mut lines = own.quor.lines();
+    lines.find_map(|line| line.strip_prefix("ZooKeeper's tree: "))
 }
 
 /// Parses a response to `hash`, which lists the digest at every 128th zxid.
@@ -202,9 +212,15 @@ fn digest_log(hash: &str) -> BTreeMap<u64, &str> {
     entries.collect()
 }
 
-fn obstacle(server: &MigratingServer) -> Option<String> {
+fn obstacle((server, own): (&MigratingServer, &Responses)) -> Option<String> {
     let status = &server.status;
     let name = server.status.name();
+    if let Some(state) = zookeeper_tree(own).filter(|it| *it != "agrees") {
+        return Some(format!(
+            "{name} has not confirmed that its tree equals ZooKeeper's ({state}); if this lasts, \
+             see its log and the alert KeeprightDiffersFromZooKeeper in the book"
+        ));
+    }
     Some(if server.digests_agree == Some(false) {
         format!("the tree of {name} differs from the leader's; stop it, and reset its data")
     } else if let Some(note) = &status.note {
@@ -294,6 +310,24 @@ mod tests {
         let silent = (KEEPRIGHT.0, "Quorum: yes\nMigration: reversible\n");
         let status = status([ZOOKEEPER, silent, ZOOKEEPER], [""; 3], Step::Replace);
         assert_eq!(status.servers[1].digests_agree, None);
+    }
+
+    #[test]
+    fn comparison_of_the_trees_overrides_the_digests() {
+        for (state, agrees) in [
+            ("agrees", Some(true)),
+            ("not compared yet", None),
+            ("digest differs at 0x2", Some(false)),
+            ("differs at 0x2", Some(false)),
+        ] {
+            let quor = format!("ZooKeeper's tree: {state}\n{}", KEEPRIGHT.1);
+            for (other, step) in [(ZOOKEEPER, Step::Replace), (KEEPRIGHT, Step::Finalize)] {
+                let servers = [other, (KEEPRIGHT.0, &quor), other];
+                let status = status(servers, ["80: 1\n", "80: 2\n", ""], step);
+                assert_eq!(status.servers[1].digests_agree, agrees);
+                assert_eq!(status.obstacles.is_empty(), state == "agrees", "{status:?}");
+            }
+        }
     }
 
     #[test]

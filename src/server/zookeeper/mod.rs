@@ -5,18 +5,23 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
+mod comparison;
 pub(crate) mod ports;
 mod secure;
 
 use crate::application::{App, Io};
+use migration::audit::Audit;
 use migration::requests::Translator;
 use migration::{Event, Gateway, Host, Link, Notification, Output, Packet};
 use runtime::{Application, Context};
+use service::digest::Comparison;
 use service::replica::Timer;
 use service::{Input, PeerMsg, ZooKeeper};
-use types::ServerId;
+use std::sync::Arc;
 use types::version::Build;
-use zab::{Contact, Message, PeerState, State, Zab};
+use types::{Epoch, ServerId};
+use zab::{Contact, Entry, Message, PeerState, State, Zab};
+use znode::Txn;
 
 /// An action on the connections to ZooKeeper servers.
 #[derive(Debug)]
@@ -37,6 +42,7 @@ pub enum Action {
 #[derive(Default)]
 pub(crate) struct Migration {
     gateway: Gateway<ZooKeeper>,
+    audit: Audit,
     translator: Translator,
 }
 
@@ -45,6 +51,7 @@ struct Server<'a, S: Io> {
     app: &'a mut App<S>,
     context: &'a mut Context<App<S>>,
     translator: &'a mut Translator,
+    audit: &'a mut Audit,
 }
 
 impl<S: Io> App<S> {
@@ -58,12 +65,27 @@ impl<S: Io> App<S> {
     pub(crate) fn review_migration(&mut self, context: &mut Context<Self>) {
         self.with_gateway(context, |gateway, host| {
             gateway.review(host);
+            if gateway.leader().is_none() && host.state().serving() {
+                host.audit.release();
+            }
             while let Some((peer, message)) = host.app.for_zookeeper.pop_front() {
                 if gateway.leader() == Some(peer) {
                     host.forward(peer, message);
                 }
             }
         });
+    }
+
+    /// Returns the ZooKeeper leader that this server is up to date with, and its epoch.
+    fn zookeeper_leader(&self) -> Option<(ServerId, Epoch)> {
+        let leader = self.migration.as_ref()?.gateway.leader();
+        leader.zip(self.state().zab().epoch())
+    }
+
+    /// Returns whether this server's tree is known to equal that of a ZooKeeper leader.
+    pub(crate) fn zookeeper_tree(&self) -> Option<Comparison> {
+        let epoch = self.zookeeper_leader().map(|(_, epoch)| epoch);
+        self.migration.as_ref()?.audit.status(epoch)
     }
 
     fn with_gateway(
@@ -78,6 +100,7 @@ impl<S: Io> App<S> {
             app: self,
             context,
             translator: &mut migration.translator,
+            audit: &mut migration.audit,
         };
         run(&mut migration.gateway, &mut host);
         self.zookeeper_servers = migration.gateway.zookeeper_servers();
@@ -113,6 +136,12 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
 
     fn is_final(&self) -> bool {
         self.app.state().is_final()
+    }
+
+    fn audit(&mut self, entries: &mut [Entry<Arc<Txn>>]) {
+        let state = self.app.state();
+        let history = &state.zab().storage().history;
+        self.audit.on_entries(history, state.service(), entries);
     }
 
     fn run(&mut self, input: migration::Input<ZooKeeper>) {

@@ -37,7 +37,7 @@ const MAX_CALLERS: usize = 64;
 /// The maximum number of bytes that such a caller may send.
 const MAX_INTRODUCTION_BYTES: u64 = 4 << 10;
 /// The number of bytes that a connection reads, and the event loop then handles, at a time.
-const READ_BYTES: usize = 128 << 10;
+pub(super) const READ_BYTES: usize = 128 << 10;
 
 /// Identifies a connection's purpose. A server has at most one connection for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,12 +67,12 @@ impl Drop for Connection {
 }
 
 /// What all tasks share.
-struct Context {
+pub(super) struct Context {
     me: ServerId,
     members: Members,
-    security: Security,
+    pub(super) security: Security,
     /// The silence after which a connection to a quorum port ends (initLimit).
-    read_timeout: Duration,
+    pub(super) read_timeout: Duration,
     queue: mpsc::UnboundedSender<Control>,
     /// The accepted connections that wait for the event loop.
     accepted: RefCell<Vec<Accepted>>,
@@ -118,6 +118,7 @@ impl Ports {
             let listener = listener.map_err(|error| RunError::ZooKeeperPort(own, error))?;
             spawn_local(Rc::clone(&context).listen(listener, is_election));
         }
+        spawn_local(super::comparison::run(Rc::clone(&context)));
         let polling = Rc::clone(&context);
         spawn_local(async move {
             loop {
@@ -213,7 +214,7 @@ fn adopt_callers(server: &mut Server) {
 }
 
 impl Context {
-    fn address(&self, id: ServerId, is_election: bool) -> io::Result<Endpoint> {
+    pub(super) fn address(&self, id: ServerId, is_election: bool) -> io::Result<Endpoint> {
         let line = self.members.servers().get(&id);
         let line = line.ok_or_else(|| io::Error::other(format!("server {id} is not a member")))?;
         let mut address = line.peer().clone();
@@ -224,7 +225,7 @@ impl Context {
     }
 
     /// Runs `function` on the event loop, and waits for it. That limits the data in the queue.
-    async fn call(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
+    pub(super) async fn call(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
         let (done, finished) = oneshot::channel::<()>();
         let task = move |server: &mut Server| {
             server.update_clock();
@@ -425,7 +426,7 @@ fn is_open(server: &mut Server, key: Key, serial: u64) -> bool {
     (ports(server).connections.get(&key)).is_some_and(|it| it.serial == serial)
 }
 
-async fn read(
+pub(super) async fn read(
     reader: &mut (impl AsyncRead + Unpin),
     decoder: &mut Decoder,
     buffer: &mut [u8],
@@ -457,11 +458,14 @@ async fn write(
     Ok(())
 }
 
-async fn limit<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+pub(super) async fn limit<T>(
+    time: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
     timeout(time, work).await?
 }
 
-fn malformed(error: WireError) -> io::Error {
+pub(super) fn malformed(error: WireError) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 

@@ -56,7 +56,9 @@ impl Service {
         if env.config.digests {
             let own = self.tree.digest();
             self.digests.log(zxid, own);
-            self.digests.compare(zxid, txn, own);
+            if txn.digest == Some(own) || !self.may_be_imported(zxid) {
+                self.digests.compare(zxid, txn, own);
+            }
             // A learner also applies transactions while it catches up outside a serving period.
             if (self.is_read_only() || self.is_holding()) && self.mismatch().is_some() {
                 self.end(env);

@@ -308,3 +308,26 @@ fn outvoting_needs_a_majority_of_synchronized_servers() {
         assert_eq!(differing.are_most(ensemble), are_most, "{differ} of {all}");
     }
 }
+
+#[test]
+fn digest_from_the_files_of_zookeeper_is_not_compared() {
+    let mut harness = Harness::new(2);
+    let txn = |body, digest| Txn {
+        digest,
+        ..crate::payload::internal_txn(0, body)
+    };
+    for (epoch, has_secret, is_compared) in [(1, false, false), (1, true, true), (2, false, true)] {
+        let mut tree = Tree::default();
+        if has_secret {
+            let body = crate::sessions::secret::creation(&tree, &[7; 32]).unwrap();
+            tree.apply(Zxid(1), &txn(body, None)).outcome.unwrap();
+        }
+        let wrong = txn(znode::TxnBody::Error(None), Some(7));
+        harness.at(2, |service, env| {
+            *service = Service::new(tree, Zxid(1));
+            service.epoch = Epoch(2);
+            service.apply(env, Zxid::new(Epoch(epoch), 1), &wrong);
+        });
+        assert_eq!(harness.service(2).mismatch().is_some(), is_compared);
+    }
+}

@@ -1,0 +1,149 @@
+//! Downloads the tree of a ZooKeeper leader and compares it with this server's, whenever the
+//! [audit](migration::audit) has no evidence that they are equal.
+//!
+//! Spec: `spec/server/migration.md`.
+
+use super::ports::{Context, READ_BYTES, limit, malformed, read};
+use crate::process::Server;
+use migration::audit::{self, Download, Progress};
+use migration::wire::{self, Decoder, Frame};
+use service::digest::Comparison;
+use std::io;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use types::{Epoch, ServerId};
+use zab::Snapshot;
+use znode::Tree;
+
+/// The interval at which the task checks whether a comparison is needed.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause after a comparison, as a multiple of its duration. It limits the load on the leader.
+const PAUSE_FACTOR: u32 = 10;
+/// The limits of an additional pause, which doubles while the comparisons do not succeed.
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
+
+/// Runs the comparisons of one server, one at a time.
+pub(super) async fn run(context: Rc<Context>) {
+    let mut previous = None;
+    let mut backoff = MIN_BACKOFF;
+    let mut not_before = Instant::now();
+    let query = |it: &mut Server| it.app.zookeeper_leader().zip(it.app.zookeeper_tree());
+    while let Ok(found) = ask(&context, query).await {
+        if let Some(((leader, epoch), comparison)) = found {
+            if previous.replace(epoch) != Some(epoch) {
+                // The first digest of a new leader may arrive before the next check.
+                backoff = MIN_BACKOFF;
+                not_before = Instant::now();
+            } else if comparison != Comparison::Agrees && not_before <= Instant::now() {
+                if let Comparison::DigestDiffers(zxid) = comparison {
+                    let zxid = format!("{:#x}", zxid.0);
+                    tracing::warn!(%leader, %zxid, "digest differs from ZooKeeper's; comparing the trees");
+                }
+                let begin = Instant::now();
+                let is_equal = compare(&context, leader, epoch)
+                    .await
+                    .unwrap_or_else(|error| {
+                        tracing::warn!(%leader, %error, "cannot compare the tree with ZooKeeper's");
+                        false
+                    });
+                backoff = if is_equal {
+                    MIN_BACKOFF
+                } else {
+                    MAX_BACKOFF.min(2 * backoff)
+                };
+                not_before = Instant::now() + PAUSE_FACTOR * begin.elapsed() + backoff;
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Compares the trees once, reports the result to the audit, and returns whether they are equal.
+async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Result<bool> {
+    let theirs = download(context, leader, epoch).await?;
+    let zxid = theirs.zxid;
+    let query = move |server: &mut Server| {
+        let history = &server.state().zab().storage().history;
+        let own = audit::latest_tree(history, server.state().service());
+        (server.app.zookeeper_leader() == Some((leader, epoch))).then(|| (history.clone(), own))
+    };
+    let (history, own) = loop {
+        let found = ask(context, query).await?;
+        let (history, own) = found.ok_or_else(|| io::Error::other("the leader has changed"))?;
+        if history.start() > zxid {
+            return Err(io::Error::other("the log was compacted meanwhile"));
+        }
+        // No transaction has the zxid of the start of an epoch.
+        if history.last_zxid() >= zxid || zxid.counter() == 0 {
+            break (history, own);
+        }
+        sleep(CHECK_INTERVAL).await;
+    };
+    let result = spawn_blocking(move || audit::compare(&history, own, theirs)).await?;
+    match &result {
+        Ok(()) => tracing::info!(%leader, "data tree equals ZooKeeper's"),
+        Err(difference) => tracing::error!(
+            %leader,
+            %difference,
+            hint = "read the znode on each server, and reset the data of those that are wrong",
+            "data tree differs from ZooKeeper's; do not continue the migration"
+        ),
+    }
+    let is_equal = result.is_ok();
+    let report = move |server: &mut Server| {
+        if let Some(migration) = &mut server.app.migration {
+            migration.audit.on_compared(epoch, zxid, is_equal);
+        }
+    };
+    context.call(report).await;
+    Ok(is_equal)
+}
+
+async fn download(context: &Context, leader: ServerId, epoch: Epoch) -> io::Result<Snapshot<Tree>> {
+    let address = context.address(leader, false)?;
+    let mut stream = limit(context.read_timeout, context.security.connect(&address)).await?;
+    let mut decoder = Decoder::default();
+    let mut buffer = vec![0; READ_BYTES];
+    let (mut download, first) = Download::new(epoch);
+    let mut progress = Progress::Send(first);
+    loop {
+        match progress {
+            Progress::Wait => {}
+            Progress::Send(packet) => {
+                stream.write_all(&wire::packet(&packet)).await?;
+                stream.flush().await?;
+            }
+            Progress::Done(tree) => return Ok(*tree),
+            Progress::Failed => return Err(io::Error::other("the leader has sent no snapshot")),
+        }
+        progress = match decoder.frame(true).map_err(malformed)? {
+            Some(Frame::Packet(packet)) => download.on_packet(packet),
+            Some(Frame::Snapshot(it)) => {
+                download.on_packet(spawn_blocking(|| it.decode()).await?.map_err(malformed)?)
+            }
+            Some(Frame::Ignored) => Progress::Wait,
+            None => {
+                // The event loop shares this thread, and must run between two reads.
+                tokio::task::yield_now().await;
+                let more = read(&mut stream, &mut decoder, &mut buffer);
+                limit(context.read_timeout, more).await?;
+                Progress::Wait
+            }
+        };
+    }
+}
+
+/// Returns the result of `query`, which runs on the event loop. Fails if the server stops.
+async fn ask<T: Send + 'static>(
+    context: &Context,
+    query: impl FnOnce(&mut Server) -> T + Send + 'static,
+) -> io::Result<T> {
+    let (sender, receiver) = oneshot::channel();
+    context.call(|it| drop(sender.send(query(it)))).await;
+    receiver.await.map_err(io::Error::other)
+}
