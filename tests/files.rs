@@ -137,13 +137,13 @@ fn fsck_reports_every_corrupt_file_with_offset_and_fix() {
     assert_eq!(code, 1, "{out}");
     let log = log.display();
     assert!(out.contains(&format!(
-        "{log}: CORRUPT at offset 16: the record is invalid"
+        "{log}: CORRUPT at offset 16: the checksum does not match"
     )));
-    assert!(out.contains(&format!("`truncate -s 16 {log}`")));
+    assert!(out.contains("transactions are missing: zxid 0x100000004."));
     assert!(out.contains(&format!("{}: CORRUPT: ", snapshot.display())));
     assert!(out.contains("currentEpoch: CORRUPT: "));
     assert!(out.contains("log.9.tmp: was left by an interrupted write"));
-    assert!(out.contains("A SERVER CANNOT START FROM THIS DIRECTORY: "));
+    assert!(out.contains("A SERVER CANNOT START FROM THIS DIRECTORY ALONE: "));
     assert_eq!(out.matches("to repair: ").count(), 3);
 }
 

@@ -27,7 +27,7 @@ from which session passwords are derived.
 
 Exit codes:
   0  everything was printed
-  1  a file is corrupt; the records before the corruption were printed
+  1  a file is corrupt; the intact records were printed
   2  the directory could not be read
 
 Examples:
@@ -113,6 +113,9 @@ pub fn fsck(directory: &Directory) -> anyhow::Result<ExitCode> {
     }
     match &report.start {
         Ok(found) => outln!("a server can start from this directory: {found}"),
+        Err(error @ StorageError::Incomplete { .. }) => {
+            outln!("A SERVER CANNOT START FROM THIS DIRECTORY ALONE: {error}");
+        }
         Err(error) => outln!("A SERVER CANNOT START FROM THIS DIRECTORY: {error}"),
     }
     Ok(if report.is_valid() { 0 } else { EXIT_CORRUPT }.into())

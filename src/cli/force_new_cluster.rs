@@ -13,6 +13,9 @@ pub const HELP: &str = "\
 Use this command if a majority of the servers is permanently lost, or to start copies of the data as
 a separate ensemble. WRITES THAT THIS SERVER DID NOT RECEIVE ARE LOST.
 
+Also use it if no server has an intact copy of a transaction. The new history then ends before the
+first transaction that this server lacks, so choose the server on which that is the latest.
+
   1. Stop all servers. Choose the one with the newest data: `keepright fsck` shows the current epoch
      and the last zxid. Compare the epochs first.
   2. List the new members in its configuration file. It may be the only member.
@@ -96,6 +99,14 @@ fn describe(config: &Config, forced: &ForcedEnsemble) {
         summary.last.0,
         forced.old().current_epoch
     );
+    if let Some(damage) = &forced.old().damage {
+        let intact: usize = damage.runs.iter().map(|run| run.entries.len()).sum();
+        outln!(
+            "Its files are damaged, and lack zxid {}. The {intact} intact transactions after the \
+             first gap are discarded too. If other servers may have a copy, start them instead.",
+            Vec::from_iter(forced.old().gaps().iter().map(ToString::to_string)).join(", ")
+        );
+    }
     match &config.members {
         None => outln!(
             "It will be a standalone server with {} znodes.",

@@ -305,6 +305,8 @@ pub enum Received<M: Wire> {
     Transfer(Box<Transfer<M>>),
     /// A frame that cannot be decoded, or that is out of place.
     Invalid,
+    /// A transfer with a corrupt snapshot, which the service has rejected and reported.
+    Rejected,
 }
 
 /// The received parts of a transfer: its outline, its snapshot and its transactions.
@@ -316,7 +318,7 @@ impl<M: Wire> Received<M> {
         match self {
             Self::Message(message) => Some(message),
             Self::Transfer(it) => with_content(it.0, M::finish(it.1), it.2),
-            Self::Invalid => None,
+            Self::Invalid | Self::Rejected => None,
         }
     }
 }
@@ -331,6 +333,8 @@ pub struct Decoder {
     transfer: Option<(Vec<u8>, Box<dyn Any + Send>)>,
     /// The first frame of the last complete transfer.
     previous: Vec<u8>,
+    /// Whether the remaining frames of a rejected transfer are being skipped.
+    is_skipping: bool,
 }
 
 impl Decoder {
@@ -370,11 +374,20 @@ impl Decoder {
         match postcard::from_bytes::<Frame<M, M::Head, M::Body, Logged<M>>>(frame).ok()? {
             Frame::Message(message) => deliver(Received::Message(message)),
             Frame::Begin(outline, last_zxid) => {
+                self.is_skipping = false;
                 let transfer = Transfer(outline, M::begin(last_zxid), Vec::new());
                 self.transfer = Some((frame.to_vec(), Box::new(transfer)));
             }
+            Frame::Head(_) | Frame::Body(_) | Frame::Entry(_) if self.is_skipping => {}
+            Frame::End if self.is_skipping => self.is_skipping = false,
             Frame::Head(head) => M::add_head(&mut self.transfer::<M>()?.1, head),
-            Frame::Body(body) => M::add_body(&mut self.transfer::<M>()?.1, body)?,
+            Frame::Body(body) => {
+                if M::add_body(&mut self.transfer::<M>()?.1, body).is_none() {
+                    self.transfer = None;
+                    self.is_skipping = true;
+                    deliver(Received::Rejected);
+                }
+            }
             Frame::Entry(entry) => self.transfer::<M>()?.2.push(entry),
             Frame::End => {
                 let (first_frame, transfer) = self.transfer.take()?;

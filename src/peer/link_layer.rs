@@ -139,8 +139,10 @@ impl<M: Wire> LinkLayer<M> {
     pub fn take_message(&mut self) -> Option<(ServerId, M)> {
         loop {
             let (peer, received) = self.arrived.pop_front()?;
+            let is_rejected = matches!(received, Received::Rejected);
             match received.finish() {
                 Some(message) => return Some((peer, message.into_latest())),
+                None if is_rejected => {}
                 None => self.undecodable += 1,
             }
         }

@@ -12,7 +12,7 @@ use service::quorum::{Migration, QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::{DiskHealth, DiskState, Search};
+use zab::{DiskHealth, DiskState, Gap, Search};
 
 const NEW_DISK: &str = "empty; counts toward a quorum only if no server has data";
 const STALLED_DISK: &str = "stalled; a write to it has not completed in time";
@@ -73,6 +73,19 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
             line(group, &all.collect::<Vec<_>>().join(", "));
         }
         line(observers, &list(&membership.observers));
+    }
+    if !quorum.lost.is_empty() {
+        let lost = Gap::list(&quorum.lost);
+        line(
+            "Disk",
+            &format!("damaged; no server has an intact copy of zxid {lost}"),
+        );
+    } else if !quorum.missing.is_empty() {
+        let missing = Gap::list(&quorum.missing);
+        line(
+            "Disk",
+            &format!("damaged; waits for a copy of zxid {missing}"),
+        );
     }
     if quorum.disk_health == DiskHealth::Stalled {
         line("Disk", STALLED_DISK);
@@ -174,6 +187,8 @@ mod tests {
             committed: Zxid::ZERO,
             diverged: Default::default(),
             disk_state: DiskState::Intact,
+            missing: Vec::new(),
+            lost: Vec::new(),
             disk_health: DiskHealth::Stalled,
             search: None,
             applied: Zxid(7),

@@ -143,7 +143,9 @@ fn on_datagrams(event_loop: &mut EventLoop<impl Process>) {
     if undecodable > 0 {
         tracing::warn!(
             count = undecodable,
-            "cannot decode peer messages; check that all servers run the same version"
+            hint =
+                "read the logs of the other servers: the sender of a corrupt snapshot reports it",
+            "discarded peer messages that are malformed or fail verification"
         );
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskHealth, DiskState, Payload, PeerSummary, Search, State, Zab};
+use zab::{DiskHealth, DiskState, Gap, Payload, PeerSummary, Search, State, Zab};
 
 /// The interval between two examinations of the server.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -155,7 +155,8 @@ impl Obstacle {
     /// Returns the first cause that applies. Any sign that the ensemble lives elsewhere comes first,
     /// because `force-new-cluster` would then be harmful advice.
     fn find<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>, links: &Links) -> Self {
-        Self::of_this_server(state, links)
+        Self::of_damage(me, zab, state)
+            .or_else(|| Self::of_this_server(state, links))
             .or_else(|| Self::of_existing_leader(me, zab, state, links))
             .or_else(|| Self::of_membership(me, zab, state))
             .or_else(|| Self::of_quorum(me, zab, state, links))
@@ -166,6 +167,28 @@ impl Obstacle {
                      of the other voters",
                 )
             })
+    }
+
+    fn of_damage<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>) -> Option<Self> {
+        let gaps = Some(state.repair()?.gaps()).filter(|gaps| !gaps.is_empty())?;
+        Some(match zab.lost(me, state) {
+            Some(lost) => Self::new(
+                format!(
+                    "transactions are lost: no server has an intact copy of zxid {}",
+                    Gap::list(&lost)
+                ),
+                "restore a damaged file from a backup; or, to accept the loss, stop all servers \
+                 and run `keepright force-new-cluster --config zoo.cfg` on the one whose first \
+                 missing zxid in `keepright fsck` is the highest",
+            ),
+            None => Self::new(
+                format!(
+                    "the history of this server is damaged, and lacks zxid {}",
+                    Gap::list(&gaps)
+                ),
+                "start all other servers, even damaged ones, and do not remove any of their files",
+            ),
+        })
     }
 
     fn of_this_server<P: Payload>(state: &State<P>, links: &Links) -> Option<Self> {
@@ -301,6 +324,14 @@ impl Obstacle {
         usable = usable.difference(&diverged);
         if !config.is_quorum(&usable) {
             return Some(Self::diverged(&diverged));
+        }
+        let damaged = state.damaged_peers().intersection(&usable);
+        usable = usable.difference(&damaged);
+        if !config.is_quorum(&usable) {
+            return Some(Self::new(
+                format!("the histories of servers {} are damaged", list(&damaged)),
+                "start all other servers; `keepright status` shows the missing transactions",
+            ));
         }
         let ignoring = zab.peers_that_ignore(me, state).intersection(&usable);
         if config.votes(me) && !config.is_quorum(&usable.difference(&ignoring)) {

@@ -26,4 +26,5 @@ pub mod version;
 mod zookeeper;
 
 pub use process::{RunError, run};
+pub use recovery::on_damage;
 pub use zookeeper::Action;

@@ -11,7 +11,7 @@ use service::ZooKeeper;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use storage::{ExaminedDir, Layout, LoadStats, LogWriter, StorageError, ZooKeeperCodec};
+use storage::{ExaminedDir, Layout, LoadStats, LogWriter, OnDamage, StorageError, ZooKeeperCodec};
 use tokio::sync::mpsc::UnboundedSender;
 use zab::{DiskState, History, Snapshot, Storage};
 use znode::Tree;
@@ -66,17 +66,31 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     })
 }
 
+/// Returns whether a server with this configuration can fetch missing transactions from its peers.
+/// ZooKeeper servers do not respond to such requests.
+pub fn on_damage(config: &Config) -> OnDamage {
+    let has_peers = config
+        .members
+        .as_ref()
+        .is_some_and(|it| it.servers().len() > 1 || config.service.reconfig);
+    if has_peers && !config.service.is_migrating {
+        OnDamage::Repair
+    } else {
+        OnDamage::Fail
+    }
+}
+
 impl Examined {
     /// Locks and recovers the data directory. Call this only after all ports are bound.
     pub(crate) fn recover(self, config: &Config) -> Result<Recovered, StorageError> {
         drop(self.history);
         let begin = Instant::now();
         let (mut dir, reading) = match self.source {
-            Source::Directory(dir, reading) => (dir.open()?, reading),
+            Source::Directory(dir, reading) => (dir.open_with(on_damage(config))?, reading),
             Source::Memory(memory) => return Ok(memory.recover(config)),
         };
         let opened = reading + begin.elapsed();
-        if let Some(files) = &self.files {
+        if let (Some(files), None) = (&self.files, &dir.storage().damage) {
             files.write_record(&dir.storage().history);
         }
         for note in dir.warnings() {

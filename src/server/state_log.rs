@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tracing::field::display;
 use types::quorum::ServerSet;
 use types::{Epoch, ServerId};
-use zab::{Divergence, ElectionReason, EnsembleId, Role, Search, StepOutcome};
+use zab::{Divergence, ElectionReason, EnsembleId, Gap, Role, Search, StepOutcome};
 
 /// Remembers what has been logged, so that only changes produce new lines.
 #[derive(Default)]
@@ -26,6 +26,7 @@ pub struct StateLogger {
     mismatch: Option<Mismatch>,
     read_only: bool,
     disk_is_stalled: bool,
+    is_damaged: bool,
 }
 
 /// The part of the protocol state whose changes are logged.
@@ -92,6 +93,7 @@ impl StateLogger {
         self.log_mismatch(state);
         self.log_divergence(state);
         self.log_disk(state);
+        self.log_repair(state);
         let was_read_only = std::mem::replace(&mut self.read_only, state.service().is_read_only());
         if self.read_only && !was_read_only {
             // Scripts search for this line, which is ZooKeeper's.
@@ -181,6 +183,25 @@ impl StateLogger {
             ),
             (true, false) => tracing::info!("disk is no longer stalled"),
             (false, false) | (true, true) => {}
+        }
+    }
+
+    /// Logs the start and the end of a repair.
+    fn log_repair(&mut self, state: &State) {
+        let repair = state.zab().repair();
+        match (
+            std::mem::replace(&mut self.is_damaged, repair.is_some()),
+            repair,
+        ) {
+            (false, Some(repair)) => tracing::warn!(
+                missing = Gap::list(&repair.gaps()),
+                "history is damaged; fetching the missing transactions from peers"
+            ),
+            (true, None) => tracing::info!(
+                hint = "check the disk of this server",
+                "repaired history is durable"
+            ),
+            (false, None) | (true, Some(_)) => {}
         }
     }
 

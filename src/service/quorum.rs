@@ -9,7 +9,7 @@ use types::quorum::{Membership, ServerSet};
 use types::small::VecMap;
 use types::version::EnsembleVersion;
 use types::{Epoch, ServerId, Zxid};
-use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Role, Search};
+use zab::{DiskHealth, DiskState, Divergence, EnsembleId, Gap, Role, Search};
 
 /// The number of transactions that are searched for a digest. ZooKeeper logs none for a failed
 /// request.
@@ -38,6 +38,10 @@ pub struct QuorumStatus {
     pub diverged: VecMap<ServerId, Divergence>,
     /// Whether this server's disk is intact. If not, the server does not count toward a quorum yet.
     pub disk_state: DiskState,
+    /// The transactions that this server must fetch from its peers, because its files are damaged.
+    pub missing: Vec<Gap>,
+    /// The missing transactions of which no server has a copy.
+    pub lost: Vec<Gap>,
     /// How quickly the disk completes saves.
     pub disk_health: DiskHealth,
     /// The search for an existing ensemble, until this server has joined one.
@@ -153,6 +157,8 @@ impl Replica {
             committed: zab.committed(),
             diverged: diverged.collect(),
             disk_state: zab.storage().disk_state,
+            missing: zab.repair().map(|it| it.gaps()).unwrap_or_default(),
+            lost: self.zab().lost(self.config().sid, zab).unwrap_or_default(),
             disk_health: zab.disk_health,
             search: zab.search(),
             applied: state.service().applied(),

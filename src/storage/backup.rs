@@ -21,14 +21,16 @@ use crate::completeness::{Outline, oldest_state, outline};
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::examined_dir::ExaminedDir;
-use crate::format::{Codec, scan};
+use crate::format::HEADER;
 use crate::layout::Layout;
+use crate::log_reader::{LogReader, Part};
 use crate::manifest;
 pub use crate::manifest::Manifest;
 use crate::metadata;
 use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
 use crate::purge_lock::PurgeLock;
-use crate::recovery::{Recovered, examine, pending_replacement};
+use crate::recovery::{Recovered, examine_complete};
+use crate::replacement::pending_replacement;
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
@@ -245,16 +247,20 @@ impl Files {
         }
         let mut has_end = manifest.zxid == snapshot;
         let mut missing = outline.history.after(base).peekable();
-        for (_, path) in &current.logs {
-            // A log may end in an incomplete write.
-            let bytes = fs::read(path)?;
-            let valid = scan(&bytes);
-            add(path, valid.end as u64, &mut &bytes[..])?;
-            for record in valid.records {
-                let entry = Outline.decode_entry(&bytes[record])?;
-                has_end |= entry.zxid == manifest.zxid;
-                missing.next_if_eq(&&entry);
+        let bounds = metadata::log_bounds(layout);
+        for (index, (_, path)) in current.logs.iter().enumerate() {
+            // Only valid records are copied, because a log may end in an incomplete write.
+            let bounds = bounds.of_log(&current.logs, index);
+            let mut log = LogReader::open(path, &Outline, bounds).map_err(io::Error::other)?;
+            let mut bytes = HEADER.to_vec();
+            while let Some(part) = log.next().map_err(io::Error::other)? {
+                if let Part::Record(record, entry) = part {
+                    bytes.extend_from_slice(log.bytes(record));
+                    has_end |= entry.zxid == manifest.zxid;
+                    missing.next_if_eq(&&entry);
+                }
             }
+            add(path, bytes.len() as u64, &mut &bytes[..])?;
         }
         if self.have_changed(layout).map_err(io::Error::other)? {
             return Err(io::Error::other("the data directory has changed"));
@@ -282,7 +288,7 @@ pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
 
 /// Loads the data as a server would.
 fn load(layout: &Layout) -> Result<Recovered<ZooKeeper>, StorageError> {
-    examine(layout, &ZooKeeperCodec::default())
+    examine_complete(layout, &ZooKeeperCodec::default())
 }
 
 /// Loads an unpacked archive, and compares it with its manifest.

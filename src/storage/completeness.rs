@@ -6,9 +6,11 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
-use crate::format::{Codec, Tail};
+use crate::format::Codec;
 use crate::layout::Layout;
-use crate::recovery::{examine, follows, read_log};
+use crate::log_reader::{Bounds, LogReader, Part};
+use crate::recovery::examine_complete;
+use crate::sequence::follows;
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{pairing, snapshots};
 use std::io::{self, ErrorKind, Read, Write};
@@ -64,7 +66,7 @@ impl Codec<Self> for Outline {
 /// been durable before the call.
 pub(crate) fn outline(layout: &Layout) -> Result<Storage<Outline>, StorageError> {
     pairing::examine(layout)?;
-    Ok(examine(layout, &Outline)?.storage)
+    Ok(examine_complete(layout, &Outline)?.storage)
 }
 
 /// Returns the oldest zxid from which every state can be restored.
@@ -83,15 +85,16 @@ pub(crate) fn oldest_state(
     let mut end = Zxid::ZERO;
     let logs = layout.list_logs()?;
     for (_, path) in logs.iter().filter(|(first, _)| *first <= newest) {
-        let log = read_log(path, &Outline, None)?;
-        for zxid in log.entries.iter().map(|(_, entry)| entry.zxid) {
-            if end < zxid && zxid <= newest {
-                start = start.filter(|_| is_next(end, zxid)).or(Some(zxid));
-                end = zxid;
+        let mut log = LogReader::open(path, &Outline, Bounds::default())?;
+        while let Some(part) = log.next()? {
+            match part {
+                Part::Record(_, Entry { zxid, .. }) if end < zxid && zxid <= newest => {
+                    start = start.filter(|_| is_next(end, zxid)).or(Some(zxid));
+                    end = zxid;
+                }
+                Part::Corrupt { .. } if end < newest => start = None,
+                Part::Record(..) | Part::Torn { .. } | Part::Corrupt { .. } => {}
             }
-        }
-        if matches!(log.scan.tail, Tail::Corrupt(_)) && end < newest {
-            start = None;
         }
     }
     // ZooKeeper may name a snapshot after the start of an epoch, which is not a transaction.

@@ -5,7 +5,7 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::metadata::{Metadata, MetadataFile};
-use crate::recovery::{self, LoadStats, Recovered};
+use crate::recovery::{self, LoadStats, OnDamage, Recovered};
 use crate::store::Store;
 use crate::{files, pairing, purge};
 use std::fs::{self, File};
@@ -30,14 +30,14 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     /// them through [`ExaminedDir`](crate::ExaminedDir).
     ///
     /// # Errors
-    /// Fails if another server holds the lock, if a file is missing or corrupt, or if a file system
+    /// Fails if another server holds the lock, if transactions are missing, or if a file system
     /// call fails. A torn write at the end of the log is not an error.
     pub fn open(layout: Layout, codec: C) -> Result<Self, StorageError> {
         Self::open_on(layout, codec, Disk::default())
     }
 
     pub(crate) fn open_on(layout: Layout, codec: C, disk: Disk) -> Result<Self, StorageError> {
-        Self::open_with(layout, codec, disk, None)
+        Self::open_with(layout, codec, disk, None, OnDamage::Fail)
     }
 
     /// Opens the directories. `examined` is their content, if it has already been read.
@@ -46,6 +46,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         codec: C,
         mut disk: Disk,
         examined: Option<Recovered<P>>,
+        on_damage: OnDamage,
     ) -> Result<Self, StorageError> {
         for dir in layout.dirs() {
             disk.create_dir(&dir)?;
@@ -54,7 +55,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         disk.pin_dirs(&layout.dirs())?;
         let recover = |examined| {
             pairing::examine(&layout)?;
-            recovery::recover(&layout, &codec, &disk, examined)
+            recovery::recover(&layout, &codec, &disk, examined, on_damage)
         };
         let (recovered, metadata) = match recover(examined) {
             Err(error) if error.is_disk_full() => {
@@ -68,9 +69,14 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
             purge::free_space(&layout, &codec, &disk);
         }
         let snapshot = recovered.storage.history.snapshot();
+        let is_rebuilt = snapshot.zxid > recovered.base && recovered.storage.damage.is_none();
+        let rebuilt = is_rebuilt.then(|| snapshot.clone());
+        let damaged = recovered.corrupt_files();
+        let mut store = Store::new(layout, codec, disk, recovered.storage, metadata);
+        store.damaged = damaged;
         Ok(Self {
-            rebuilt: (snapshot.zxid > recovered.base).then(|| snapshot.clone()),
-            store: Store::new(layout, codec, disk, recovered.storage, metadata),
+            rebuilt,
+            store,
             locks,
             warnings: recovered.warnings,
             loading: recovered.loading,
@@ -177,7 +183,11 @@ impl Layout {
                 let entry = entry.map_err(StorageError::io("list", &dir))?;
                 let from = entry.path();
                 let to = partial.join(entry.file_name());
-                let is_large = large.iter().any(|(_, path)| *path == from);
+                let is_large = large.iter().any(|(_, path)| *path == from)
+                    || entry
+                        .file_name()
+                        .as_encoded_bytes()
+                        .starts_with(b"damaged.");
                 if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
                     let copied = fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all());
                     copied.map_err(StorageError::io("copy", &from))?;

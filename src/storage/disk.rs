@@ -18,6 +18,7 @@ use crate::limits::Limits;
 use crate::pacing::{LogProgress, Pacer};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
@@ -345,27 +346,31 @@ impl Disk {
         self.remove(&rest)
     }
 
-    /// Cuts a file after `tail`, which it already contains at `offset`, and makes it durable
-    /// without allocating space. The bytes before `offset` must be durable.
+    /// Cuts a file after the bytes in `tail`, and makes it durable without allocating space. The
+    /// bytes before `tail` must be durable.
     ///
     /// The tail is written again. After a failed flush, it may exist only in pages that are no
     /// longer marked dirty, and another flush alone would skip those.
-    pub(crate) fn seal(&self, path: &Path, offset: usize, tail: &[u8]) -> Result<(), StorageError> {
+    pub(crate) fn seal(&self, path: &Path, tail: Range<usize>) -> Result<(), StorageError> {
         let is_unshared = files::length_if_unshared(path).is_some();
         let Some(file) = OpenFile::open(path).ok().filter(|_| is_unshared) else {
             // The file is read-only or also belongs to another directory, so a copy replaces it.
             return self.write_file(path, |copy| {
-                io::copy(&mut files::reader(path)?.take(offset as u64), copy)?;
-                copy.write_all(tail)
+                io::copy(&mut files::reader(path)?.take(tail.end as u64), copy).map(drop)
             });
         };
-        let length = (offset + tail.len()) as u64;
+        let length = tail.end as u64;
         self.call(Call::SetLength(path, length), |_| {
             file.file()?.set_len(length)
         })
         .map_err(StorageError::io("truncate", path))?;
-        if !tail.is_empty() {
-            self.write_at(&file, path, offset as u64, tail)?;
+        let mut old =
+            files::reader_from(path, tail.start).map_err(StorageError::io("read", path))?;
+        for offset in tail.clone().step_by(MAX_UNFLUSHED_BYTES) {
+            let mut bytes = vec![0; MAX_UNFLUSHED_BYTES.min(tail.end - offset)];
+            old.read_exact(&mut bytes)
+                .map_err(StorageError::io("read", path))?;
+            self.write_at(&file, path, offset as u64, &bytes)?;
         }
         self.sync(&file, path)
     }

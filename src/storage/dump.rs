@@ -7,9 +7,8 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::error::StorageError;
-use crate::format::Tail;
 use crate::layout::Layout;
-use crate::recovery::read_log;
+use crate::log_reader::{Bounds, LogReader, Part};
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{metadata, snapshots};
 use base64::Engine;
@@ -48,7 +47,7 @@ pub enum DumpError {
     Output(#[from] io::Error),
 }
 
-/// Writes the content of a data directory to `out`, up to the first corrupt record.
+/// Writes the content of a data directory to `out`. It continues after a corrupt record.
 ///
 /// # Errors
 /// Fails if a file is corrupt or unreadable, or if writing to `out` fails.
@@ -65,11 +64,15 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
         unreadable = dump_snapshot(layout, &mut show)?;
     }
     if selection.log {
-        let flushed = metadata::holes_after(layout);
-        for (_, file) in layout.list_logs()? {
-            match dump_log(&file, flushed, selection, &mut show) {
+        let bounds = metadata::log_bounds(layout);
+        let logs = layout.list_logs()?;
+        for (index, (_, file)) in logs.iter().enumerate() {
+            match dump_log(file, bounds.of_log(&logs, index), selection, &mut show) {
                 // A running server may purge old logs during the dump.
                 Err(DumpError::Storage(_)) if !file.exists() => {}
+                Err(DumpError::Storage(error)) if error.is_damage() => {
+                    unreadable.get_or_insert(error);
+                }
                 shown => shown?,
             }
         }
@@ -133,29 +136,37 @@ pub fn insert_stat(shown: &mut Map<String, Value>, stat: &Stat) {
 
 fn dump_log(
     file: &Path,
-    flushed: Option<Zxid>,
+    bounds: Bounds,
     selection: Selection,
     show: Show<'_>,
 ) -> Result<(), DumpError> {
-    let log = read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default(), flushed)?;
+    let codec = ZooKeeperCodec::default();
+    let mut log = LogReader::open(file, &codec, bounds)?;
+    let parts: Vec<_> = std::iter::from_fn(|| log.next().transpose()).collect::<Result<_, _>>()?;
     show(json!({
         "kind": "log",
         "file": file.display().to_string(),
-        "transactions": log.entries.len(),
+        "transactions": parts.iter().filter(|it| matches!(it, Part::Record(..))).count(),
     }))?;
-    for (offset, entry) in &log.entries {
-        if (selection.from..=selection.to).contains(&entry.zxid) {
-            show(transaction(*offset, entry.zxid, &entry.txn))?;
+    let mut result = Ok(());
+    for part in parts {
+        match part {
+            Part::Record(bytes, entry) => {
+                if (selection.from..=selection.to).contains(&entry.zxid) {
+                    show(transaction(bytes.start, entry.zxid, &entry.txn))?;
+                }
+            }
+            Part::Torn { offset, problem } => {
+                show(json!({"kind": "interrupted", "offset": offset, "problem": problem}))?;
+            }
+            Part::Corrupt {
+                offset, problem, ..
+            } => {
+                result = result.and(Err(StorageError::corrupt(file, offset, problem)));
+            }
         }
     }
-    let offset = log.scan.end;
-    match log.scan.tail {
-        Tail::Clean => Ok(()),
-        Tail::Torn(problem) => Ok(show(
-            json!({"kind": "interrupted", "offset": offset, "problem": problem}),
-        )?),
-        Tail::Corrupt(problem) => Err(StorageError::corrupt(file, offset, problem).into()),
-    }
+    Ok(result?)
 }
 
 fn transaction(offset: usize, zxid: Zxid, txn: &Txn) -> Value {

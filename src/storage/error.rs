@@ -2,12 +2,17 @@
 
 use crate::format::Mismatch;
 use nix::errno::Errno;
+use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::path::{Path, PathBuf};
+use zab::Gap;
 
 /// The advice that most recovery errors end with.
 const RESYNC_HINT: &str =
     "move this server's data directory away so that it resynchronizes from the leader";
+
+/// The number of flaws that an error message lists.
+const MAX_CAUSES: usize = 8;
 
 /// The reason why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -36,81 +41,34 @@ pub enum StorageError {
         /// A description of the corruption.
         problem: String,
     },
-    /// A log file does not continue the preceding log or snapshot.
+    /// The history lacks transactions that may have been acknowledged.
     #[error(
-        "transactions are missing: {} continues at zxid 0x{found:x}, but the preceding files end at \
-         zxid 0x{end:x}; restore the missing log or snapshot file, or {RESYNC_HINT}",
-        file.display()
+        "transactions are missing: zxid {}. {}. A member of an ensemble fetches them from the other \
+         servers when it starts. During a migration, run `keepright reset-data {}` instead. If no \
+         server has a copy, restore the files from a backup, or run `keepright force-new-cluster` \
+         to discard all transactions from the first missing one on",
+        Gap::list(gaps),
+        Vec::from_iter(causes.iter().take(MAX_CAUSES).map(Flaw::to_string)).join("; "),
+        data_dir.display()
     )]
-    Gap {
-        /// The log file that contains the first transaction after the gap.
-        file: PathBuf,
-        /// The last zxid before the gap.
-        end: u64,
-        /// The first zxid after the gap.
-        found: u64,
+    Incomplete {
+        /// The configured `dataDir`.
+        data_dir: PathBuf,
+        /// The missing transactions.
+        gaps: Vec<Gap>,
+        /// The damage that recovery has found.
+        causes: Vec<Flaw>,
     },
-    /// A snapshot is unreadable, and the log does not cover its transactions.
+    /// The snapshot of an unfinished replacement is unreadable.
     #[error(
-        "no snapshot can be read ({problem}), and the log does not contain all transactions; \
-         restore {} from a backup, or {RESYNC_HINT}",
+        "{} was about to replace the history, but cannot be read ({problem}); {RESYNC_HINT}",
         file.display()
     )]
     NoSnapshot {
-        /// The newest unreadable snapshot.
+        /// The snapshot.
         file: PathBuf,
         /// The reason why it cannot be read.
         problem: String,
-    },
-    /// The history ends before the zxid at which, according to the lineage, an epoch starts.
-    #[error(
-        "transactions are missing: epoch {epoch} starts after zxid 0x{after:x}, but the history in \
-         {} ends at zxid 0x{end:x}; restore the missing log or snapshot file, or {RESYNC_HINT}",
-        dir.display()
-    )]
-    EpochGap {
-        /// The snapshot directory.
-        dir: PathBuf,
-        /// The epoch whose predecessor transactions are missing.
-        epoch: u32,
-        /// The last zxid before that epoch.
-        after: u64,
-        /// The last zxid that recovery found.
-        end: u64,
-    },
-    /// The history ends before a transaction that was durable.
-    #[error(
-        "transactions are missing at the end of the log: zxid 0x{durable:x} was durable in {file}, \
-         but the history ends at zxid 0x{end:x}. Restore that file. Or, if the other servers are \
-         healthy, run `keepright reset-data {}` so that this server resynchronizes from the \
-         leader. As a last resort, remove {}; this discards the missing transactions even if they \
-         were acknowledged",
-        data_dir.display(),
-        Vec::from_iter(records.iter().map(|path| path.to_string_lossy())).join(" and ")
-    )]
-    MissingTail {
-        /// The configured `dataDir`.
-        data_dir: PathBuf,
-        /// The name of the file that contained the last durable transaction.
-        file: String,
-        /// The zxid of that transaction.
-        durable: u64,
-        /// The last zxid that recovery found.
-        end: u64,
-        /// The files that prove the loss.
-        records: Vec<PathBuf>,
-    },
-    /// There is no snapshot, and the log does not start with the first transaction.
-    #[error(
-        "there is no snapshot, and {} begins at zxid 0x{found:x}, so earlier transactions are \
-         missing; restore the snapshots or all earlier logs, or {RESYNC_HINT}",
-        file.display()
-    )]
-    MissingPrefix {
-        /// The oldest log file.
-        file: PathBuf,
-        /// The first zxid in that file.
-        found: u64,
     },
     /// Replaying the log does not produce the tree digests that the log records.
     #[error(
@@ -251,6 +209,51 @@ pub enum StorageError {
     },
 }
 
+/// A sign of damage in a data directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Flaw {
+    /// The file that shows the damage.
+    pub file: PathBuf,
+    /// Whether that file is damaged itself. Otherwise it proves the loss of other data.
+    pub is_corrupt: bool,
+    /// The offset of the first invalid byte, if it is known.
+    pub offset: Option<u64>,
+    /// A description of the damage.
+    pub problem: String,
+}
+
+impl Flaw {
+    pub(crate) fn corrupt(file: &Path, offset: Option<usize>, problem: impl ToString) -> Self {
+        Self {
+            is_corrupt: true,
+            offset: offset.map(|it| it as u64),
+            ..Self::gap(file, problem.to_string())
+        }
+    }
+
+    /// Creates the flaw for missing data. `problem` continues a sentence that starts with `file`.
+    pub(crate) fn gap(file: &Path, problem: String) -> Self {
+        Self {
+            file: file.to_owned(),
+            is_corrupt: false,
+            offset: None,
+            problem,
+        }
+    }
+}
+
+impl Display for Flaw {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let file = self.file.display();
+        let problem = &self.problem;
+        match (self.is_corrupt, self.offset) {
+            (true, Some(offset)) => write!(f, "{file} is corrupt at offset {offset}: {problem}"),
+            (true, None) => write!(f, "{file} is corrupt: {problem}"),
+            (false, _) => write!(f, "{file} {problem}"),
+        }
+    }
+}
+
 /// Returns the operator's next step after an I/O error.
 fn io_hint(error: &io::Error) -> &'static str {
     let number = error.raw_os_error().map(Errno::from_raw);
@@ -281,12 +284,7 @@ impl StorageError {
     /// of permissions or descriptors, prove nothing about the file.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
-            Self::Io { source, .. } => match source.raw_os_error().map(Errno::from_raw) {
-                // File systems with checksums use the last two for a mismatch.
-                Some(Errno::EIO | Errno::EBADMSG | Errno::EILSEQ) => true,
-                Some(_) => false,
-                None => source.kind() == io::ErrorKind::Other,
-            },
+            Self::Io { source, .. } => crate::files::is_media_error(source),
             other => matches!(other, Self::Corrupt { .. } | Self::Unreadable { .. }),
         }
     }

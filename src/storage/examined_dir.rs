@@ -11,7 +11,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
-use crate::recovery::{Recovered, examine};
+use crate::recovery::{OnDamage, Recovered, examine};
 use crate::{files, pairing, snapshots};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// Reads the directories, which need not exist.
     ///
     /// # Errors
-    /// Fails if another process uses them, or if a file is missing, corrupt or unreadable.
+    /// Fails if another process uses them, or if their files contradict each other.
     pub fn read(layout: Layout, codec: C) -> Result<Self, StorageError> {
         layout.ensure_unused()?;
         let listing = list(&layout);
@@ -61,7 +61,8 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
         })
     }
 
-    /// Returns the stored history. It may not be durable until the directory is open.
+    /// Returns the stored history up to its first gap. It may not be durable until the directory is
+    /// open.
     pub fn history(&self) -> &History<P> {
         &self.history
     }
@@ -78,6 +79,14 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// # Errors
     /// Fails if another process has used them since they were read, and like [`DataDir::open`].
     pub fn open(self) -> Result<DataDir<P, C>, StorageError> {
+        self.open_with(OnDamage::Fail)
+    }
+
+    /// Like [`Self::open`], but `on_damage` decides whether transactions may be missing.
+    ///
+    /// # Errors
+    /// Fails like [`Self::open`].
+    pub fn open_with(self, on_damage: OnDamage) -> Result<DataDir<P, C>, StorageError> {
         drop(self.history);
         self.layout.ensure_unused()?;
         // A server may have written and stopped in the meantime. The repairs would undo its writes.
@@ -85,7 +94,13 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
             let dir = self.layout.data_dir;
             return Err(StorageError::Changed { dir });
         }
-        DataDir::open_with(self.layout, self.codec, Disk::default(), self.content)
+        DataDir::open_with(
+            self.layout,
+            self.codec,
+            Disk::default(),
+            self.content,
+            on_damage,
+        )
     }
 }
 

@@ -7,9 +7,10 @@
 
 use crate::error::StorageError;
 use crate::identity::ensure_same_file;
+use nix::errno::Errno;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -58,13 +59,65 @@ impl OpenFile {
 /// Reads a whole file.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     in_memory!(|memory| memory.read(path));
-    fs::read(path)
+    let bytes = fs::read(path)?;
+    #[cfg(any(test, feature = "simulation"))]
+    crate::fault_model::check_sectors(&bytes)?;
+    Ok(bytes)
 }
 
 /// Opens a file that may be too large to read at once.
 pub(crate) fn reader(path: &Path) -> io::Result<Box<dyn Read>> {
-    in_memory!(|memory| Ok(Box::new(io::Cursor::new(memory.read(path)?)) as Box<dyn Read>));
-    Ok(Box::new(File::open(path)?))
+    reader_from(path, 0)
+}
+
+/// Like [`reader`], but starts at `offset`.
+pub(crate) fn reader_from(path: &Path, offset: usize) -> io::Result<Box<dyn Read>> {
+    Ok(Box::new(Sequential(open_at(path)?.0, offset)))
+}
+
+/// Reads from an offset of an open file, and returns the number of bytes.
+pub(crate) type ReadAt = Box<dyn Fn(&mut [u8], usize) -> io::Result<usize>>;
+
+/// An open file, and the offset of the next read.
+struct Sequential(ReadAt, usize);
+
+impl Read for Sequential {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        self.0(bytes, self.1).inspect(|count| self.1 += count)
+    }
+}
+
+/// Opens a file for random access. Also returns its length.
+pub(crate) fn open_at(path: &Path) -> io::Result<(ReadAt, usize)> {
+    in_memory!(|memory| {
+        let bytes = memory.read(path)?;
+        let length = bytes.len();
+        Ok((bytes_at(bytes), length))
+    });
+    let file = File::open(path)?;
+    let length = file.metadata()?.len() as usize;
+    let read = move |bytes: &mut [u8], offset: usize| {
+        let count = file.read_at(bytes, offset as u64)?;
+        #[cfg(any(test, feature = "simulation"))]
+        crate::fault_model::check_sectors(&bytes[..count])?;
+        Ok(count)
+    };
+    Ok((Box::new(read), length))
+}
+
+/// Returns an open file with this content.
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) fn bytes_at(content: Vec<u8>) -> ReadAt {
+    Box::new(move |bytes, offset| content.get(offset..).unwrap_or_default().read(bytes))
+}
+
+/// Returns whether the device or the file system has lost the data that a read asked for.
+pub(crate) fn is_media_error(error: &io::Error) -> bool {
+    match error.raw_os_error().map(Errno::from_raw) {
+        // File systems with checksums use the last two for a mismatch.
+        Some(number) => matches!(number, Errno::EIO | Errno::EBADMSG | Errno::EILSEQ),
+        None => error.kind() == io::ErrorKind::Other,
+    }
 }
 
 /// Returns whether a file exists.

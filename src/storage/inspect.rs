@@ -8,10 +8,12 @@
 use crate::epochs::EpochFile;
 use crate::error::StorageError;
 use crate::layout::{Layout, is_locked};
+use crate::log_reader::{Bounds, LogReader, Part};
 use crate::metadata::{self, Copies, CopyState};
-use crate::recovery::{examine, pending_replacement, read_log, temporary_files};
+use crate::recovery::{examine_complete, temporary_files};
+use crate::replacement::pending_replacement;
 use crate::zookeeper::ZooKeeperCodec;
-use crate::{format::Tail, pairing, snapshots, zookeeper_verdict};
+use crate::{pairing, snapshots, zookeeper_verdict};
 use service::ZooKeeper;
 use std::path::{Path, PathBuf};
 use types::Zxid;
@@ -152,9 +154,16 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         let state = snapshot_state(marker.map_or(Zxid::ZERO, |it| it.zxid), &file).0;
         found(file, state, None);
     }
-    let flushed = metadata::holes_after(layout);
-    for (_, file) in layout.list_logs()? {
-        let state = log_state(&file, flushed);
+    let bounds = metadata::log_bounds(layout);
+    let logs = layout.list_logs()?;
+    for (index, (_, file)) in logs.iter().cloned().enumerate() {
+        let state =
+            log_state(&file, bounds.of_log(&logs, index)).unwrap_or_else(|error| match error {
+                StorageError::Corrupt {
+                    offset, problem, ..
+                } => corrupt(Some(offset), problem, RESYNC_OR_RESTORE_HINT),
+                error => corrupt(None, error, "check the disk and the permissions"),
+            });
         let verdict = zookeeper_verdict::of_log(&file);
         found(file, state, Some(verdict));
     }
@@ -208,7 +217,8 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         "was left by an interrupted write; the next startup removes it"
     };
     for file in temporary_files(layout)? {
-        if file != layout.incoming() {
+        let is_committed = || pending_replacement(layout).is_ok_and(|it| it.is_some());
+        if file != layout.incoming() && !(file == layout.incoming_log() && is_committed()) {
             found(file, FileState::Repairable(leftover.to_owned()), None);
         }
     }
@@ -234,20 +244,21 @@ fn blame(findings: &mut Vec<Finding>, error: &StorageError) {
             offset,
             problem,
         } => match findings.iter_mut().find(|it| it.file == *file) {
-            Some(log) => log.state = corrupt_log(file, *offset, problem),
+            Some(log) => log.state = corrupt(Some(*offset), problem, RESYNC_OR_RESTORE_HINT),
             None => findings.push(Finding {
                 file: file.clone(),
                 state: corrupt(None, problem, RESYNC_OR_RESTORE_HINT),
                 zookeeper: None,
             }),
         },
-        StorageError::MissingTail {
-            file, durable, end, ..
-        } => {
-            if let Some(log) = findings.iter_mut().find(|it| it.file.ends_with(file)) {
-                let problem =
-                    format!("the transactions after zxid {end:#x} up to {durable:#x} are lost");
-                log.state = corrupt(None, problem, RESYNC_OR_RESTORE_HINT);
+        StorageError::Incomplete { causes, .. } => {
+            for finding in findings.iter_mut().filter(|it| !it.state.is_corrupt()) {
+                if let Some(flaw) = causes
+                    .iter()
+                    .find(|it| it.is_corrupt && it.file == finding.file)
+                {
+                    finding.state = corrupt(flaw.offset, &flaw.problem, REPAIR_HINT);
+                }
             }
         }
         _ => {}
@@ -258,17 +269,14 @@ fn blame(findings: &mut Vec<Finding>, error: &StorageError) {
 const RESYNC_OR_RESTORE_HINT: &str = "if the other servers are healthy, move this data directory away (keep myid) and start the \
     server, which then resynchronizes from the leader. Otherwise restore the file from a backup";
 
+/// The advice for a corrupt log or snapshot.
+const REPAIR_HINT: &str = "leave the file in place, because its intact parts may be needed. A running \
+    server replaces it. The last line shows whether transactions are missing";
+
 fn snapshot_state(zxid: Zxid, file: &Path) -> (FileState, Option<Tree>) {
     match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, file) {
         Ok(tree) => (FileState::Valid(content(&tree)), Some(tree)),
-        Err(problem) => {
-            let hint =
-                "if a server can still start (see the last line), remove this file. If it cannot: ";
-            (
-                corrupt(None, problem, &format!("{hint}{RESYNC_OR_RESTORE_HINT}")),
-                None,
-            )
-        }
+        Err(problem) => (corrupt(None, problem, REPAIR_HINT), None),
     }
 }
 
@@ -298,37 +306,36 @@ fn content(tree: &Tree) -> String {
     text
 }
 
-fn log_state(file: &Path, flushed: Option<Zxid>) -> FileState {
-    let log = match read_log::<ZooKeeper, _>(file, &ZooKeeperCodec::default(), flushed) {
-        Ok(log) => log,
-        Err(StorageError::Corrupt {
-            offset, problem, ..
-        }) => return corrupt_log(file, offset, &problem),
-        Err(error) => return corrupt(None, error, "check the disk and the permissions"),
-    };
-    let end = log.scan.end as u64;
-    let count = log.entries.len();
-    // The last record may repeat an earlier one.
-    let zxids = || log.entries.iter().map(|(_, entry)| entry.zxid.0);
-    let first = zxids().next().unwrap_or(0);
-    let last = zxids().max().unwrap_or(0);
-    match log.scan.tail {
-        Tail::Clean => FileState::Valid(format!("{count} transactions, {first:#x} to {last:#x}")),
-        Tail::Torn(problem) => FileState::Repairable(format!(
-            "{problem} at offset {end}, left by an interrupted write; the next startup drops it. \
-             The {count} transactions before it are valid"
-        )),
-        Tail::Corrupt(problem) => corrupt_log(file, end, problem),
+fn log_state(file: &Path, bounds: Bounds) -> Result<FileState, StorageError> {
+    let codec = ZooKeeperCodec::default();
+    let mut log = LogReader::open(file, &codec, bounds)?;
+    let mut count = 0u64;
+    let mut first = None;
+    let mut last = 0;
+    while let Some(part) = log.next()? {
+        match part {
+            Part::Record(_, entry) => {
+                count += 1;
+                first.get_or_insert(entry.zxid.0);
+                last = entry.zxid.0.max(last); // The last record may repeat an earlier one.
+            }
+            Part::Torn { offset, problem } => {
+                return Ok(FileState::Repairable(format!(
+                    "{problem} at offset {offset}, left by an interrupted write; the next startup \
+                     drops it. The {count} transactions before it are valid"
+                )));
+            }
+            Part::Corrupt {
+                offset, problem, ..
+            } => {
+                return Ok(corrupt(Some(offset as u64), problem, REPAIR_HINT));
+            }
+        }
     }
-}
-
-fn corrupt_log(file: &Path, offset: u64, problem: &str) -> FileState {
-    let hint = format!(
-        "{RESYNC_OR_RESTORE_HINT}. As a last resort, discard all later transactions, even acknowledged ones: run `truncate -s {offset} {}`, \
-                 then remove the later logs and snapshots, keepright.meta and keepright.logmeta",
-        file.display()
-    );
-    corrupt(Some(offset), problem, &hint)
+    let first = first.unwrap_or(0);
+    Ok(FileState::Valid(format!(
+        "{count} transactions, {first:#x} to {last:#x}"
+    )))
 }
 
 fn corrupt(offset: Option<u64>, problem: impl ToString, hint: &str) -> FileState {
@@ -342,7 +349,7 @@ fn corrupt(offset: Option<u64>, problem: impl ToString, hint: &str) -> FileState
 /// Describes the state that recovery would find.
 fn start(layout: &Layout) -> Result<String, StorageError> {
     pairing::examine(layout)?;
-    let found = examine::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
+    let found = examine_complete::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
     let history = &found.storage.history;
     let snapshot = history.snapshot();
     let mut text = format!(

@@ -139,6 +139,11 @@ impl Layout {
         self.snapshots().join("keepright.incoming")
     }
 
+    /// Returns the path at which the log of a repaired history is staged.
+    pub(crate) fn incoming_log(&self) -> PathBuf {
+        self.logs().join("keepright.repaired")
+    }
+
     /// Takes the lock of each directory. The locks are released when the files are dropped.
     pub(crate) fn lock(&self) -> Result<Vec<File>, StorageError> {
         in_memory!(|_| Ok(Vec::new()));

@@ -20,6 +20,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+mod aside;
 pub mod backup;
 mod checksummed;
 mod completeness;
@@ -44,6 +45,7 @@ pub mod inspect;
 mod layout;
 mod limits;
 mod lineage;
+mod log_reader;
 mod manifest;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/memory.rs"]
@@ -57,9 +59,11 @@ mod parallel;
 mod purge;
 mod purge_lock;
 mod recovery;
+mod replacement;
 mod replay;
 mod save;
 mod segment;
+mod sequence;
 mod snapshots;
 mod store;
 #[cfg(any(test, feature = "simulation"))]
@@ -72,11 +76,11 @@ mod zookeeper;
 mod zookeeper_verdict;
 
 pub use data_dir::DataDir;
-pub use error::StorageError;
+pub use error::{Flaw, StorageError};
 pub use examined_dir::ExaminedDir;
 pub use format::{Apply, Codec, Mismatch};
 pub use layout::Layout;
-pub use recovery::LoadStats;
+pub use recovery::{LoadStats, OnDamage};
 pub use save::{Save, Saves};
 pub use types::storage::{Compression, Purge};
 pub use writer::{LogEvent, LogWriter};

@@ -19,6 +19,7 @@ use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::examined_dir::ExaminedDir;
 use crate::layout::Layout;
+use crate::recovery::OnDamage;
 use crate::zookeeper::{ZooKeeperCodec, replay};
 use service::ZooKeeper;
 use service::sessions::secret;
@@ -189,14 +190,14 @@ pub struct ForcedEnsemble {
 }
 
 impl ForcedEnsemble {
-    /// Recovers the data of the stopped server `me`, and derives a new ensemble from all of it.
-    /// `epoch` overrides the first epoch.
+    /// Recovers the data of the stopped server `me`, and derives a new ensemble from its history up
+    /// to the first gap. `epoch` overrides the first epoch.
     ///
     /// The ensemble id is random, so the other servers must join with empty directories. They count
     /// toward the first quorum, because `me` is the only voter of the first epoch.
     ///
     /// # Errors
-    /// Fails if the server is running, if its directory is corrupt or has no data, or if `epoch` is
+    /// Fails if the server is running, if its directory is invalid or has no data, or if `epoch` is
     /// out of range.
     pub fn prepare(
         layout: Layout,
@@ -209,7 +210,11 @@ impl ForcedEnsemble {
         if layout.list_snapshots()?.is_empty() && layout.list_logs()?.is_empty() {
             return Err(BackupError::NoData(layout.data_dir));
         }
-        Self::of(ExaminedDir::read(layout, codec)?.open()?, me, epoch)
+        Self::of(
+            ExaminedDir::read(layout, codec)?.open_with(OnDamage::Repair)?,
+            me,
+            epoch,
+        )
     }
 
     pub(crate) fn of(
@@ -219,7 +224,7 @@ impl ForcedEnsemble {
     ) -> Result<Self, BackupError> {
         let old = dir.storage();
         let data_dir = &dir.store.layout.data_dir;
-        if is_empty(&old.history) {
+        if is_empty(&old.history) && old.damage.is_none() {
             return Err(BackupError::NoData(data_dir.clone()));
         }
         let failed = |error: getrandom::Error| {

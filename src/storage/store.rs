@@ -22,6 +22,8 @@
 //!    records the completion. Recovery first completes a recorded replacement, so no old log tail
 //!    survives.
 //!
+//! The first save after recovery has found damage is also such a [replacement](crate::replacement).
+//!
 //! Steps 4 and 5 of a save share one update of the metadata if no transaction lies between them.
 //!
 //! `verification::torn` lists the intermediate states, for the tests of this module and for the
@@ -37,8 +39,9 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::format::{Codec, append_record};
 use crate::layout::{Layout, file_name};
+use crate::log_reader::end_of;
 use crate::metadata::{Metadata, MetadataFile};
-use crate::recovery::{end_of, finish_replacement};
+use crate::replacement::{finish_replacement, stage_log};
 use crate::save::Save;
 use crate::segment::Segment;
 use crate::snapshots;
@@ -54,6 +57,8 @@ pub(crate) struct Store<P: Payload, C> {
     /// The state after the last save that was applied.
     saved: Storage<P>,
     pub(crate) metadata: MetadataFile,
+    /// The names of the corrupt files that recovery has found. A repair keeps them aside.
+    pub(crate) damaged: Vec<String>,
     /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
@@ -91,6 +96,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             metadata,
             end,
             saved,
+            damaged: Vec::new(),
             log: None,
             buffer: Vec::new(),
             snapshot_due: None,
@@ -142,7 +148,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                 }
                 Save::Whole(storage) => {
                     let change = diff(&self.saved.history, &storage.history);
-                    if !matches!(change, LogChange::Append(_)) {
+                    if !matches!(change, LogChange::Append(_)) || self.saved.damage.is_some() {
                         wait_for_snapshots();
                     }
                     self.apply(*storage)?;
@@ -196,6 +202,10 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Applies a full save. It is durable after the next [`Self::flush`].
     pub(crate) fn apply(&mut self, next: Storage<P>) -> Result<(), StorageError> {
+        assert!(next.damage.is_none(), "a save must have a complete history");
+        if self.saved.damage.is_some() {
+            return self.repair(next);
+        }
         self.record(&|metadata| metadata.accepted = next.accepted_epoch)?;
         let change = match diff(&self.saved.history, &next.history) {
             LogChange::Truncate(to)
@@ -277,7 +287,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Records a clean shutdown.
     pub(crate) fn finish(&mut self) -> Result<(), StorageError> {
-        self.record(&|metadata| metadata.is_open = false)
+        // Recovery has not removed the interrupted writes from a damaged log.
+        let is_damaged = self.saved.damage.is_some();
+        self.record(&|metadata| metadata.is_open &= is_damaged)
     }
 
     /// Returns the new snapshot to write, if one is due and is not deferred. After each new
@@ -347,23 +359,63 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let snapshot = next.history.snapshot();
         self.log = None;
         (self.snapshot_due, self.logged_bytes) = (None, 0);
+        self.stage_snapshot(snapshot)?;
+        self.commit_replacement(next, snapshot.zxid, &|_| ())?;
+        tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");
+        Ok(())
+    }
+
+    /// Replaces a damaged state with `next` in one atomic step.
+    fn repair(&mut self, next: Storage<P>) -> Result<(), StorageError> {
+        let snapshot = next.history.snapshot();
+        let damaged = std::mem::take(&mut self.damaged);
+        // An intact snapshot is reused, so that most repairs need space only for a log.
+        let path = self.layout.snapshot(snapshot.zxid);
+        if damaged.contains(&file_name(&path))
+            || snapshots::verify(&self.codec, snapshot.zxid, &path).is_err()
+        {
+            self.stage_snapshot(snapshot)?;
+        }
+        let log = stage_log(&self.layout, &self.codec, &self.disk, &next.history)?;
+        self.commit_replacement(&next, next.history.last_zxid(), &|metadata| {
+            metadata.accepted = next.accepted_epoch;
+            metadata.current = next.current_epoch;
+            metadata.repaired_log.clone_from(&log);
+            metadata.damaged.clone_from(&damaged);
+            metadata.is_open = true;
+        })?;
+        self.saved = next;
+        Ok(())
+    }
+
+    fn stage_snapshot(&self, snapshot: &Snapshot<P::Snapshot>) -> Result<(), StorageError> {
         let incoming = self.layout.incoming();
         snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
         // This file is about to become the only copy of the history.
-        snapshots::verify(&self.codec, snapshot.zxid, &incoming)?;
-        let name = file_name(&self.layout.snapshot(snapshot.zxid));
+        snapshots::verify(&self.codec, snapshot.zxid, &incoming)
+    }
+
+    /// Commits the staged files, which contain `next` up to `end`, together with `change`. Then
+    /// removes the old files.
+    fn commit_replacement(
+        &mut self,
+        next: &Storage<P>,
+        end: Zxid,
+        change: &dyn Fn(&mut Metadata),
+    ) -> Result<(), StorageError> {
+        let snapshot = next.history.snapshot().zxid;
+        let name = file_name(&self.layout.snapshot(snapshot));
         self.record(&|metadata| {
             metadata.set_lineage(next);
-            metadata.end = snapshot.zxid;
+            metadata.end = end;
             metadata.end_file.clone_from(&name);
-            metadata.snapshot = snapshot.zxid;
+            metadata.snapshot = snapshot;
             metadata.is_replacing = true;
+            change(metadata);
         })?;
-        self.end = snapshot.zxid;
+        self.end = end;
         finish_replacement(&self.layout, &self.disk, self.metadata.content())?;
-        self.record(&|metadata| metadata.is_replacing = false)?;
-        tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");
-        Ok(())
+        self.record(&Metadata::end_replacement)
     }
 }
 

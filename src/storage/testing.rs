@@ -4,7 +4,7 @@
 //! Spec: `spec/server/server.md`, `spec/verification/simulation.md`,
 //! `spec/verification/disk-model.md`.
 
-pub use crate::fault_model::{Fault, Faults, Plan};
+pub use crate::fault_model::{Fault, Faults, Plan, break_sector};
 pub use crate::file_system::{FileOp, FileSystem, Name};
 pub use crate::limits::Limits;
 pub use crate::memory::Memory;
@@ -15,6 +15,7 @@ use crate::error::StorageError;
 use crate::format::{Codec, HEADER, append_record};
 use crate::layout::Layout;
 use crate::metadata::Metadata;
+use crate::recovery::OnDamage;
 use crate::save::Save;
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
@@ -36,10 +37,11 @@ pub fn open(
     layout: Layout,
     digests: bool,
     faults: &Arc<Faults>,
+    on_damage: OnDamage,
 ) -> Result<DataDir<ZooKeeper, ZooKeeperCodec>, StorageError> {
     let mut disk = Disk::default();
     disk.faults = Some(Arc::clone(faults));
-    DataDir::open_on(layout, ZooKeeperCodec { digests }, disk)
+    DataDir::open_with(layout, ZooKeeperCodec { digests }, disk, None, on_damage)
 }
 
 /// Returns the zxids in the names of the oldest snapshot and the oldest log.

@@ -39,12 +39,17 @@ impl Machine {
                 (FileState::Valid(_) | FileState::Repairable(_), None) => true,
                 (FileState::Repairable(_) | FileState::Corrupt { .. }, _) => false,
             };
-            if !is_valid {
+            if !is_valid && !self.was_damaged {
                 return Err(format!("{finding:?}"));
             }
         }
         report.start.map_err(|error| error.to_string())?;
-        let dir = open(layout, config.service.digests, &self.disk);
+        let dir = open(
+            layout,
+            config.service.digests,
+            &self.disk,
+            storage::OnDamage::Fail,
+        );
         let dir = dir.map_err(|error| error.to_string())?;
         let storage = dir.storage();
         // ZooKeeper starts only if these epochs are in order.
@@ -66,6 +71,7 @@ impl Machine {
     fn check_oldest(&self, oracle: &Oracle) -> Result<(), String> {
         let layout = storage::Layout::from(&self.configure());
         match oldest(&layout).map_err(|error| error.to_string())? {
+            _ if self.was_damaged => Ok(()),
             (Some(snapshot), Some(log)) if log > snapshot && oracle.is_between(snapshot, log) => {
                 Err(format!(
                     "transactions are missing between the oldest snapshot, {snapshot}, and the first log, {log}"

@@ -79,7 +79,9 @@ impl World {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
                 FaultKind::Reconfiguration => reconfigures,
                 // Only `check simulate` has these faults.
-                FaultKind::EditedFile | FaultKind::OldDisk | FaultKind::Damage => false,
+                FaultKind::EditedFile | FaultKind::OldDisk => false,
+                // A separate generator keeps the schedules of the other seeds stable.
+                FaultKind::Damage => Rng::new(self.fingerprint).one_in(5),
                 FaultKind::FatalReconfiguration
                 | FaultKind::FailedSuccessor
                 | FaultKind::MoveLeader
@@ -187,6 +189,9 @@ impl World {
         match kind {
             FaultKind::EmptyDisk => return self.wipe_at_random(sid, false),
             FaultKind::StaleFile => return self.wipe_at_random(sid, true),
+            // The simulator can list the intact copies only in undamaged files.
+            FaultKind::Damage if self.machines.values().any(|it| it.was_damaged) => return false,
+            FaultKind::Damage => return self.damage_at_random(),
             FaultKind::EmptyQuorum => return self.wipe_quorum(),
             FaultKind::FailedSuccessor => return self.move_leader_to_failed_server(),
             FaultKind::ForeignData if !self.may_add_foreign_data(sid) => return false,
@@ -263,7 +268,8 @@ impl World {
                 let to = Some(types::ServerId(u64::from(sid)));
                 self.clients[CLIENTS].burst = vec![Request::MoveLeader { to }];
             }
-            FaultKind::EditedFile | FaultKind::OldDisk | FaultKind::Damage => {
+            FaultKind::Damage => _ = self.damage_at_random(),
+            FaultKind::EditedFile | FaultKind::OldDisk => {
                 unreachable!("no run enables {kind:?}")
             }
             FaultKind::KillAll => {

@@ -84,6 +84,8 @@ impl Machine {
             Some("has a hung disk")
         } else if self.flush > FLUSH || now < self.slow_flush_ends {
             Some("has a slow disk")
+        } else if self.is_repairing() {
+            Some("is damaged")
         } else if self.foreign_data.is_some() {
             Some("has foreign data")
         } else {

@@ -307,6 +307,8 @@ pub struct Machine {
     pub slow_flush_ends: Instant,
     /// Whether its disk holds the ensemble's data. Only random runs keep this up to date.
     pub has_data: bool,
+    /// Whether the simulator has damaged files that recovery may not need.
+    pub was_damaged: bool,
     journals: Option<PathBuf>,
     /// Whether the operator has shut it down permanently.
     pub is_retired: bool,
@@ -347,6 +349,7 @@ impl Machine {
             disk_hangs_until: now,
             slow_flush_ends: now,
             has_data: false,
+            was_damaged: false,
             journals: journals.map(|dir| dir.join(format!("server{sid}"))),
             is_retired: false,
             foreign_data: None,
@@ -410,7 +413,13 @@ impl Machine {
         let config = self.configure();
         let refused = |error: StorageError| error.to_string();
         let digests = config.service.digests;
-        let mut dir = open(storage::Layout::from(&config), digests, &self.disk).map_err(refused)?;
+        let mut dir = open(
+            storage::Layout::from(&config),
+            digests,
+            &self.disk,
+            server::on_damage(&config),
+        )
+        .map_err(refused)?;
         for note in dir.warnings() {
             tracing::warn!("{note}");
         }

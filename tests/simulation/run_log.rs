@@ -24,7 +24,7 @@ pub const HOLE: &str = "a sector is missing";
 /// The coverage marks: rare branches that a thousand runs must reach.
 ///
 /// Each mark is a fragment of a log line, or of the reason for which the actor ignored an input.
-pub const MARKS: [&str; 28] = [
+pub const MARKS: [&str; 30] = [
     "left by an interrupted write",
     "failed to write snapshot",
     "history replaced by a snapshot",
@@ -52,6 +52,8 @@ pub const MARKS: [&str; 28] = [
     "gets its original disk back",
     "dies after a reconfiguration",
     "a backup is restored",
+    "repaired history is durable",
+    "the disk cannot read a sector",
     "a write completes on its connection after an election",
 ];
 

@@ -115,6 +115,33 @@ fn power_loss_at_any_disk_operation_is_survived() {
     }
 }
 
+/// `keepright-simulate --damaged-copies` runs all combinations.
+#[test]
+fn damaged_copies_are_repaired_or_reported() {
+    let run = |combination| {
+        damage_copies(1, combination)
+            .unwrap_or_else(|it| panic!("{combination:012b}: {}\n{}", it.what, it.log.join("\n")))
+    };
+    let outcomes = BTreeSet::from_iter((0..COMBINATIONS).step_by(91).map(run));
+    assert_eq!(outcomes, [false, true].into());
+}
+
+#[test]
+fn servers_with_random_damage_repair_each_other() {
+    let mut repairs = 0;
+    for seed in 0..8 {
+        let act = |world: &mut World| {
+            world.advance(Duration::from_secs(3));
+            world.damage_at_random();
+            world.recover();
+        };
+        let (_, marks) = simulate(seed, &Options::default(), act)
+            .unwrap_or_else(|it| panic!("seed {seed}: {}\n{}", it.what, it.log.join("\n")));
+        repairs += marks.get("repaired history is durable").unwrap_or(&0);
+    }
+    assert!(repairs >= 4, "{repairs}");
+}
+
 #[test]
 fn zxid_rollover_needs_no_election_and_adds_little_latency() {
     let rollover = exhaust_zxids(1, 9, FLUSH).expect("the run passes");

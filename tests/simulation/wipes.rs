@@ -90,7 +90,7 @@ impl World {
     }
 
     /// Returns whether all members run and reach each other, and the operator is idle.
-    fn is_fault_free(&self) -> bool {
+    pub(super) fn is_fault_free(&self) -> bool {
         let members = self.members();
         let mut sids = members.servers().keys();
         sids.all(|sid| {

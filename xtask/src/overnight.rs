@@ -22,6 +22,10 @@ const STEPS: &[Step] = &[
     Step::new("liveness", |sh, options| check(sh, options, "live")),
     Step::new("walks", |sh, options| check(sh, options, "simulate")),
     Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
+    Step::new("damage", |sh, options| {
+        simulate(sh, "--seed 1 --damaged-copies")?;
+        pytest(sh, options, "servers/test_damage.py --rounds=200")
+    }),
     Step::new("single-faults", |sh, _| {
         simulate(sh, "--seed 1 --single-faults")?;
         simulate(sh, "--seed 1 --single-faults --tree 1000")

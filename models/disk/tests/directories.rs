@@ -36,8 +36,10 @@ pub fn check(random: &mut Random) -> Verdict {
     let has_empty_log = dir.logs.iter().any(|log| log.records.is_empty());
     for attempt in 1..=if has_empty_log { 1 } else { 2 } {
         let (found, memory) = Memory::run(files, None, open);
+        let is_corrupt = expected.as_ref().is_err_and(|rule| rule == "R4");
+        let is_harmless = is_corrupt && found.as_ref().is_ok_and(|it| dir.is_complete(it));
         require!(
-            found.as_ref().ok() == expected.as_ref().ok(),
+            is_harmless || found.as_ref().ok() == expected.as_ref().ok(),
             "recovery {attempt} returns {found:?} instead of {expected:?} for {dir:?}"
         );
         files = memory.files;
@@ -209,7 +211,7 @@ fn encode_and_corrupt(random: &mut Random, log: &mut LogFile, is_last: bool) -> 
         }
         _ => intact = log.records.len(),
     }
-    log.records.truncate(intact);
+    log.rest = log.records.split_off(intact);
     if bytes.len() >= LOG_HEADER.len() && is_preallocated {
         bytes.extend([0; 3 * SECTOR_BYTES]);
     }

@@ -41,6 +41,8 @@ pub struct LogFile {
     pub name: Zxid,
     /// The records before the first corruption.
     pub records: Vec<Entry>,
+    /// The other records.
+    pub rest: Vec<Entry>,
     pub has_hole: bool,
     pub is_corrupt: bool,
 }
@@ -93,6 +95,14 @@ impl Directory {
             incarnation: 0,
             disk_id: zab::DiskId::NONE,
         })
+    }
+
+    /// Returns whether `found` has lost nothing to the corruption of a log (R7).
+    pub fn is_complete(&self, found: &Storage) -> bool {
+        let all = crate::payload::transactions(&found.history);
+        let corrupt = self.logs.iter().filter(|log| log.is_corrupt);
+        let mut rest = corrupt.flat_map(|log| &log.rest);
+        rest.all(|entry| all.contains(entry) || !self.history.contains(entry))
     }
 
     fn recovered_history(&self, lineage: &Lineage) -> Result<History<Digests>, String> {

@@ -249,6 +249,10 @@ fn snapshot_that_was_corrupted_in_memory_is_rejected_and_reported() {
             net.run(200);
             assert_eq!(net.messages(2).is_empty(), is_corrupt);
             assert_eq!(net.host(1).corruption().is_some(), is_corrupt);
+            assert_eq!(
+                net.host(2).undecodable,
+                u64::from(is_corrupt && bytes == 10)
+            );
         }
     }
 }

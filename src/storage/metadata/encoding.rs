@@ -45,8 +45,15 @@ impl Metadata {
             ("logs", self.logs.clone()),
             ("lineage", lineage),
         ];
-        let lines = fields.map(|(key, value)| format!("{key} {value}\n"));
-        lines.concat()
+        let optional = [
+            ("repaired", self.repaired_log.clone()),
+            ("damaged", self.damaged.join(" ")),
+        ];
+        let optional = optional.into_iter().filter(|(_, value)| !value.is_empty());
+        let fields = fields.into_iter().chain(optional);
+        fields
+            .map(|(key, value)| format!("{key} {value}\n"))
+            .collect()
     }
 
     /// Decodes the copy at `path`. Returns `None` if it is damaged, and fails if it is from a newer
@@ -88,6 +95,7 @@ fn parse(fields: &str) -> Option<Metadata> {
     };
     let hexadecimal = |key| u64::from_str_radix(field(key)?, 16).ok();
     let (disk_state, disk_id, lineage) = lineage::parse(field("lineage")?)?;
+    let damaged = field("damaged").unwrap_or_default().split_whitespace();
     let metadata = Metadata {
         sequence: field("sequence")?.parse().ok()?,
         end: Zxid(hexadecimal("end")?),
@@ -99,6 +107,8 @@ fn parse(fields: &str) -> Option<Metadata> {
         lineage,
         snapshot: Zxid(hexadecimal("snapshot")?),
         is_replacing: field("replacing")?.parse().ok()?,
+        repaired_log: field("repaired").unwrap_or_default().to_owned(),
+        damaged: damaged.map(str::to_owned).collect(),
         is_open: field("open")?.parse().ok()?,
         is_migrating: field("migrating")?.parse().ok()?,
         pair: hexadecimal("pair")?,

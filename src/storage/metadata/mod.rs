@@ -29,6 +29,7 @@ use crate::epochs::EpochFiles;
 use crate::error::StorageError;
 use crate::layout::{Layout, file_name};
 use crate::lineage;
+use crate::log_reader::Bounds;
 use std::path::{Path, PathBuf};
 use types::{Epoch, Zxid};
 use zab::{DiskId, DiskState, Lineage, Payload, Storage};
@@ -53,6 +54,10 @@ pub(crate) struct Metadata {
     /// Whether the snapshot [`Self::end_file`] has replaced the history (SNAP), but the files of
     /// the old history may still exist.
     pub(crate) is_replacing: bool,
+    /// The name of the log that follows that snapshot, if the replacement is a repair.
+    pub(crate) repaired_log: String,
+    /// The names of the old files that the replacement keeps aside.
+    pub(crate) damaged: Vec<String>,
     /// Whether a server has started and has not shut down cleanly.
     pub(crate) is_open: bool,
     /// Whether the server takes part in a migration from ZooKeeper.
@@ -89,24 +94,23 @@ impl Metadata {
         Ok(())
     }
 
-    /// Returns the zxid after which the log may have holes. After a clean shutdown it may have
-    /// none, because another program may have appended to it, whose last flush is unknown.
-    pub(crate) fn holes_after(&self) -> Option<Zxid> {
-        self.is_open.then_some(self.end)
+    /// Returns the facts about the log. After a clean shutdown it may have no holes, because
+    /// another program may have appended to it, whose last flush is unknown.
+    pub(crate) fn log_bounds(&self) -> Bounds {
+        Bounds {
+            durable: self.end,
+            holes_after: self.is_open.then_some(self.end),
+            next_log: None,
+        }
     }
 
-    /// Fails if a history that ends at `end` lacks durable transactions.
-    pub(crate) fn check_end(&self, layout: &Layout, end: Zxid) -> Result<(), StorageError> {
-        if end >= self.end {
-            return Ok(());
+    /// Records that the files of a replaced history are gone.
+    pub(crate) fn end_replacement(&mut self) {
+        self.is_replacing = false;
+        self.damaged.clear();
+        if !self.repaired_log.is_empty() {
+            self.end_file = std::mem::take(&mut self.repaired_log);
         }
-        Err(StorageError::MissingTail {
-            data_dir: layout.data_dir.clone(),
-            file: self.end_file.clone(),
-            durable: self.end.0,
-            end: end.0,
-            records: layout.metadata().into(),
-        })
     }
 
     /// Returns the metadata for a copy of the history. It omits all facts about particular files.
@@ -210,9 +214,9 @@ pub(crate) fn read(layout: &Layout) -> Result<Option<Metadata>, StorageError> {
     Ok(Copies::read(layout)?.newest().cloned())
 }
 
-/// Reads [`Metadata::holes_after`] for a tool that continues if the metadata is unreadable.
-pub(crate) fn holes_after(layout: &Layout) -> Option<Zxid> {
-    read(layout).ok()??.holes_after()
+/// Reads [`Metadata::log_bounds`] for a tool that continues if the metadata is unreadable.
+pub(crate) fn log_bounds(layout: &Layout) -> Bounds {
+    read(layout).ok().flatten().unwrap_or_default().log_bounds()
 }
 
 /// Returns the files of the builds that had no metadata file, starting with their lineage.

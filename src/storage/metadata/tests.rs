@@ -186,8 +186,7 @@ fn missing_last_logs_are_detected_within_and_across_epochs() {
             let text = recovery_error(&layout);
             for word in [
                 "log.200000001",
-                "keepright reset-data",
-                "keepright.meta",
+                "keepright force-new-cluster",
                 "keepright.logmeta",
             ] {
                 assert!(text.contains(word), "{text}");

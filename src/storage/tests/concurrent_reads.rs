@@ -2,9 +2,10 @@
 
 use super::*;
 use crate::disk::Disk;
+use crate::log_reader::{Bounds, LogReader, Part};
 use crate::purge::purge;
 use crate::purge_lock::PurgeLock;
-use crate::recovery::{examine, read_log};
+use crate::recovery::examine;
 use std::fs;
 use std::io::{Read, Write};
 use std::sync::{Arc, Mutex};
@@ -74,8 +75,11 @@ fn record_being_written_over_zeros_is_not_corrupt() {
     let path = log.clone();
     let work = move || fs::write(path, whole).unwrap();
     let busy = Busy(Arc::new(Mutex::new(Some(Box::new(work)))));
-    let tail = read_log(&log, &busy, None).unwrap().scan.tail;
-    assert_eq!(tail, format::Tail::Torn("the record is being written"));
+    let mut log = LogReader::open(&log, &busy, Bounds::default()).unwrap();
+    log.next().unwrap();
+    let offset = lengths[0].0 as usize;
+    let problem = "the record is being written";
+    assert_eq!(log.next().unwrap(), Some(Part::Torn { offset, problem }));
 }
 
 #[test]

@@ -447,7 +447,8 @@ fn corrupt_byte_in_any_file_is_detected_and_never_served() {
                         let reported = found.0.contains(&name);
                         let unused = name.starts_with("snapshot.0");
                         let idle = compression == Compression::Gzip;
-                        assert!(!name.starts_with("log."), "{name}, {at}");
+                        // The snapshot covers the first log, and a header has no data.
+                        assert!(name != "log.200000001" || at < 16, "{name}, {at}");
                         assert!(reported || unused || idle, "{name}, {at}: {}", found.0);
                     }
                 }
@@ -470,11 +471,11 @@ fn corrupt_byte_in_a_preallocated_log_is_detected() {
         fs::write(&path, changed).unwrap();
         match open(&layout) {
             // Only the durable end distinguishes a lost end marker from a torn write.
-            Err(StorageError::MissingTail { .. }) => assert_eq!((at, changed[at]), (end - 1, 0)),
+            Err(StorageError::Incomplete { .. }) if (at, changed[at]) == (end - 1, 0) => {}
             Err(error) => assert!(error.to_string().contains("at offset"), "{error}"),
-            // These changes look like the start of a new record.
+            // These changes affect no record.
             Ok(found) => {
-                assert!((end..end + 12).contains(&at), "at {at}");
+                assert!(!(16..end).contains(&at), "at {at}");
                 assert_eq!(all(&found.storage().history).len(), 3);
                 assert_eq!(found.warnings().len(), 1);
                 cut += 1;

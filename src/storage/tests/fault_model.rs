@@ -4,11 +4,38 @@
 
 use crate::disk::Call;
 use crate::file_system::{FileOp, FileSystem};
+use crate::format::SECTOR_BYTES;
 use nix::errno::Errno;
+use std::cell::Cell;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+
+/// The content of an unreadable sector. It moves with the file, and disappears if it is overwritten.
+const BAD_SECTOR: [u8; SECTOR_BYTES] = [0xba; SECTOR_BYTES];
+
+thread_local! {
+    /// Whether this thread has created a bad sector. On any other thread, its content is just data.
+    static HAS_BAD_SECTORS: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Changes the content of a file so that this thread cannot read the sector that contains `offset`.
+pub fn break_sector(content: &mut Vec<u8>, offset: usize) {
+    HAS_BAD_SECTORS.set(true);
+    let start = offset - offset % SECTOR_BYTES;
+    let end = start + SECTOR_BYTES;
+    content.resize(content.len().max(end), 0);
+    content[start..end].copy_from_slice(&BAD_SECTOR);
+}
+
+/// Fails like a disk if the result of an aligned read includes a bad sector.
+pub(crate) fn check_sectors(bytes: &[u8]) -> io::Result<()> {
+    if HAS_BAD_SECTORS.get() && bytes.chunks(SECTOR_BYTES).any(|it| it == BAD_SECTOR) {
+        return Err(Errno::EIO.into());
+    }
+    Ok(())
+}
 
 /// The way in which a call fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -59,7 +59,10 @@ fn snapshot_reveals_a_gap_at_the_end_of_an_epoch() {
     // A leader must not send the transactions around the gap to a learner.
     assert_eq!(open(&layout).unwrap().storage().history.start().0, next);
     fs::remove_file(layout.snapshot(Zxid(next))).unwrap();
-    assert!(matches!(recovery_error(&layout), StorageError::Gap { .. }));
+    assert!(matches!(
+        recovery_error(&layout),
+        StorageError::Incomplete { .. }
+    ));
 }
 
 #[test]
@@ -112,7 +115,7 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
     });
     assert!(matches!(
         recovery_error(&layout),
-        StorageError::EpochGap { .. }
+        StorageError::Incomplete { .. }
     ));
 }
 

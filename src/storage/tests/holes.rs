@@ -45,7 +45,7 @@ fn wipe(log: &Path, sector: usize) {
 fn start(layout: &Layout) -> Result<usize, u64> {
     match open(layout) {
         Ok(found) => Ok(all(&found.storage().history).len()),
-        Err(StorageError::Corrupt { offset, .. }) => Err(offset),
+        Err(StorageError::Incomplete { causes, .. }) => Err(causes[0].offset.unwrap()),
         Err(other) => panic!("{other}"),
     }
 }
@@ -117,7 +117,9 @@ fn watched(dir: &TempDir) -> (DataDir<Numbers, Plain>, Arc<Faults>) {
 fn known_after_power_cut(faults: &Faults) -> Option<u32> {
     let left = scratch();
     faults.power_cut(&mut |_| 0, false, left.path());
-    metadata::holes_after(&layout(&left)).map(Zxid::counter)
+    metadata::log_bounds(&layout(&left))
+        .holes_after
+        .map(Zxid::counter)
 }
 
 #[test]

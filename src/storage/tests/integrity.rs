@@ -17,13 +17,8 @@ fn lost_end_of_a_busy_log_is_reported_exactly() {
         let intact = lengths.iter().filter(|(end, _)| *end <= cut as u64).count();
         for zeros in [0, 4096] {
             fs::write(&path, [&bytes[..cut], &vec![0; zeros]].concat()).unwrap();
-            let Err(StorageError::MissingTail { end, durable, .. }) = open(&layout) else {
-                panic!("the loss from byte {cut} on is not reported");
-            };
-            assert_eq!(
-                (Zxid(end).counter(), Zxid(durable).counter()),
-                (intact as u32, 3)
-            );
+            let lost = (0x1_0000_0000 + intact as u64, 0x1_0000_0003);
+            assert_eq!(gaps(open(&layout).err()), [lost], "{cut}");
         }
     }
 }

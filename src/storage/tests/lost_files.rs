@@ -20,7 +20,7 @@ fn loss_of_a_last_log_that_extends_beyond_the_snapshot_is_detected() {
     let saves = [Op::Append(1), Op::Append(2), Op::Compact(2, 0)];
     let (_dir, layout) = lose(&saves, |layout| layout.log(Zxid::new(Epoch(1), 1)));
     let error = open(&layout).err();
-    assert!(matches!(error, Some(StorageError::MissingTail { .. })));
+    assert!(matches!(error, Some(StorageError::Incomplete { .. })));
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn disk_state_survives_the_loss_of_one_copy() {
 }
 
 /// Returns two empty devices in memory, and their layout.
-fn two_devices() -> (FileSystem, Layout) {
+pub(super) fn two_devices() -> (FileSystem, Layout) {
     let mut files = FileSystem::default();
     let layout = Layout::new(Path::new("/data"), Path::new("/logs"));
     files.add_dir(&layout.data_dir);
@@ -58,7 +58,7 @@ fn two_devices() -> (FileSystem, Layout) {
 }
 
 /// Returns the files after each operation of `run`, as a kill at that moment leaves them.
-fn kills(files: &FileSystem, run: impl FnOnce()) -> Vec<FileSystem> {
+pub(super) fn kills(files: &FileSystem, run: impl FnOnce()) -> Vec<FileSystem> {
     let (mut files, ((), memory)) = (files.clone(), Memory::run(files.clone(), None, run));
     let after = |operation| {
         files.apply(operation);

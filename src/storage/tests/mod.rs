@@ -3,6 +3,7 @@
 
 mod backups;
 mod concurrent_reads;
+mod damage;
 mod digests;
 mod disk_faults;
 mod fuzzy_snapshots;
@@ -118,6 +119,14 @@ pub(crate) fn layout(dir: &TempDir) -> Layout {
 
 pub(crate) fn open(layout: &Layout) -> Result<DataDir<Numbers, Plain>, StorageError> {
     DataDir::open(layout.clone(), Plain)
+}
+
+/// Returns the bounds of the gaps that an error reports.
+pub(crate) fn gaps(error: Option<StorageError>) -> Vec<(u64, u64)> {
+    let Some(StorageError::Incomplete { gaps, .. }) = error else {
+        panic!("{error:?}");
+    };
+    gaps.iter().map(|it| (it.after.0, it.through.0)).collect()
 }
 
 /// Returns all transactions of a history, including those in its snapshot.
@@ -362,7 +371,7 @@ fn log_truncated_at_any_byte_is_recovered_up_to_the_last_complete_record() {
             // this.
             assert!(matches!(
                 open(&layout).err(),
-                Some(StorageError::MissingTail { .. })
+                Some(StorageError::Incomplete { .. })
             ));
             continue;
         }
@@ -421,8 +430,14 @@ fn flipped_bit_fails_recovery_with_the_offset_of_its_record() {
             .find(|end| *end <= flip as u64);
         let expected = record.unwrap_or(if flip < 16 { 0 } else { 16 });
         match open(&layout).map(|found| all(&found.storage().history)) {
-            Err(StorageError::Corrupt { file, offset, .. }) => {
-                assert_eq!((file, offset), (path.clone(), expected), "flip at {flip}");
+            // The header of the file has no data.
+            Ok(found) if flip < 16 => assert_eq!(found.len(), 4),
+            Err(StorageError::Incomplete { causes, .. }) => {
+                assert_eq!(
+                    (&causes[0].file, causes[0].offset),
+                    (&path, Some(expected)),
+                    "flip at {flip}"
+                );
             }
             other => panic!("flip at {flip}: {other:?}"),
         }
@@ -453,7 +468,7 @@ fn a_torn_end_before_the_last_file_is_dropped_only_if_the_next_file_continues() 
     fs::write(&first, &bytes[..bytes.len() - 3]).unwrap();
     assert!(matches!(
         open(&layout).err(),
-        Some(StorageError::Gap { .. })
+        Some(StorageError::Incomplete { .. })
     ));
 }
 
@@ -469,9 +484,7 @@ fn missing_log_file_is_reported_as_a_gap() {
     }
     fs::remove_file(layout.log(Zxid::new(Epoch(1), 3))).unwrap();
     let error = open(&layout).err().unwrap();
-    assert!(
-        matches!(error, StorageError::Gap { end, found, .. } if end & 0xff == 2 && found & 0xff == 5)
-    );
+    assert_eq!(gaps(open(&layout).err()), [(0x1_0000_0002, 0x1_0000_0004)]);
     assert!(
         error
             .to_string()
@@ -494,12 +507,12 @@ fn unreadable_snapshot_is_skipped_only_if_the_log_covers_it() {
     fs::remove_file(layout.log(Zxid::new(Epoch(1), 1))).unwrap();
     assert!(matches!(
         open(&layout).err(),
-        Some(StorageError::Gap { .. })
+        Some(StorageError::Incomplete { .. })
     ));
     fs::remove_file(layout.log(Zxid::new(Epoch(1), 4))).unwrap();
     assert!(matches!(
         open(&layout).err(),
-        Some(StorageError::NoSnapshot { .. })
+        Some(StorageError::Incomplete { .. })
     ));
 }
 

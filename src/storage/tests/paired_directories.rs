@@ -150,7 +150,7 @@ fn resynchronizing_requires_emptying_both_directories() {
     // The remaining copy of the metadata proves that the server had transactions.
     assert!(matches!(
         open(&layout),
-        Err(StorageError::MissingTail { .. })
+        Err(StorageError::Incomplete { .. })
     ));
     fs::remove_file(&layout.metadata()[0]).unwrap();
     starts(&layout, &Vec::new());

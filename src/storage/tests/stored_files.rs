@@ -168,12 +168,7 @@ fn buffered_transactions_that_are_removed_do_not_reach_the_next_log() {
         let (_dir, layout, mut opened) = written(&[]);
         assert_eq!(write(&mut opened.store, &saves, 2), 2);
         let (_, last) = layout.list_logs().unwrap().pop().unwrap();
-        assert_eq!(
-            recovery::read_log(&last, &Plain, None)
-                .unwrap()
-                .entries
-                .len(),
-            1
-        );
+        let mut log = log_reader::LogReader::open(&last, &Plain, Default::default()).unwrap();
+        assert_eq!(std::iter::from_fn(|| log.next().unwrap()).count(), 1);
     }
 }

@@ -90,7 +90,13 @@ pub(super) fn create(zxid: u64, path: &str) -> Vec<u8> {
     create_with(zxid, path, b"data", &acl::open_unsafe(), false)
 }
 
-fn create_with(zxid: u64, path: &str, data: &[u8], acl: &[Acl], ephemeral: bool) -> Vec<u8> {
+pub(super) fn create_with(
+    zxid: u64,
+    path: &str,
+    data: &[u8],
+    acl: &[Acl],
+    ephemeral: bool,
+) -> Vec<u8> {
     let mut body = [text(path), buffer(data), acl_bytes(acl)].concat();
     body.push(ephemeral.into());
     body.extend((zxid as i32).to_be_bytes());
@@ -105,7 +111,7 @@ fn failure(zxid: u64, code: i32) -> Vec<u8> {
     txn(zxid, -1, &code.to_be_bytes())
 }
 
-fn record(body: &[u8]) -> Vec<u8> {
+pub(super) fn record(body: &[u8]) -> Vec<u8> {
     let sum = u64::from(simd_adler32::adler32(&body));
     [&sum.to_be_bytes()[..], &buffer(body), b"B"].concat()
 }
@@ -367,7 +373,7 @@ fn truncation_also_removes_the_repeats_of_a_transaction() {
     let file = layout.log(Zxid(6));
     let codec = ZooKeeperCodec::default();
     for (to, kept) in [(7, &[6, 7][..]), (8, &[6, 7, 8, 7, 8])] {
-        let end = crate::recovery::end_of::<ZooKeeper, _>(&file, &codec, Zxid(to));
+        let end = crate::log_reader::end_of(&file, &codec, Zxid(to));
         assert_eq!(end.unwrap(), Some(own_log(kept).len() as u64));
     }
 }
@@ -546,17 +552,12 @@ fn log_without_a_snapshot_must_start_at_the_first_transaction() {
                 .chain(snapshot)
                 .collect();
             let error = tree(&files).unwrap_err();
-            if files.len() == 2 {
-                assert!(
-                    matches!(error, StorageError::NoSnapshot { file, .. } if file.ends_with("snapshot.1"))
-                );
-                continue;
-            }
-            assert!(
-                matches!(error, StorageError::MissingPrefix { found, .. } if found == first),
-                "{error}"
+            assert_eq!(
+                error.to_string().contains("snapshot.1 is corrupt"),
+                files.len() == 2
             );
             assert!(error.to_string().contains(&name), "{error}");
+            assert_eq!(gaps(Some(error))[0].0, 0);
         }
     }
 }
@@ -583,7 +584,10 @@ fn standalone_zookeeper_counts_past_the_end_of_the_counter() {
             log(&[create(last, "/a"), create(last + 3, "/c")]),
         ),
     ];
-    assert!(matches!(self::tree(&gap), Err(StorageError::Gap { .. })));
+    assert!(matches!(
+        self::tree(&gap),
+        Err(StorageError::Incomplete { .. })
+    ));
 }
 
 #[test]

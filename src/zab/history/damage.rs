@@ -43,6 +43,13 @@ pub struct Gap {
     pub through: Zxid,
 }
 
+impl Gap {
+    /// Formats gaps as a comma-separated list.
+    pub fn list(gaps: &[Self]) -> String {
+        Vec::from_iter(gaps.iter().map(Self::to_string)).join(", ")
+    }
+}
+
 /// Formats the zxids in hexadecimal, as in the names of ZooKeeper's files.
 impl Display for Gap {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

@@ -1,6 +1,6 @@
 //! Scenarios in which files are missing from a data directory.
 //!
-//! The server must refuse to start, and must start again once the files are restored.
+//! The server must notice the loss, and must work again once the files are restored.
 //!
 //! Spec: `spec/verification/simulation.md` and `spec/server/server.md`.
 
@@ -32,7 +32,7 @@ pub fn other_log_directory(world: &mut World) {
 }
 
 /// Runs three epochs with one log each, applies `corrupt` to the directory of server 1, and checks
-/// that the server does not start.
+/// that the server does not start as if it were intact.
 fn start_without(world: &mut World, what: &str, corrupt: impl FnOnce(&Path) -> io::Result<()>) {
     for _ in 0..2 {
         world.stop_all();
@@ -52,6 +52,10 @@ fn start_without(world: &mut World, what: &str, corrupt: impl FnOnce(&Path) -> i
     let machine = world.machine(1);
     machine.restore(&corrupted);
     match machine.start(now, (wall, wall), &mut rng) {
+        Ok(()) if machine.is_repairing() => {
+            machine.stop();
+            machine.restore(&intact);
+        }
         Ok(()) => world.fail(format!("server 1 starts without {what}")),
         Err(error) => {
             machine.restore(&intact);

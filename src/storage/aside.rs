@@ -1,0 +1,37 @@
+//! Keeps damaged files for an investigation, under names that no server reads.
+//!
+//! Spec: `spec/server/server.md`, R8.
+
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::files;
+use crate::layout::file_name;
+use std::path::{Path, PathBuf};
+
+/// The number of damaged files that a directory keeps, so that a failing disk does not fill up.
+const MAX_KEPT_FILES: usize = 8;
+
+/// Renames a file to `damaged.N.NAME`, and removes the oldest such files beyond the limit. All data
+/// that the server needs from the file must be durable elsewhere.
+pub(crate) fn set_aside(disk: &Disk, path: &Path) -> Result<(), StorageError> {
+    disk.check_pinned(path)?;
+    let kept = list(path.parent().unwrap_or(path))?;
+    let number = kept.last().map_or(0, |(number, _)| u64::from(*number)) + 1;
+    let aside = path.with_file_name(format!("damaged.{number}.{}", file_name(path)));
+    disk.rename(path, &aside)?;
+    tracing::warn!(path = %aside.display(), "kept damaged file aside");
+    let mut oldest = kept.iter().rev().skip(MAX_KEPT_FILES - 1);
+    oldest.try_for_each(|(_, path)| disk.remove(path))
+}
+
+/// Lists the files that were set aside in `dir` with their numbers, oldest first.
+fn list(dir: &Path) -> Result<Vec<(u32, PathBuf)>, StorageError> {
+    let with_number = |path: PathBuf| {
+        let name = file_name(&path);
+        let (number, _) = name.strip_prefix("damaged.")?.split_once('.')?;
+        Some((number.parse().ok()?, path))
+    };
+    let mut kept = Vec::from_iter(files::list(dir)?.into_iter().filter_map(with_number));
+    kept.sort();
+    Ok(kept)
+}

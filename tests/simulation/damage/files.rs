@@ -1,0 +1,129 @@
+//! Damages the files of a stopped server, and tracks which copies stay intact.
+//!
+//! This module parses the logs itself, so that its expectations do not come from recovery.
+
+use crate::machine::Machine;
+use std::fs;
+use std::ops::Range;
+use std::path::PathBuf;
+use storage::testing::break_sector;
+use types::Zxid;
+
+const SECTOR_BYTES: usize = 512;
+const LOG_HEADER_BYTES: usize = 16;
+/// The size of a record's checksum, length and end marker.
+const FRAME_BYTES: usize = 13;
+/// The offsets of two fields in a record.
+const LENGTH_OFFSET: usize = 8;
+const ZXID_OFFSET: usize = 24;
+
+/// A way to damage a file at some offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    FlippedBit,
+    ZeroedSector,
+    UnreadableSector,
+    Truncation,
+    Removal,
+}
+
+pub const KINDS: [Kind; 5] = [
+    Kind::FlippedBit,
+    Kind::ZeroedSector,
+    Kind::UnreadableSector,
+    Kind::Truncation,
+    Kind::Removal,
+];
+
+impl Kind {
+    /// Returns the bytes that this damage at `offset` destroys.
+    pub fn extent(self, offset: usize) -> Range<usize> {
+        let sector = offset - offset % SECTOR_BYTES;
+        match self {
+            Self::FlippedBit => offset..offset + 1,
+            Self::ZeroedSector | Self::UnreadableSector => sector..sector + SECTOR_BYTES,
+            Self::Truncation => offset..usize::MAX,
+            Self::Removal => 0..usize::MAX,
+        }
+    }
+}
+
+/// A log record or a snapshot on one server.
+#[derive(Clone, Debug)]
+pub struct Stored {
+    pub sid: u8,
+    pub zxid: Zxid,
+    pub is_snapshot: bool,
+    pub file: PathBuf,
+    pub bytes: Range<usize>,
+}
+
+impl Stored {
+    /// Damages the file at `offset`. `bit` selects the bit to flip.
+    pub fn damage(&self, kind: Kind, offset: usize, bit: u64) {
+        let mut content = fs::read(&self.file).expect("the file exists");
+        match kind {
+            Kind::FlippedBit => content[offset] ^= 1 << bit,
+            Kind::ZeroedSector => {
+                let sector = content.chunks_mut(SECTOR_BYTES).nth(offset / SECTOR_BYTES);
+                sector.unwrap_or_default().fill(0);
+            }
+            Kind::UnreadableSector => break_sector(&mut content, offset),
+            Kind::Truncation => content.truncate(offset),
+            Kind::Removal => return fs::remove_file(&self.file).expect("the file exists"),
+        }
+        fs::write(&self.file, content).expect("the run directory is writable");
+    }
+}
+
+impl Machine {
+    /// Lists the records and snapshots of an undamaged machine.
+    pub fn stored(&self) -> Vec<Stored> {
+        let config = self.configure();
+        let mut all = Vec::new();
+        for (dir, prefix) in [
+            (&config.data_dir, "snapshot."),
+            (&config.data_log_dir, "log."),
+        ] {
+            let entries = dir
+                .join("version-2")
+                .read_dir()
+                .expect("the server has data");
+            let mut files = Vec::from_iter(entries.flatten().map(|entry| entry.path()));
+            files.sort();
+            for file in files {
+                let name = file.file_name().unwrap_or_default().to_string_lossy();
+                let number = name.trim_end_matches(".snappy").strip_prefix(prefix);
+                let Some(Ok(number)) = number.map(|it| u64::from_str_radix(it, 16)) else {
+                    continue;
+                };
+                let content = fs::read(&file).expect("the file exists");
+                let is_snapshot = prefix == "snapshot.";
+                let parts = if is_snapshot {
+                    vec![(Zxid(number), 0..content.len())]
+                } else {
+                    records(&content).collect()
+                };
+                all.extend(parts.into_iter().map(|(zxid, bytes)| Stored {
+                    sid: self.sid,
+                    zxid,
+                    is_snapshot,
+                    file: file.clone(),
+                    bytes,
+                }));
+            }
+        }
+        all
+    }
+}
+
+fn records(log: &[u8]) -> impl Iterator<Item = (Zxid, Range<usize>)> {
+    let mut end = LOG_HEADER_BYTES;
+    std::iter::from_fn(move || {
+        let start = end;
+        let length = u32::from_be_bytes(*log.get(start + LENGTH_OFFSET..)?.first_chunk()?);
+        let zxid = u64::from_be_bytes(*log.get(start + ZXID_OFFSET..)?.first_chunk()?);
+        end += FRAME_BYTES + length as usize;
+        (length > 0).then_some((Zxid(zxid), start..end))
+    })
+}

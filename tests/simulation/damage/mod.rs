@@ -1,0 +1,128 @@
+//! Damages the files of several servers at once, and checks that they repair each other.
+//!
+//! Spec: `spec/verification/simulation.md`.
+
+mod combinations;
+mod files;
+
+pub use combinations::{COMBINATIONS, damage_copies};
+
+use super::World;
+use super::machine::Machine;
+use files::{KINDS, Stored};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use storage::testing::Plan;
+use types::Zxid;
+
+/// The time within which connected servers must complete their repairs.
+const REPAIR_LIMIT: Duration = Duration::from_secs(10);
+/// The maximum number of attempts to damage a file, for each affected server.
+const MAX_ATTEMPTS: u64 = 6;
+
+impl Machine {
+    /// Returns whether the server is running, and its history is not yet repaired.
+    pub(super) fn is_repairing(&self) -> bool {
+        let process = self.process.as_ref();
+        process.is_some_and(|it| it.event_loop.state().zab().repair().is_some())
+    }
+}
+
+impl World {
+    /// Stops some or all members and damages their files, but leaves one copy of each transaction.
+    /// Then waits for the repair, during which the power may fail. Returns whether the fault was
+    /// possible.
+    pub(super) fn damage_at_random(&mut self) -> bool {
+        if !self.is_fault_free() {
+            return false;
+        }
+        let members = Vec::from_iter(self.members().servers().keys().map(|id| id.0 as u8));
+        let mut victims = members.clone();
+        if self.rng.one_in(2) {
+            victims.retain(|_| self.rng.one_in(2));
+        }
+        for &sid in &members {
+            self.machine(sid).break_disk(Plan::None);
+        }
+        for &sid in &victims {
+            self.end_between_writes(sid);
+            self.renew_configuration(sid); // A real server rewrites its file.
+        }
+        let mut intact = Vec::from_iter(members.iter().flat_map(|it| self.machines[it].stored()));
+        for _ in 0..=self.rng.below(MAX_ATTEMPTS) {
+            victims
+                .iter()
+                .for_each(|sid| self.try_damage(*sid, &mut intact));
+        }
+        for &sid in &victims {
+            self.machine(sid).remount();
+            self.machine(sid).was_damaged = true;
+        }
+        for &sid in &victims {
+            self.start(sid);
+            let delay = Duration::from_millis(self.rng.below(300));
+            self.advance(delay);
+            if self.rng.one_in(4) {
+                self.cut_power(sid);
+                self.start(sid);
+            }
+        }
+        self.within(REPAIR_LIMIT, "all histories are repaired", |world| {
+            !world.machines.values().any(Machine::is_repairing)
+        });
+        !victims.is_empty()
+    }
+
+    /// Stops or kills a server, without an interrupted write.
+    fn end_between_writes(&mut self, sid: u8) {
+        if self.rng.one_in(2) {
+            return self.stop(sid);
+        }
+        self.machine(sid).process = None;
+        self.kill(sid);
+    }
+
+    /// Damages one file of a server, unless that would destroy the last copy of a transaction.
+    fn try_damage(&mut self, sid: u8, intact: &mut Vec<Stored>) {
+        let is_snapshot = self.rng.one_in(3);
+        let own = intact.iter().rev().filter(|it| it.sid == sid);
+        let own = Vec::from_iter(own.filter(|it| it.is_snapshot == is_snapshot));
+        // Recent data matters most, and so does the header of a record.
+        let recent = own
+            .len()
+            .clamp(1, [2, 30, usize::MAX][self.rng.below(3) as usize]);
+        let Some(target) = own.get(self.rng.below(recent as u64) as usize) else {
+            return;
+        };
+        let span = [12, target.bytes.len()][self.rng.below(2) as usize];
+        let offset = target.bytes.start + self.rng.below(span as u64) as usize;
+        let kind = KINDS[self.rng.below(KINDS.len() as u64) as usize];
+        let extent = kind.extent(offset);
+        let (lost, left): (Vec<_>, Vec<_>) = intact.iter().cloned().partition(|it| {
+            it.file == target.file && it.bytes.start < extent.end && extent.start < it.bytes.end
+        });
+        if self.is_redundant(&lost, &left) {
+            let name = target.file.file_name().unwrap_or_default().display();
+            self.note(|| {
+                format!(
+                    "{name} of server {sid}: {kind:?} at {offset}, in {}",
+                    target.zxid
+                )
+            });
+            target.damage(kind, offset, self.rng.below(8));
+            *intact = left;
+        }
+    }
+
+    /// Returns whether a snapshot and the records in `left` have all transactions up to `lost`.
+    fn is_redundant(&self, lost: &[Stored], left: &[Stored]) -> bool {
+        let snapshots = left.iter().filter(|it| it.is_snapshot);
+        let Some(base) = snapshots.map(|it| it.zxid).max() else {
+            return false;
+        };
+        let kept: BTreeSet<Zxid> = left.iter().map(|it| it.zxid.max(base)).collect();
+        let mut pairs = kept.iter().zip(kept.iter().skip(1));
+        lost.iter().all(|it| kept.contains(&it.zxid.max(base)))
+            && !pairs.any(|(one, next)| self.oracle.is_between(*one, *next))
+    }
+}

@@ -1,0 +1,154 @@
+"""Tests that servers repair damaged files, and report what is lost (spec/extensions/repair.md)."""
+
+import collections
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from kazoo.exceptions import ConnectionLoss
+
+from harness.clients import connected
+from harness.damage import combinations, files, fill, flip, restart_with_damage, shown, value
+from harness.ensemble import Ensemble
+from harness.process import eventually
+
+pytestmark = pytest.mark.ci
+
+
+def tool(servers, *words):
+    done = subprocess.run([servers.binary, *words], capture_output=True, text=True)
+    return done.returncode, done.stdout + done.stderr
+
+
+def disk(servers, sid):
+    """Return the problems of its disk that a server reports."""
+    with contextlib.suppress(OSError):
+        return " ".join(re.findall("Disk: .*", servers.word(sid, "quor")))
+    return ""
+
+
+def reported_loss(servers, sid):
+    text = disk(servers, sid).partition("no server has an intact copy")[2]
+    ranges = re.findall(r"(0x\w+)(?: to (0x\w+))?", text)
+    return [it for a, b in ranges for it in range(int(a, 16), int(b or a, 16) + 1)]
+
+
+def assert_all_show(servers, count):
+    servers.wait_serving()
+    assert {shown(servers, sid) for sid in servers.ids} == {count}
+
+
+def test_combinations_of_damaged_copies(keepright, options):
+    outcomes = collections.Counter()
+    for combination in combinations(options, 4):
+        print(sorted(combination))
+        servers = Ensemble(keepright)
+        try:
+            if lost := restart_with_damage(servers, combination):
+                for sid in servers.ids:
+                    eventually(lambda: reported_loss(servers, sid) == lost, "the loss is reported")
+                assert not any(map(servers.mode, servers.ids))
+            else:
+                assert_all_show(servers, 4)
+        finally:
+            servers.kill(*servers.processes)
+        outcomes["unrecoverable and reported" if lost else "recovered"] += 1
+    print(dict(outcomes))
+
+
+def test_one_flipped_bit_on_each_server(servers):
+    fill(servers, 30)
+    servers.stop(*servers.ids)
+    for sid in servers.ids:
+        flip(files(servers, sid, "log")[0], value(7 * sid))
+    servers.start_all()
+    assert_all_show(servers, 30)
+    for sid in servers.ids:
+        assert "repaired history is durable" in servers.log(sid)
+        assert list(Path(servers.home(sid), "version-2").glob("damaged.1.log.*"))
+        assert tool(servers, "fsck", servers.home(sid))[0] == 0
+
+
+@pytest.mark.settings("snapCount=20")
+def test_any_one_corrupt_file_on_one_server(servers):
+    fill(servers, 50)
+    victim = servers.leader() % 3 + 1
+    servers.stop(victim)
+    folder = Path(servers.home(victim), "version-2")
+    shutil.copytree(folder, "copy")
+    for path in sorted(folder.iterdir()):
+        print(path.name)
+        flip(path, b"value" if b"value" in path.read_bytes() else b"")
+        servers.start(victim)
+        assert shown(servers, victim) == 50
+        servers.kill(victim)
+        shutil.rmtree(folder)
+        shutil.copytree("copy", folder)
+
+
+def test_a_lost_block_and_a_lagging_server_wait_for_the_last_copy(servers):
+    leader = servers.leader()
+    damaged, behind = (sid for sid in servers.ids if sid != leader)
+    assert shown(servers, behind) == 0
+    servers.stop(behind)
+    fill(servers, 60)
+    servers.kill(leader, damaged)
+    log = files(servers, damaged, "log")[-1]
+    log.write_bytes(log.read_bytes().rstrip(b"\0")[:-4096] + bytes(4096))
+    servers.start(damaged)
+    servers.start(behind)
+    eventually(lambda: f"servers {damaged} are damaged" in servers.log(behind), "a diagnosis")
+    assert "waits for a copy" in disk(servers, damaged)
+    assert not servers.mode(damaged) and not servers.mode(behind)
+    servers.start(leader)
+    assert_all_show(servers, 60)
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
+    servers = Ensemble(keepright, count)
+    cleanup.callback(servers.stop_all)
+    [lost] = restart_with_damage(servers, {(sid, 2) for sid in servers.ids})
+    if count == 1:
+        assert servers.processes.pop(1).wait(30) == 1
+        assert f"missing: zxid {lost:#x}." in servers.log(1)
+    else:
+        report = f"no server has an intact copy of zxid {lost:#x}"
+        eventually(lambda: report in servers.log(1), "the log has the loss")
+        code, output = tool(servers, "status", servers.hosts)
+        assert code == 2 and report in output, output
+        servers.stop(*servers.ids)
+    code, output = tool(servers, "fsck", servers.home(1))
+    assert code == 1 and f"missing: zxid {lost:#x}." in output, output
+    config = f"{servers.home(1)}/zoo.cfg"
+    code, output = tool(servers, "force-new-cluster", "--config", config, "--yes")
+    assert code == 0 and f"lack zxid {lost:#x}." in output, output
+    for sid in servers.ids[1:]:
+        assert tool(servers, "reset-data", servers.home(sid))[0] == 0
+    servers.start_all()
+    assert_all_show(servers, 2)
+
+
+@pytest.mark.namespaces
+@pytest.mark.parametrize("settings", [[], ["snapCount=20", "autopurge.purgeInterval=1"]])
+def test_a_server_restarts_after_its_disk_was_full(keepright, settings):
+    """The space comes from obsolete files, or from an operator who frees less than one log."""
+    servers = Ensemble(keepright, 1, settings)
+    home = servers.home(1)
+    os.makedirs(f"{home}/version-2")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "data", f"{home}/version-2"], check=True)
+    ballast = Path(home, "version-2", "ballast")
+    ballast.write_bytes(bytes(0 if settings else 500_000))
+    servers.start(1)
+    with connected(servers.hosts) as client, contextlib.suppress(ConnectionLoss):
+        for _ in range(400):
+            version = client.set("/", b"x" * 50_000).version
+    servers.kill(1)
+    assert "No space left" in servers.log(1)
+    ballast.unlink()
+    with servers.running(), connected(servers.hosts) as client:
+        assert client.set("/", b"").version > version
