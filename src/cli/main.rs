@@ -14,6 +14,7 @@ mod keygen;
 mod log;
 mod migrate;
 mod move_leader;
+mod preflight;
 mod ready;
 mod serve;
 mod set_members;
@@ -165,6 +166,7 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
     match command {
         Command::Status(options) => return status::run(options),
         Command::Migrate(migrate::Command::Status(options)) => return migrate::status(options),
+        Command::Migrate(migrate::Command::Preflight(options)) => return preflight::run(options),
         Command::Bench(options) => return bench::run(options),
         Command::Config(config_check::Command::Check(options)) => {
             return Ok(config_check::run(options));

@@ -1,25 +1,30 @@
 //! `keepright migrate`: shows the state of a migration from or to ZooKeeper.
 
+use crate::preflight;
 use crate::status::{self, cell, format_table};
 use client::status::migration::{self, MigrationStatus, Step};
-use client::status::{Health, locate_members, query_all};
+use client::status::{EnsembleStatus, Health, QueryOptions, locate_members, query_all};
 use config::Config;
 use console::outln;
 use std::process::ExitCode;
 use std::time::Duration;
+use types::ServerId;
 
 const HELP: &str = "\
 Run this command before each step of a migration. It changes nothing. The book's chapter
 \"Migrating a running ensemble\" describes the steps.
+
+Run it on the host that you will replace, as ZooKeeper's user. It then also checks the configuration
+of that server. Lines that start with \"Unknown\" list what it could not check.
 
 DIGEST shows whether a server's tree equals the leader's. A keepright server compares them after
 every transaction that has a digest. A ZooKeeper follower can be compared only if
 4lw.commands.whitelist allows `hash`. KEY shows whether a keepright server has zookeeperPeers set.
 
 Exit codes:
-  0  one server may be replaced now, in either direction; with --finalize, its key may be removed
+  0  one server may be replaced now, in either direction; with --finalize, you may finalize
   1  the next step is not safe
-  4  no server reported its role, or the query failed
+  4  the roles, the quorum rule or the configurations of all servers are unknown
 
 Example:
   keepright migrate status one:2181,two:2181,three:2181";
@@ -29,6 +34,9 @@ const VERSION_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
+    /// Check whether keepright can replace the ZooKeeper server that runs on this host.
+    #[command(after_help = preflight::HELP)]
+    Preflight(preflight::Options),
     /// Show which server runs what, whether the digests agree, and whether the next step is safe.
     #[command(after_help = HELP)]
     Status(Options),
@@ -42,7 +50,10 @@ pub enum Command {
 pub struct Options {
     #[command(flatten)]
     query: status::Options,
-    /// Check whether zookeeperPeers may be removed from the next server.
+    /// Check the replacement of this server. By default, the ensemble must be able to spare any one.
+    #[arg(long, value_name = "ID", conflicts_with = "finalize")]
+    server: Option<u64>,
+    /// Check whether the migration may be finalized.
     #[arg(long)]
     finalize: bool,
 }
@@ -53,10 +64,12 @@ pub fn status(options: &Options) -> anyhow::Result<ExitCode> {
     let is_unknown = ensemble.health == Health::Unknown;
     let step = if options.finalize {
         Step::Finalize
+    } else if let Some(id) = options.server {
+        Step::ReplaceOnly(ServerId(id))
     } else {
         Step::Replace
     };
-    let status = crate::runtime()?.block_on(MigrationStatus::query(ensemble, &query, step));
+    let status = evaluate(ensemble, &query, step)?;
     if options.query.json {
         outln!("{}", serde_json::to_string_pretty(&status)?);
     } else {
@@ -79,17 +92,31 @@ pub fn status(options: &Options) -> anyhow::Result<ExitCode> {
         });
         let header = ["SERVER", "ROLE", "ADDRESS", "RUNS", "KEY", "LAG", "DIGEST"];
         outln!("{}\n", format_table(header, rows));
+        for unknown in &status.unknowns {
+            outln!("Unknown: {unknown}.");
+        }
         for obstacle in &status.obstacles {
             outln!("Not safe: {obstacle}.");
         }
         if let Some(step) = &status.next_step {
             outln!("{step}");
+        } else if status.obstacles.is_empty() {
+            outln!("There is too little evidence to allow the next step.");
         }
     }
-    if is_unknown {
+    if is_unknown || (status.obstacles.is_empty() && status.next_step.is_none()) {
         return Ok(ExitCode::from(status::EXIT_UNKNOWN));
     }
     Ok(ExitCode::from(u8::from(!status.obstacles.is_empty())))
+}
+
+/// Collects the evidence for `step` from the servers and from this host.
+pub fn evaluate(
+    ensemble: EnsembleStatus,
+    query: &QueryOptions,
+    step: Step,
+) -> std::io::Result<MigrationStatus> {
+    MigrationStatus::query(ensemble, query, step, preflight::check_local_servers)
 }
 
 /// Fails if another member is a ZooKeeper server of an unsupported version. A member that does not

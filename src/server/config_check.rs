@@ -17,7 +17,13 @@ pub fn errors(config: &Config) -> Vec<String> {
     let missing = missing.filter(|_| !config.create_directories);
     let unusable = missing.or_else(|| layout.check_access().err());
     errors.extend(unusable.map(|error| error.to_string()));
-    errors.extend(Identity::load(config).err().map(|error| error.to_string()));
+    errors.extend(credential_errors(config));
+    errors
+}
+
+/// Returns a message for each key or certificate that would prevent a start.
+pub fn credential_errors(config: &Config) -> Vec<String> {
+    let mut errors = Vec::from_iter(Identity::load(config).err().map(|error| error.to_string()));
     let admin = config.monitoring.admin.iter().flat_map(|admin| &admin.tls);
     for tls in config.security.tls.iter().chain(admin) {
         errors.extend(

@@ -28,3 +28,4 @@ mod zookeeper;
 pub use process::{RunError, run};
 pub use recovery::on_damage;
 pub use zookeeper::Action;
+pub use zookeeper::secure::try_handshake;

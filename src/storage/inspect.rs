@@ -126,6 +126,23 @@ fn above_version(dir: &Path) -> PathBuf {
 /// during an attempt.
 const MAX_ATTEMPTS_IN_USE: usize = 5;
 
+/// Reads a directory as a starting server does, while another server may be writing to it. Returns
+/// the last zxid and the warnings.
+///
+/// # Errors
+/// Returns the error that would prevent the start.
+pub fn trial_recovery(
+    layout: &Layout,
+    codec: &ZooKeeperCodec,
+) -> Result<(Zxid, Vec<String>), StorageError> {
+    let attempt = || {
+        pairing::examine(layout)?;
+        let found = examine::<ZooKeeper, _>(layout, codec)?;
+        Ok((found.storage.history.last_zxid(), found.warnings))
+    };
+    (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+}
+
 /// Checks every file of a data directory, without locking or changing it.
 ///
 /// # Errors

@@ -81,6 +81,7 @@ pub use examined_dir::ExaminedDir;
 pub use format::{Apply, Codec, Mismatch};
 pub use layout::Layout;
 pub use recovery::{LoadStats, OnDamage};
+pub use other_processes::ZooKeeperProcess;
 pub use save::{Save, Saves};
 pub use types::storage::{Compression, Purge};
 pub use writer::{LogEvent, LogWriter};

@@ -58,7 +58,105 @@ impl Layout {
     }
 }
 
+/// A running ZooKeeper server. A method returns `None` if this user may not see its result.
+pub struct ZooKeeperProcess {
+    process: Process,
+    /// The words of the command line before the main class.
+    options: Vec<String>,
+    /// The words after it.
+    arguments: Vec<String>,
+}
+
+impl ZooKeeperProcess {
+    /// Returns the servers that are visible in `/proc`.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Process::others().filter_map(Self::of)
+    }
+
+    fn of(process: Process) -> Option<Self> {
+        let command = read_text(&process.entry("cmdline"))?;
+        let mut words = command.split_terminator('\0').map(str::to_owned);
+        words.next().filter(|program| program.ends_with("java"))?;
+        // Some distributions add a prefix to the names of ZooKeeper's packages.
+        let is_option = |word: &String| {
+            word.starts_with('-') || !ZOOKEEPER_MAIN_CLASSES.iter().any(|it| word.ends_with(it))
+        };
+        let options = words.by_ref().take_while(is_option).collect();
+        let arguments = Vec::from_iter(words);
+        (!arguments.is_empty()).then_some(Self {
+            process,
+            options,
+            arguments,
+        })
+    }
+
+    /// Returns the id of the server's user.
+    pub fn user(&self) -> Option<u32> {
+        Some(self.process.entry("").metadata().ok()?.uid())
+    }
+
+    /// Returns a path at which this process can read the server's `zoo.cfg`.
+    pub fn config_file(&self) -> Option<PathBuf> {
+        let file = self.arguments.first()?;
+        if self.shares(file) {
+            Some(file.into())
+        } else {
+            self.process.resolve(file)
+        }
+    }
+
+    /// Returns the current content of the server's `zoo.cfg`.
+    pub fn config_text(&self) -> Option<String> {
+        read_text(&self.config_file()?)
+    }
+
+    /// Returns whether `file` is the server's `zoo.cfg`.
+    pub fn is_configured_by(&self, file: &Path) -> bool {
+        self.config_file()
+            .is_some_and(|own| is_same_file(&own, file))
+    }
+
+    /// Reads the small file that the server knows as `path`.
+    pub fn read(&self, path: &str) -> Option<String> {
+        read_text(&self.process.resolve(path)?)
+    }
+
+    /// Returns whether `path` names the same file for the server and for this process.
+    pub fn shares(&self, path: &str) -> bool {
+        (self.process.resolve(path)).is_some_and(|file| is_same_file(&file, Path::new(path)))
+    }
+
+    /// Returns the options of the Java runtime. A later option overrides an earlier one.
+    ///
+    /// # Errors
+    /// Returns the reason if some options may be missing.
+    pub fn java_options(&self) -> Result<Vec<String>, &'static str> {
+        let environment = read_text(&self.process.entry("environ"));
+        let environment = environment.ok_or("only ZooKeeper's user can read its Java options")?;
+        let variable = |prefix| {
+            let value = environment
+                .split('\0')
+                .find_map(|it| it.strip_prefix(prefix));
+            let words = value.unwrap_or_default().split_whitespace();
+            Vec::from_iter(words.map(|word| word.replace(['"', '\''], "")))
+        };
+        let options = [
+            variable("JAVA_TOOL_OPTIONS="),
+            variable("JDK_JAVA_OPTIONS="),
+            self.options.clone(),
+            variable("_JAVA_OPTIONS="),
+        ]
+        .concat();
+        let names_file = |it: &String| it.starts_with('@') || it.starts_with("-XX:VMOptionsFile");
+        if options.iter().any(names_file) {
+            return Err("Java reads options from a file; compare that file with zoo.cfg yourself");
+        }
+        Ok(options)
+    }
+}
+
 /// A process, which may end at any time. An unreadable entry is therefore not an error.
+#[derive(Clone, Copy)]
 struct Process {
     pid: u32,
 }
@@ -91,11 +189,7 @@ impl Process {
 
     /// If the process is a ZooKeeper server, returns one of `dirs` that it is configured to use.
     fn serves<'a>(&self, dirs: &'a [PathBuf]) -> Option<&'a PathBuf> {
-        let command = read_text(&self.entry("cmdline"))?;
-        let mut words = command.split_terminator('\0');
-        words.next().filter(|program| program.ends_with("java"))?;
-        words.find(|word| ZOOKEEPER_MAIN_CLASSES.contains(word))?;
-        let named = match Vec::from_iter(words)[..] {
+        let named = match &ZooKeeperProcess::of(*self)?.arguments[..] {
             [] => return None,
             [file] => configured_dirs(&read_text(&self.resolve(file)?)?),
             [_port, dir, ..] => vec![dir.to_owned()],

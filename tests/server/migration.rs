@@ -18,7 +18,9 @@ fn run(ensemble: &Ensemble, command: &[&str]) -> (bool, String) {
 
 #[test]
 fn keepright_servers_serve_alone_and_allow_a_rollback() {
-    let mut ensemble = Ensemble::start_with_client_ports_and("zookeeperPeers=true\n");
+    let mut ensemble = Ensemble::start_with_client_ports_and(
+        "zookeeperPeers=true\n4lw.commands.whitelist=srvr, mntr\n",
+    );
     ensemble.all_serve();
     let config = std::fs::read_to_string(ensemble.servers[0].dir.path().join("zoo.cfg")).unwrap();
     let own = config.lines().find(|line| line.starts_with("server.1="));

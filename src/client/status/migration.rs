@@ -2,11 +2,17 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
+use super::discover::member_list;
 use super::query::{QueryOptions, four_letter_command};
+use super::quorum;
 use super::report::{EnsembleStatus, Health, Role, ServerStatus};
 use futures_util::future::join_all;
+use members::Members;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::io;
+use types::ServerId;
+use types::quorum::{Membership, ServerSet};
 
 /// The releases of ZooKeeper with which the protocol between servers is tested.
 const SUPPORTED_VERSIONS: [&str; 5] = ["3.5.", "3.6.", "3.7.", "3.8.", "3.9."];
@@ -16,11 +22,17 @@ const MAX_LAG: u64 = 1000;
 /// The kind of step whose safety is in question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// One server is replaced, in either direction, and a rollback remains possible.
+    /// Any one server is replaced, in either direction, and a rollback remains possible.
     Replace,
-    /// `zookeeperPeers` is removed from one server.
+    /// Like [`Self::Replace`], but only this server is in question.
+    ReplaceOnly(ServerId),
+    /// The migration is finalized.
     Finalize,
 }
+
+/// The errors that would prevent the start of keepright, for each ZooKeeper server whose settings
+/// could be read.
+pub type HostChecks = BTreeMap<ServerId, Vec<String>>;
 
 /// The state of a migration.
 #[derive(Clone, Debug, Serialize)]
@@ -31,8 +43,14 @@ pub struct MigrationStatus {
     pub is_final: bool,
     /// The reasons why the step is not safe now.
     pub obstacles: Vec<String>,
-    /// The description of the next step, unless there is an obstacle.
+    /// The conditions that could not be checked.
+    pub unknowns: Vec<String>,
+    /// The description of the next step. It is `None` if there is an obstacle, or if essential
+    /// evidence is missing.
     pub next_step: Option<String>,
+    /// The leader's quorum rule.
+    #[serde(skip)]
+    membership: Option<Membership>,
 }
 
 /// The state of one server during a migration.
@@ -52,11 +70,38 @@ pub struct MigratingServer {
 struct Responses {
     quor: String,
     hash: String,
+    /// The member list of a ZooKeeper server.
+    members: Option<Members>,
+}
+
+impl Responses {
+    fn membership(&self) -> Option<Membership> {
+        let listed = self.members.as_ref().map(|it| it.membership().clone());
+        listed.or_else(|| quorum::of_keepright(&self.quor))
+    }
+
+    fn is_final(&self) -> bool {
+        let version = self.quor.split_once("Ensemble version: ");
+        version.is_some_and(|(_, it)| !it.starts_with('0'))
+            || self.quor.contains("Migration: final")
+    }
 }
 
 impl MigrationStatus {
     /// Asks the servers of `ensemble` for their digests and settings, and evaluates `step`.
-    pub async fn query(ensemble: EnsembleStatus, options: &QueryOptions, step: Step) -> Self {
+    /// `check_hosts` examines the ZooKeeper servers that run on this machine.
+    ///
+    /// This function blocks. Do not call it from asynchronous code.
+    ///
+    /// # Errors
+    /// Fails if the I/O runtime cannot be created. An unreachable server is not an error.
+    pub fn query(
+        ensemble: EnsembleStatus,
+        options: &QueryOptions,
+        step: Step,
+        check_hosts: fn(&Members) -> HostChecks,
+    ) -> io::Result<Self> {
+        let runtime = crate::runtime()?;
         let queries = ensemble.servers.iter().map(async |server| {
             let mut responses = Responses::default();
             if let Some(address) = &server.address {
@@ -68,11 +113,23 @@ impl MigrationStatus {
             }
             responses
         });
-        let responses = join_all(queries).await;
-        Self::new(&ensemble, &responses, step)
+        let mut responses = runtime.block_on(join_all(queries));
+        for (server, own) in ensemble.servers.iter().zip(&mut responses) {
+            if let Some(address) = server.address.as_ref().filter(|_| is_zookeeper(server)) {
+                own.members = quorum::of_zookeeper(&member_list(&runtime, address, options));
+            }
+        }
+        let members = responses.iter().find_map(|it| it.members.as_ref());
+        let hosts = members.map(check_hosts).unwrap_or_default();
+        Ok(Self::new(&ensemble, &responses, &hosts, step))
     }
 
-    fn new(ensemble: &EnsembleStatus, responses: &[Responses], step: Step) -> Self {
+    fn new(
+        ensemble: &EnsembleStatus,
+        responses: &[Responses],
+        hosts: &HostChecks,
+        step: Step,
+    ) -> Self {
         let all = || ensemble.servers.iter().zip(responses);
         let leader = all().find(|(server, _)| server.role == Role::Leader);
         let servers = Vec::from_iter(all().map(|(server, own)| MigratingServer {
@@ -80,15 +137,13 @@ impl MigrationStatus {
             zookeeper_peers: is_keepright(server, own).then(|| own.quor.contains("Migration: ")),
             digests_agree: compare(server, own, leader.map(|(_, it)| it)),
         }));
-        let has_finalized = |(server, own): (&ServerStatus, &Responses)| {
-            let lacks_key = own.quor.starts_with("Server: ") && !own.quor.contains("Migration: ");
-            own.quor.contains("Migration: final") || (lacks_key && server.role == Role::Leader)
-        };
         let mut status = Self {
             servers,
-            is_final: all().any(has_finalized),
+            is_final: responses.iter().any(Responses::is_final),
             obstacles: Vec::new(),
+            unknowns: Vec::new(),
             next_step: None,
+            membership: leader.and_then(|(_, it)| it.membership()),
         };
         let mut obstacles = Vec::from_iter(status.zookeeper().filter_map(unsupported_version));
         obstacles.extend(status.obstacles_to(step));
@@ -97,13 +152,129 @@ impl MigrationStatus {
             obstacles.push(format!("the ensemble is not healthy ({summary})"));
         }
         obstacles.extend(status.servers.iter().zip(responses).filter_map(obstacle));
-        let has_voter = status.zookeeper().any(|it| it.role != Role::Observer);
+        let has_voter = status.zookeeper().any(|it| status.votes(it));
         if has_voter && leader.is_some_and(|(it, _)| !is_zookeeper(it)) {
             obstacles.push("keepright is still handing the leadership to ZooKeeper".to_owned());
         }
-        status.next_step = obstacles.is_empty().then(|| status.describe(step));
+        for (server, own) in all().filter(|(it, _)| it.role != Role::NonMember) {
+            obstacles.extend(status.compare_membership(server, own));
+        }
+        obstacles.extend(status.broken_links());
+        for (id, errors) in hosts {
+            let describe = |error| format!("keepright would not start as server {id}: {error}");
+            obstacles.extend(errors.iter().map(describe));
+        }
+        status.list_unknowns(responses, hosts);
+        // ZooKeeper does not report settings such as SASL between servers. Only a configuration
+        // file, or a keepright server that already takes part, shows that they are supported.
+        let knows_settings = !hosts.is_empty() || status.zookeeper().count() < status.servers.len();
+        let is_safe = obstacles.is_empty() && knows_settings && status.membership.is_some();
+        status.next_step = is_safe.then(|| status.describe(step));
         status.obstacles = obstacles;
         status
+    }
+
+    /// Returns an obstacle unless the server counts quorums as the leader does.
+    fn compare_membership(&self, server: &ServerStatus, own: &Responses) -> Option<String> {
+        let name = server.name();
+        if own.quor.contains("Next voters: ") {
+            return Some(format!("{name} has not completed a reconfiguration"));
+        }
+        let leaders = self.membership.clone()?;
+        // Servers that disagree only about observers have the same quorums.
+        (own.membership()?.with_observers(leaders.observers.clone()) != leaders).then(|| {
+            format!(
+                "{name} and the leader count different quorums; compare their server, group and \
+                 weight lines"
+            )
+        })
+    }
+
+    /// Describes the failed links from a keepright server to a voter that runs keepright. They do
+    /// no harm while ZooKeeper leads, but any such voter can be the next leader.
+    fn broken_links(&self) -> Vec<String> {
+        let mut broken = Vec::new();
+        for from in self.with_key(true) {
+            for to in self.with_key(true).filter(|it| self.votes(it)) {
+                if from
+                    .links
+                    .iter()
+                    .any(|it| Some(it.peer) == to.id && !it.is_up)
+                {
+                    let [from, to] = [from, to].map(ServerStatus::name);
+                    broken.push(format!(
+                        "{from} has no UDP link to {to}; see `keepright status`"
+                    ));
+                }
+            }
+        }
+        broken
+    }
+
+    fn list_unknowns(&mut self, responses: &[Responses], hosts: &HostChecks) {
+        let mut add =
+            |what: &str, hint: &str, test: &dyn Fn(&MigratingServer, &Responses) -> bool| {
+                let all = self.servers.iter().zip(responses);
+                let names = all
+                    .filter(|(it, own)| test(it, own))
+                    .map(|(it, _)| it.status.name());
+                let names = Vec::from_iter(names).join(", ");
+                if !names.is_empty() {
+                    self.unknowns.push(format!("{what} of {names}; {hint}"));
+                }
+            };
+        add(
+            "the quorum rule",
+            "allow the commands conf and quor",
+            &|_, own| own.membership().is_none(),
+        );
+        add(
+            "the tree",
+            "a comparison needs digests, recent writes and the command hash",
+            &|it, _| it.digests_agree.is_none(),
+        );
+        add(
+            "the configuration",
+            "run this command there, as ZooKeeper's user",
+            &|it, _| is_zookeeper(&it.status) && !hosts.keys().any(|id| it.status.id == Some(id.0)),
+        );
+        add(
+            "the data files, Java options and UDP port",
+            "only `keepright migrate preflight` checks them",
+            &|it, _| is_zookeeper(&it.status),
+        );
+    }
+
+    /// Returns whether the server can lead. An observer and a server with weight 0 cannot.
+    fn votes(&self, server: &ServerStatus) -> bool {
+        match (&self.membership, server.id) {
+            (Some(membership), Some(id)) => membership.voters.contains(ServerId(id)),
+            _ => server.role != Role::Observer,
+        }
+    }
+
+    /// Returns an obstacle if the other servers that serve clients are not a quorum.
+    fn quorum_without(&self, server: &ServerStatus) -> Option<String> {
+        let serving = self.servers.iter().filter(|it| it.status.role.serves());
+        let mut others = ServerSet::from_iter(serving.filter_map(|it| it.status.id.map(ServerId)));
+        let is_serving = others.remove(ServerId(server.id?));
+        (is_serving && !self.membership.as_ref()?.is_quorum(&others)).then(|| {
+            format!(
+                "there is no quorum without {}, so its replacement would interrupt the service; \
+                 add voters, or select another server with --server",
+                server.name()
+            )
+        })
+    }
+
+    /// Returns an obstacle if the replacement would leave ZooKeeper servers none of which can lead.
+    fn wrong_order(&self, server: &ServerStatus) -> Option<String> {
+        let mut remaining = Vec::from_iter(self.zookeeper().filter(|it| it.id != server.id));
+        remaining.extend((!is_zookeeper(server)).then_some(server));
+        let stranded = remaining.first()?.name();
+        (!remaining.iter().any(|it| self.votes(it))).then(|| {
+            format!("{stranded} has no vote, and can run ZooKeeper only while a voter does")
+        })
     }
 
     fn zookeeper(&self) -> impl Iterator<Item = &ServerStatus> {
@@ -119,42 +290,45 @@ impl MigrationStatus {
     fn obstacles_to(&self, step: Step) -> Vec<String> {
         let lacks_key = |server: &ServerStatus| {
             format!(
-                "{} does not report zookeeperPeers=true, so it cannot follow ZooKeeper, and it \
-                 would finalize the migration as a leader; set the key, and allow the command quor",
+                "{} does not report zookeeperPeers=true, so it cannot follow ZooKeeper; set the \
+                 key, and restart it",
                 server.name()
             )
         };
         let remains = |it: &ServerStatus| format!("{} still runs ZooKeeper", it.name());
+        let mut servers = self.servers.iter().map(|it| &it.status);
+        let mut obstacles = Vec::from_iter(self.with_key(false).map(lacks_key));
         match step {
-            Step::Replace if self.is_final => vec![
-                "the migration is final, so ZooKeeper would reject the newer sessions; a rollback \
-                 needs a full stop"
-                    .to_owned(),
-            ],
-            Step::Replace => self.with_key(false).map(lacks_key).collect(),
-            Step::Finalize => self.zookeeper().map(remains).collect(),
+            Step::Finalize => return self.zookeeper().map(remains).collect(),
+            _ if self.is_final => {
+                return vec!["the migration is final, so a rollback needs a full stop".to_owned()];
+            }
+            Step::Replace => obstacles.extend(servers.filter_map(|it| self.quorum_without(it))),
+            Step::ReplaceOnly(id) => {
+                obstacles.extend(match servers.find(|it| it.id == Some(id.0)) {
+                    Some(server) => self.quorum_without(server).or(self.wrong_order(server)),
+                    None => Some(format!("there is no server {id}")),
+                })
+            }
         }
+        obstacles
     }
 
     fn describe(&self, step: Step) -> String {
-        // Only a ZooKeeper leader can serve a ZooKeeper observer, and stopping a leader causes an
-        // election.
-        let order = |it: &&ServerStatus| (it.role != Role::Observer, it.role == Role::Leader);
-        let next = match step {
-            Step::Replace => self.zookeeper().min_by_key(order),
-            Step::Finalize => self.with_key(true).min_by_key(order),
-        };
+        // Stopping the leader causes an election, so it comes last.
+        let next = self
+            .zookeeper()
+            .min_by_key(|it| (self.votes(it), it.role == Role::Leader));
         match (step, next.map(ServerStatus::name)) {
+            (Step::ReplaceOnly(id), _) => format!("Safe: the ensemble can spare server {id} now."),
             (Step::Replace, Some(next)) => format!(
-                "Safe: replace one server, in either direction. To go forward, replace {next} next."
+                "Safe: the ensemble can spare one server now. To go forward, replace {next} next."
             ),
             (Step::Replace, None) => "Safe: all servers run keepright. To roll back, replace a \
                 voter by ZooKeeper. To finalize, run this command with --finalize."
                 .to_owned(),
-            (Step::Finalize, Some(next)) => {
-                format!("Safe: remove zookeeperPeers from {next}, and restart it.")
-            }
-            (Step::Finalize, None) => "Done: no server has zookeeperPeers set.".to_owned(),
+            (Step::Finalize, _) if self.is_final => "Done: the migration is final.".to_owned(),
+            (Step::Finalize, _) => "Safe: run `keepright migrate finalize`.".to_owned(),
         }
     }
 }
@@ -239,10 +413,22 @@ mod tests {
     const ZOOKEEPER: (&str, &str) = ("ZooKeeper 3.9.5", "");
     const KEEPRIGHT: (&str, &str) = ("keepright 0.1.0", "Migration: reversible\n, agrees");
     const WITHOUT_KEY: (&str, &str) = (KEEPRIGHT.0, "Server: 1\n");
-    const FINAL: (&str, &str) = (KEEPRIGHT.0, "Migration: final\n");
+    const FINAL: (&str, &str) = (KEEPRIGHT.0, "Ensemble version: 1, supported up to 1\n");
 
     /// Returns the status of servers with these versions and responses. The first one leads.
     fn status(servers: [(&str, &str); 3], hashes: [&str; 3], step: Step) -> MigrationStatus {
+        with_rules(servers, hashes, [""; 3], &HostChecks::new(), step)
+    }
+
+    /// Like [`status`], with text that continues the member list of each server.
+    fn with_rules(
+        servers: [(&str, &str); 3],
+        hashes: [&str; 3],
+        rules: [&str; 3],
+        hosts: &HostChecks,
+        step: Step,
+    ) -> MigrationStatus {
+        let lines = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
         let statuses = (1..).zip(servers).map(|(id, (version, _))| ServerStatus {
             id: Some(id),
             role: if id == 1 {
@@ -256,8 +442,14 @@ mod tests {
         let responses = [0, 1, 2].map(|index| Responses {
             quor: servers[index].1.to_owned(),
             hash: hashes[index].to_owned(),
+            members: quorum::of_zookeeper(&format!("{lines}{}", rules[index])),
         });
-        MigrationStatus::new(&EnsembleStatus::new(statuses.collect()), &responses, step)
+        MigrationStatus::new(
+            &EnsembleStatus::new(statuses.collect()),
+            &responses,
+            hosts,
+            step,
+        )
     }
 
     #[test]
@@ -286,7 +478,7 @@ mod tests {
             ),
             ([ZOOKEEPER, FINAL, KEEPRIGHT], "is final"),
             ([FINAL; 3], "is final"),
-            ([WITHOUT_KEY; 3], "is final"),
+            ([WITHOUT_KEY; 3], "zookeeperPeers"),
         ];
         for (servers, expected) in cases {
             let status = status(servers, [""; 3], Step::Replace);
@@ -296,13 +488,62 @@ mod tests {
     }
 
     #[test]
+    fn the_quorum_rule_decides_which_server_may_stop() {
+        let mixed = [ZOOKEEPER, KEEPRIGHT, ZOOKEEPER];
+        for (rule, expected) in [
+            ("", [true; 3]),
+            (":observer", [false, false, true]),
+            ("\ngroup.1=1:2:3\nweight.1=3", [false, true, true]),
+            ("\ngroup.1=1:2\ngroup.2=3\nweight.2=2", [true, false, false]),
+            // Server 1 is not needed for a quorum, but as the leader of server 3.
+            (
+                "\ngroup.1=1:2:3\nweight.2=2\nweight.3=0",
+                [false, false, true],
+            ),
+        ] {
+            let is_safe = |step| {
+                with_rules(mixed, [""; 3], [rule; 3], &HostChecks::new(), step)
+                    .next_step
+                    .is_some()
+            };
+            assert_eq!(
+                [1, 2, 3].map(|id| is_safe(Step::ReplaceOnly(ServerId(id)))),
+                expected,
+                "{rule}"
+            );
+            assert_eq!(is_safe(Step::Replace), rule.is_empty(), "{rule}");
+        }
+        let split = with_rules(
+            mixed,
+            [""; 3],
+            ["", ":observer", ""],
+            &HostChecks::new(),
+            Step::Replace,
+        );
+        assert!(split.obstacles[0].contains("different quorums"));
+    }
+
+    #[test]
+    fn missing_evidence_is_not_safe() {
+        let check = |rule, errors: Option<Vec<String>>| {
+            let hosts = HostChecks::from_iter(errors.map(|it| (ServerId(2), it)));
+            let it = with_rules([ZOOKEEPER; 3], [""; 3], [rule; 3], &hosts, Step::Replace);
+            (it.next_step.is_some(), it.obstacles.len())
+        };
+        assert_eq!(check("", Some(Vec::new())), (true, 0));
+        assert_eq!(check("", None), (false, 0));
+        assert_eq!(check(":unreadable", Some(Vec::new())), (false, 0));
+        assert_eq!(check("", Some(vec!["SASL".to_owned()])), (false, 1));
+    }
+
+    #[test]
     fn finalization_needs_keepright_on_all_servers() {
         let step = |servers| status(servers, [""; 3], Step::Finalize);
         let early = step([ZOOKEEPER, KEEPRIGHT, KEEPRIGHT]);
         assert_eq!(early.obstacles, ["server 1 still runs ZooKeeper"]);
         let begun = step([KEEPRIGHT, WITHOUT_KEY, KEEPRIGHT]);
-        assert!(begun.next_step.unwrap().contains("from server 3"));
-        assert!(step([WITHOUT_KEY; 3]).next_step.unwrap().contains("Done"));
+        assert!(begun.next_step.unwrap().contains("migrate finalize"));
+        assert!(step([FINAL; 3]).next_step.unwrap().contains("Done"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod link;
 pub mod migration;
 mod parse;
 mod query;
+mod quorum;
 mod report;
 pub mod versions;
 

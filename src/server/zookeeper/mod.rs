@@ -7,7 +7,7 @@
 
 mod comparison;
 pub(crate) mod ports;
-mod secure;
+pub(crate) mod secure;
 
 use crate::application::{App, Io};
 use migration::audit::Audit;

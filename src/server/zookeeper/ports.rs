@@ -103,7 +103,7 @@ impl Ports {
         let context = Rc::new(Context {
             me: config.my_id,
             members: members.clone(),
-            security: Security::load(config.peers.credentials.as_ref())?,
+            security: Security::reloading(config.peers.credentials.as_ref())?,
             read_timeout: config.tick_time * config.init_limit,
             queue,
             accepted: Default::default(),

@@ -2,17 +2,24 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
-use config::{Certificates, Credentials};
-use members::Endpoint;
+use config::{Certificates, Config, Credentials};
+use members::{Endpoint, PeerAddress};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
+use std::cell::RefCell;
 use std::io;
+use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use tls::{PeerVerifier, TlsError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+/// The time limit for each of the two steps of [`try_handshake`].
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A plaintext or TLS connection.
 pub(super) type Stream = Box<dyn Duplex>;
@@ -22,8 +29,9 @@ pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
 
 /// The TLS settings for both roles, or `None` for plaintext.
-pub(super) struct Security(Option<Tls>);
+pub(super) struct Security(Rc<RefCell<Option<Tls>>>);
 
+#[derive(Clone)]
 struct Tls {
     connector: TlsConnector,
     acceptor: TlsAcceptor,
@@ -42,30 +50,58 @@ impl Caller {
     }
 }
 
+/// Opens a TLS connection to the election port of `peer`, and closes it without a message. Does
+/// nothing unless `sslQuorum` is set.
+///
+/// # Errors
+/// Fails if the handshake fails. The kind is `NotConnected` if the port cannot be reached.
+pub async fn try_handshake(config: &Config, peer: &PeerAddress) -> io::Result<()> {
+    let Some(Credentials::Certificates(files)) = &config.peers.credentials else {
+        return Ok(());
+    };
+    let tls = Tls::load(files).map_err(io::Error::other)?;
+    let host = peer.peer().host.as_str();
+    let connecting = TcpStream::connect((host, peer.addresses[0].election_port));
+    let socket = async { timeout(TRIAL_TIMEOUT, connecting).await? }.await;
+    let socket = socket.map_err(|error| io::Error::new(io::ErrorKind::NotConnected, error))?;
+    timeout(TRIAL_TIMEOUT, tls.connect(host, socket))
+        .await?
+        .map(drop)
+}
+
 impl Security {
-    pub(super) fn load(credentials: Option<&Credentials>) -> Result<Self, TlsError> {
-        match credentials {
-            Some(Credentials::Certificates(files)) => Ok(Self(Some(Tls::load(files)?))),
-            Some(Credentials::Secret(_)) | None => Ok(Self(None)),
-        }
+    /// Loads the certificates, and reloads them whenever their files change.
+    pub(super) fn reloading(credentials: Option<&Credentials>) -> Result<Self, TlsError> {
+        let Some(credentials @ Credentials::Certificates(files)) = credentials else {
+            return Ok(Self(Rc::default()));
+        };
+        let current = Rc::new(RefCell::new(Some(Tls::load(files)?)));
+        let shared = Rc::clone(&current);
+        let files = files.clone();
+        let apply = move |new| {
+            shared.replace(Some(new));
+            tracing::info!("reloaded certificates for ZooKeeper servers");
+        };
+        tls::reload_on_change(credentials.files(), move || Tls::load(&files), apply);
+        Ok(Self(current))
+    }
+
+    fn current(&self) -> Option<Tls> {
+        self.0.borrow().clone()
     }
 
     pub(super) async fn connect(&self, to: &Endpoint) -> io::Result<Stream> {
         let socket = TcpStream::connect((to.host.as_str(), to.port)).await?;
         socket.set_nodelay(true)?;
-        let Some(tls) = &self.0 else {
-            return Ok(Box::new(socket));
-        };
-        let name = ServerName::try_from(to.host.clone()).map_err(io::Error::other)?;
-        let stream = tls.connector.connect(name, socket).await?;
-        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        Caller(tls.verify_hostnames[1].then(|| chain.to_vec())).verify(&to.host)?;
-        Ok(Box::new(stream))
+        match self.current() {
+            Some(tls) => tls.connect(&to.host, socket).await,
+            None => Ok(Box::new(socket)),
+        }
     }
 
     pub(super) async fn accept(&self, socket: TcpStream) -> io::Result<(Stream, Caller)> {
         socket.set_nodelay(true)?;
-        let Some(tls) = &self.0 else {
+        let Some(tls) = self.current() else {
             return Ok((Box::new(socket), Caller(None)));
         };
         let stream = tls.acceptor.accept(socket).await?;
@@ -76,11 +112,22 @@ impl Security {
 }
 
 impl Tls {
+    async fn connect(&self, host: &str, socket: TcpStream) -> io::Result<Stream> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let stream = self.connector.connect(name, socket).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        Caller(self.verify_hostnames[1].then(|| chain.to_vec())).verify(host)?;
+        Ok(Box::new(stream))
+    }
+
     /// Unlike QUIC, these connections allow TLS 1.2, which is the default of ZooKeeper 3.8.
     fn load(files: &Certificates) -> Result<Self, TlsError> {
         let own = tls::store::keys(&files.key_store)?.remove(0).certified;
-        let own = Arc::new(SingleCertAndKey::from(own));
         let verifier = Arc::new(PeerVerifier::of_certificates(&files.trust)?);
+        // As for QUIC, a reload must not replace a working certificate by one that peers reject.
+        let checked = verifier.check_own(&own, None);
+        checked.map_err(|problem| problem.in_store(&files.key_store))?;
+        let own = Arc::new(SingleCertAndKey::from(own));
         let client = rustls::ClientConfig::builder_with_provider(default_provider().into())
             .with_safe_default_protocol_versions()?
             .dangerous()

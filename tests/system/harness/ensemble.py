@@ -155,7 +155,7 @@ class Ensemble:
 
     def word(self, sid, word):
         """Return a server's response to a four-letter command."""
-        address = ("127.0.0.1", self.client_ports[sid])
+        address = tuple(self.host(sid).rsplit(":", 1))
         with socket.create_connection(address, timeout=20) as connection:
             connection.sendall(word.encode())
             response = b""
