@@ -26,6 +26,8 @@ from harness.process import background
 
 HERE = Path(__file__).resolve().parent
 TUTORIAL = ROOT / "docs/src/operators/tour.md"
+# This page needs ZooKeeper, so migration/test_runbook.py runs it.
+RUNBOOK = ROOT / "docs/src/operators/migration.md"
 
 # The commands that this test does not run, with the reason.
 SKIPPED = {
@@ -158,6 +160,7 @@ def run_page(page, programs, seconds):
 def pages():
     """Returns the pages with commands. The command reference takes longest, so it comes first."""
     found = [ROOT / "README.md", *ROOT.glob("docs/src/**/*.md"), *ROOT.glob("spec/**/*.md")]
+    found.remove(RUNBOOK)
     found = [page for page in found if re.search(r"(?m)```sh$|^Examples?:$", page.read_text())]
     return sorted(found, key=lambda page: (page.parent.name != "reference", page))
 

@@ -1,6 +1,7 @@
 """The kazoo clients of the migration test. `Load` in test_migration.py describes their work."""
 
 import os
+import random
 import sys
 import threading
 import time
@@ -12,6 +13,7 @@ from kazoo.retry import KazooRetry
 
 hosts, pause_s = sys.argv[1], int(sys.argv[2]) / 1000
 stopped = threading.Event()
+threads = []
 
 
 def fail(message):
@@ -27,32 +29,39 @@ def retry(request):
             time.sleep(0.01)
 
 
-class Client:
-    def __init__(self, name):
-        self.name, self.writes, self.locks, self.longest_s = name, 0, 0, 0
-        reconnect = KazooRetry(max_tries=-1, delay=0.05, max_delay=0.2)
-        self.session = KazooClient(hosts, timeout=30, connection_retry=reconnect)
-        self.session.start(60)
-        self.session.add_listener(self.on_state)
-        self.session.create(f"/load/{name}/writes", makepath=True)
-        self.session.create(f"/load/{name}/alive", ephemeral=True)
-        self.threads = [
-            threading.Thread(target=self.run, args=[it]) for it in (self.write, self.lock)
-        ]
-        for thread in self.threads:
-            thread.start()
-
-    def on_state(self, state):
+def connect(name):
+    def on_state(state):
         if state == KazooState.LOST:
-            fail(f"the session of {self.name} has expired")
+            fail(f"the session of {name} has expired")
 
-    def run(self, step):
+    reconnect = KazooRetry(max_tries=-1, delay=0.05, max_delay=max(0.2, pause_s))
+    session = KazooClient(hosts, timeout=30, connection_retry=reconnect)
+    session.start(60)
+    session.add_listener(on_state)
+    return session
+
+
+def repeat(step):
+    def run():
         try:
             while not stopped.is_set():
                 step()
                 time.sleep(pause_s)
         except Exception:
             fail(traceback.format_exc())
+
+    threads.append(threading.Thread(target=run))
+    threads[-1].start()
+
+
+class Client:
+    def __init__(self, name):
+        self.name, self.writes, self.locks, self.longest_s = name, 0, 0, 0
+        self.session = connect(name)
+        self.session.create(f"/load/{name}/writes", makepath=True)
+        self.session.create(f"/load/{name}/alive", ephemeral=True)
+        repeat(self.write)
+        repeat(self.lock)
 
     def write(self):
         path, start = f"/load/{self.name}/writes/{self.writes}-", time.monotonic()
@@ -64,6 +73,8 @@ class Client:
         lock, counter = self.session.Lock("/load/kazoo-lock"), "/load/kazoo-counter"
         lock.acquire()
         _, stat = retry(lambda: self.session.get(counter))
+        # The lock is nearly always held, so that a second holder would change the counter.
+        time.sleep(pause_s * random.uniform(1, 2))
         token = f"{self.name} {self.locks}".encode()
         try:
             retry(lambda: self.session.set(counter, token, stat.version))
@@ -75,10 +86,13 @@ class Client:
 
 
 clients = [Client(f"kazoo-{number}") for number in range(2)]
+reader = connect("the reader")
+reader.create("/load/reader", ephemeral=True)
+repeat(lambda: retry(lambda: reader.exists("/load")))
 for line in sys.stdin:
     if line.strip() == "stop":
         stopped.set()
-        for thread in [thread for client in clients for thread in client.threads]:
+        for thread in threads:
             thread.join()
     fields = [f"{it.name}:{it.writes}:{it.locks}:{round(it.longest_s * 1000)}" for it in clients]
     for client in clients:

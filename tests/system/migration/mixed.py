@@ -6,7 +6,8 @@ import time
 from pathlib import Path
 
 from harness import TLS
-from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
+from harness.ensemble import PRODUCTION_SETTINGS, SUPERUSER, Ensemble, zookeeper_command
+from harness.process import run
 
 TLS_SETTINGS = [
     "sslQuorum=true",
@@ -33,6 +34,7 @@ class Mixed(Ensemble):
 
     def settings(self, sid):
         lines = [*PRODUCTION_SETTINGS, "4lw.commands.whitelist=*", "extendedTypesEnabled=true"]
+        lines += [SUPERUSER]
         lines += TLS_SETTINGS if self.tls else []
         return lines + (["zookeeperPeers=true"] if self.kinds[sid] == KEEPRIGHT else [])
 
@@ -59,6 +61,11 @@ class Mixed(Ensemble):
         self.kinds[sid] = kind
         self.start(sid)
 
+    def finalize(self):
+        run(
+            self.binary, "migrate", "finalize", self.hosts, "--auth", "-", input="digest super:test"
+        )
+
     def migration_status(self, *options):
         command = [self.binary, "migrate", "status", self.hosts, "--json", *options]
         return json.loads(subprocess.run(command, capture_output=True, timeout=60).stdout)
@@ -70,7 +77,8 @@ class Mixed(Ensemble):
         while True:
             self.wait_serving(limit)
             status = self.migration_status(*options)
-            if not status["obstacles"]:
+            if status["next_step"]:
                 return status
-            assert time.monotonic() < deadline, f"{status['obstacles']}; logs are in {self.dir}"
+            reasons = status["obstacles"] or status["unknowns"]
+            assert time.monotonic() < deadline, f"{reasons}; logs are in {self.dir}"
             time.sleep(0.3)

@@ -38,18 +38,18 @@ class Load:
     Each session has an ephemeral znode, and two threads. One creates numbered sequential znodes, and
     repeats a write until it is acknowledged. The other takes its library's lock, and increments the
     version of a counter. A client exits if its session expires or if the counter changes under it.
+    A further kazoo session only reads.
     """
 
-    def __init__(self, servers, pause_ms=10):
+    def __init__(self, servers, pause_ms=10, curator=True):
         self.servers = servers
         with connected(servers.hosts) as session:
             for library in LIBRARIES:
                 session.create(f"/load/{library}-counter", makepath=True)
         java = ["java", "-Xmx128m", "-XX:TieredStopAtLevel=1", "-Dlog4j2.level=off"]
-        commands = [
-            [sys.executable, HERE / "load.py"],
-            [*java, "-cp", packages.zookeeper("3.9"), HERE / "Load.java"],
-        ]
+        commands = [[sys.executable, HERE / "load.py"]]
+        if curator:
+            commands.append([*java, "-cp", packages.zookeeper("3.9"), HERE / "Load.java"])
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
         self.log = Path(servers.dir) / "clients.log"
         with self.log.open("w") as log:
@@ -88,6 +88,7 @@ class Load:
         for sid in self.servers.ids:
             with connected(self.servers.host(sid)) as session:
                 session.sync("/")
+                assert session.exists("/load/reader"), "the reader has lost its ephemeral"
                 for name, done in progress.items():
                     names = session.get_children(f"/load/{name}/writes")
                     lost = set(range(done.writes)) - {int(it.split("-")[0]) for it in names}
@@ -175,6 +176,7 @@ def round_trip(keepright, version, order, kills=False, tls=False):
                 if not kills:
                     check_digests(servers)
             check_digests(servers)
+        servers.finalize()
         for sid in order:
             step(servers, load, sid, FINAL)
             assert servers.migration_status()["obstacles"], "a rollback is still reported as safe"
