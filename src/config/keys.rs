@@ -156,7 +156,8 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The lifetime of a container that never had a child; 0 for unlimited.
         "znode.container.maxNeverUsedIntervalMs": LONG => config.service.container_never_used_ms,
             default "0 ms", zookeeper "property";
-        /// The enabled four-letter commands, separated by commas, or `*`. `srvr` is always enabled.
+        /// The enabled four-letter commands, separated by commas, or `*`. `srvr` is always enabled,
+        /// and so is `quor` during a migration.
         "4lw.commands.whitelist": Other(values::commands) => Parser::enabled_commands,
             default "[see the list](metrics.md)", zookeeper "property (default: `srvr`)";
     }

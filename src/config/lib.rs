@@ -52,7 +52,7 @@ use types::ServerId;
 use types::quorum::{Membership, ServerSet};
 
 /// The validated configuration of one server.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The length of a tick, the unit of the two limits below and of the default session timeouts
     /// (`tickTime`).

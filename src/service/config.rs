@@ -17,7 +17,7 @@ use znode::acl::Schemes;
 pub const MAX_RESPONSE_BYTES: usize = 16 << 10;
 
 /// The configuration of the service on one server.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Config {
     /// The id of this server.
     pub sid: ServerId,
@@ -106,6 +106,14 @@ pub struct Config {
     #[cfg(feature = "mutants")]
     #[serde(skip)]
     pub hooks: Option<&'static dyn Hooks>,
+}
+
+/// Lets configurations be compared. The debug output of a mutant identifies it.
+#[cfg(feature = "mutants")]
+impl PartialEq for dyn Hooks {
+    fn eq(&self, other: &Self) -> bool {
+        format!("{self:?}") == format!("{other:?}")
+    }
 }
 
 impl Config {
