@@ -5,7 +5,7 @@ use crate::kerberos_options::KerberosOptions;
 use crate::status::{self, cell, format_table};
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail, ensure};
-use client::status::migration::{MigrationStatus, Step};
+use client::status::migration::Step;
 use client::status::versions::Versions;
 use client::status::{EnsembleStatus, QueryOptions, discover};
 use client::{ConnectString, RequestError, Session};
@@ -98,8 +98,9 @@ pub fn finalize_upgrade(options: &Options) -> Result<()> {
 pub fn finalize_migration(options: &Options) -> Result<()> {
     let target = Target::find(options)?;
     if target.version == EnsembleVersion::ZOOKEEPER {
-        let status = MigrationStatus::query(target.ensemble.clone(), &target.query, Step::Finalize);
-        let obstacles = crate::runtime()?.block_on(status).obstacles;
+        let status =
+            crate::migrate::evaluate(target.ensemble.clone(), &target.query, Step::Finalize);
+        let obstacles = status?.obstacles;
         ensure!(
             obstacles.is_empty(),
             "cannot finalize: {}",

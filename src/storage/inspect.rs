@@ -137,7 +137,7 @@ pub fn trial_recovery(
 ) -> Result<(Zxid, Vec<String>), StorageError> {
     let attempt = || {
         pairing::examine(layout)?;
-        let found = examine::<ZooKeeper, _>(layout, codec)?;
+        let found = examine_complete::<ZooKeeper, _>(layout, codec)?;
         Ok((found.storage.history.last_zxid(), found.warnings))
     };
     (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))

@@ -83,7 +83,6 @@ impl Responses {
     fn is_final(&self) -> bool {
         let version = self.quor.split_once("Ensemble version: ");
         version.is_some_and(|(_, it)| !it.starts_with('0'))
-            || self.quor.contains("Migration: final")
     }
 }
 

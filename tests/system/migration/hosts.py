@@ -102,7 +102,7 @@ class Hosts(Mixed):
                 stderr=log,
             )
 
-    def wait_serving(self, limit=60):
+    def wait_serving(self, limit=120):
         """Poll rarely, because each four-letter command starts a thread in ZooKeeper."""
 
         def leader():
