@@ -144,8 +144,7 @@ async fn serve(
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
     let queue = (sender.clone(), events);
-    let max_wait = config.tick_time * config.init_limit;
-    let mut corruption = pin!(wait_for_corruption(&sender, max_wait));
+    let mut corruption = pin!(wait_for_corruption(&sender));
     // The result to return after a stop that was requested.
     let mut outcome = None;
     let mut running = start(config, examined, None, journal, traces, queue).await?;
@@ -171,13 +170,9 @@ async fn serve(
 
 /// Waits until the server must restart because its memory is corrupt, and describes the corruption.
 ///
-/// While another voter is down, as during a rolling restart, a restart could cost the quorum. The
-/// server then waits up to `max_wait` for that voter. It writes no corrupt snapshot meanwhile, and no
-/// peer accepts one.
-async fn wait_for_corruption(
-    controls: &mpsc::UnboundedSender<Control>,
-    max_wait: Duration,
-) -> String {
+/// The actor may delay the restart. The server writes no corrupt snapshot meanwhile, and no peer
+/// accepts one.
+async fn wait_for_corruption(controls: &mpsc::UnboundedSender<Control>) -> String {
     let mut found_at = None;
     loop {
         tokio::time::sleep(CORRUPTION_INTERVAL).await;
@@ -186,31 +181,25 @@ async fn wait_for_corruption(
         let _ = controls.send(Control::Call(Box::new(|server| {
             let written = server.app.io.log.corruption();
             if let Some(problem) = written.or(server.context.link_layer.corruption()) {
-                let _ = reply.send((problem.clone(), covers_for_a_missing_voter(server)));
+                let replica = server.app.replica();
+                let delay = replica
+                    .zab()
+                    .restart_delay(replica.config().sid, server.state().zab());
+                let _ = reply.send((problem.clone(), delay));
             }
             ControlFlow::Continue(())
         })));
-        let Ok((problem, is_needed)) = response.await else {
+        let Ok((problem, delay)) = response.await else {
             continue;
         };
         let found_at = found_at.get_or_insert_with(|| {
             tracing::error!(problem, "memory is corrupt; the server will restart");
             Instant::now()
         });
-        if !is_needed || found_at.elapsed() >= max_wait {
+        if found_at.elapsed() >= delay {
             return problem;
         }
     }
-}
-
-/// Returns whether the quorum depends on this server only because other voters are unreachable.
-fn covers_for_a_missing_voter(server: &Server) -> bool {
-    let replica = server.app.replica();
-    let state = server.state().zab();
-    let config = replica.zab().voter_config(state);
-    let mut others = config.voters();
-    others.remove(replica.config().sid);
-    config.is_quorum(&others) && !state.links().is_some_and(|links| config.is_quorum(&links))
 }
 
 /// A server whose event loop runs on the current `LocalSet`.

@@ -18,6 +18,7 @@ use crate::state::{Role, State};
 use crate::step::Step;
 use crate::vote::Penalty;
 use std::borrow::Cow;
+use std::time::Duration;
 use types::ServerId;
 use types::quorum::ServerSet;
 
@@ -39,6 +40,22 @@ impl<P: Payload> Zab<P> {
         let before = step.candidacy();
         step.state.to_mut().service_declines = declines;
         step.reconsider_candidacy(before, ElectionReason::DeclinedLeadership)
+    }
+
+    /// Returns the longest time for which the server `me` delays a restart that is not urgent, such
+    /// as one that reloads corrupt memory.
+    ///
+    /// It waits only if the quorum depends on it because other voters are missing, as during a
+    /// rolling restart.
+    pub fn restart_delay(&self, me: ServerId, state: &State<P>) -> Duration {
+        let config = self.voter_config(state);
+        let others = config.voters().difference(&ServerSet::of(me));
+        let present = state.links().unwrap_or_default();
+        if config.is_quorum(&others) && !config.is_quorum(&present) {
+            self.config.establish_timeout
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns whether a server declines to be a candidate.
@@ -143,5 +160,28 @@ impl<P: Payload> Step<'_, '_, P> {
             server != self.me && links.is_some_and(|links| !links.contains(server));
         mutant!(self.hooks, is_unreachable = is_unreachable());
         is_unreachable
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestServer, set};
+    use types::quorum::Membership;
+
+    #[test]
+    fn restart_waits_only_for_a_voter_that_could_replace_this_server() {
+        let waits = |voters, links| {
+            let mut server = TestServer::new();
+            server.zab.config.membership = Membership::majority(set(voters));
+            let _ = server.step().on_links(set(links));
+            !server
+                .zab
+                .restart_delay(ServerId(1), &server.state)
+                .is_zero()
+        };
+        assert!(waits(&[1, 2, 3], &[2]));
+        assert!(!waits(&[1, 2, 3], &[2, 3]));
+        assert!(!waits(&[1, 2], &[2]));
     }
 }
