@@ -100,14 +100,6 @@ impl Definition for RepairModel {
         bounds.smaller()
     }
 
-    fn unmodified(&self, bounds: Bounds) -> Box<dyn Exploration> {
-        self.build(
-            bounds,
-            None,
-            &invariants::ALL.each_ref().map(|it| it.ids.id),
-        )
-    }
-
     fn build(
         &self,
         bounds: Bounds,

@@ -157,9 +157,9 @@ impl<P: Payload> Storage<P> {
             return Some(self.end());
         }
         let next = match self.intact_runs().find(|run| zxid <= run.last_zxid()) {
-            Some(mut run) if run.after <= zxid => {
-                run.entries.truncate(run.count_up_to(zxid));
-                return Some(run.last_zxid());
+            Some(run) if run.after <= zxid => {
+                let index = run.count_up_to(zxid).checked_sub(1);
+                return Some(index.map_or(run.after, |index| run.entries[index].zxid));
             }
             Some(run) => run.after,
             None => self.end(),

@@ -50,7 +50,7 @@ impl World<'_> {
         });
         let damaged = damage::apply(disk, loses_snapshot, &lost);
         let text = format!(
-            "server {id} restarts with {} gaps in its history",
+            "server {id} restarts after damage to its disk (gaps: {})",
             damaged.gaps().len()
         );
         self.machines[index].disk = damaged;

@@ -202,7 +202,9 @@ impl World<'_> {
         };
         let id = machine.id;
         let members = with_server(members, id, false);
+        // A damaged server may depend on its file to find a copy.
         if !self.oracle.is_membership_active()
+            || machine.disk.damage.is_some()
             || !machine.has_data && self.could_bootstrap(index, &members)
         {
             return None;
