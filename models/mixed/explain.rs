@@ -65,7 +65,7 @@ pub fn describe_packet(packet: &Packet<Zxids>) -> String {
         Packet::Diff => "DIFF".to_owned(),
         Packet::Trunc(zxid) => format!("TRUNC {zxid}"),
         Packet::Snap(snapshot) => format!("SNAP {}", snapshot.zxid),
-        Packet::NewLeader(epoch) => format!("NEWLEADER {epoch}"),
+        Packet::NewLeader(epoch, _) => format!("NEWLEADER {epoch}"),
         Packet::UpToDate => "UPTODATE".to_owned(),
         Packet::Ack(zxid) => format!("ACK {zxid}"),
         Packet::Proposal(entry) => format!("PROPOSAL {}", entry.zxid),

@@ -49,6 +49,7 @@ impl From<&Storage<Zxids>> for Disk {
             current: storage.current_epoch,
             log: transactions(&storage.history),
             snapshot: storage.history.snapshot().zxid,
+            lists: None,
         }
     }
 }
@@ -227,6 +228,7 @@ impl Host<Zxids> for Server<'_> {
                 let has_data = true;
                 self.receive(self.id, Msg::Contact(Contact { peer, has_data }));
             }
+            Input::Members(_) => unreachable!("the gateway of this model has no member lists"),
             Input::Restrict(restriction) => {
                 *self.restriction = restriction;
                 self.decline(restriction == Restriction::Declines);

@@ -6,6 +6,8 @@
 //! An oracle chooses the leaders, so the search covers every result that an election could have.
 //! The tests also run both real elections in a simulation, and check that they converge.
 //!
+//! The random explorer runs the same actor as a whole [`process`], with sessions and member lists.
+//!
 //! Spec: `spec/server/migration.md`.
 
 pub mod bounds;
@@ -16,6 +18,7 @@ pub mod invariants;
 mod keepright;
 mod model;
 pub mod mutants;
+pub mod process;
 mod shared;
 #[cfg(test)]
 mod tests;

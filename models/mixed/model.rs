@@ -97,6 +97,7 @@ impl Model {
                 accepted: Epoch(1),
                 current: Epoch(1),
                 log: log[..length].to_vec(),
+                lists: None,
                 snapshot: if options.snap {
                     log[committed.min(length) - 1]
                 } else {

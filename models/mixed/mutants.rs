@@ -92,7 +92,7 @@ impl Bug {
     ) -> Vec<Event<Zxids>> {
         let is_serving = server.served().is_some();
         match (self, link, &mut packet) {
-            (Self::CommitsEarly, Link::Leader(leader), &mut Packet::NewLeader(epoch)) => {
+            (Self::CommitsEarly, Link::Leader(leader), &mut Packet::NewLeader(epoch, _)) => {
                 let commit = Message::Commit(Commit {
                     epoch,
                     zxid: Zxid::new(epoch, 0),

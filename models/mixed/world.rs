@@ -8,6 +8,7 @@ use crate::invariants::Ghost;
 use crate::keepright::{Effect, Keepright, Stimulus, Zxids};
 use crate::shared::Shared;
 use crate::zookeeper::{self, Disk, Msg, Role, ZooKeeper};
+use members::VersionedList;
 use migration::{Event, Link, Notification, Output, Packet, PeerState};
 use service::replica::Restriction;
 use stateright::actor::{Actor, Command, Out};
@@ -24,6 +25,7 @@ pub struct Setup {
     pub zookeeper: ZooKeeper,
     pub zab: Zab<Zxids>,
     pub bug: Option<Bug>,
+    list: VersionedList,
 }
 
 impl Setup {
@@ -34,11 +36,20 @@ impl Setup {
             config.flow_control = Some(zab::FlowControl::default());
         } else {
             config.elections = Elections::External;
+            // The gateway must not avoid a leader that the oracle has chosen.
+            config.peer_timeout = Duration::ZERO;
         }
         bug.inspect(|bug| bug.configure(&mut config));
         let zab = Zab::new(config);
+        let lines = zookeeper
+            .voters
+            .iter()
+            .map(|id| format!("server.{id}=host{id}:1:2"));
+        let list =
+            VersionedList::parse(&Vec::from_iter(lines).join("\n")).expect("the lines are valid");
         Self {
             zookeeper,
+            list,
             zab,
             bug,
         }
@@ -285,7 +296,7 @@ impl<'a> Run<'a> {
                 Item::Message(_) => {}
             };
         }
-        let members = self.setup.zab.config.membership.clone();
+
         let events = match (item, self.setup.bug) {
             (Item::Packet(packet), Some(bug)) => {
                 bug.on_receive(link, packet, &self.world.servers[&to])
@@ -293,7 +304,7 @@ impl<'a> Run<'a> {
             (Item::Packet(packet), None) => vec![Event::Received(link, packet)],
             (Item::End, _) => vec![Event::Closed(link)],
             (Item::Message(message), _) => vec![Event::Peer(from, message)],
-            (Item::Notification(it), _) => vec![Event::Notified(from, it, members)],
+            (Item::Notification(it), _) => vec![Event::Notified(from, it, self.setup.list.clone())],
         };
         for event in events {
             self.stimulate(to, Stimulus::Gateway(event));
@@ -350,7 +361,11 @@ impl<'a> Run<'a> {
                         Msg::Connect => drop(self.world.dialing.insert(id, to)),
                         Msg::Packet(link, packet) => self.send(id, link, packet),
                         Msg::Close(link) => self.close(id, link),
-                        Msg::Elected(_) | Msg::Write | Msg::Work => {}
+                        Msg::Elected(_)
+                        | Msg::Listed(_)
+                        | Msg::Proposed(_)
+                        | Msg::Write
+                        | Msg::Work => {}
                     }
                 }
                 Command::SetTimer(it, time) => {

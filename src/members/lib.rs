@@ -13,10 +13,12 @@
 mod address;
 mod groups;
 mod moves;
+mod zookeeper;
 
 pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
 pub use moves::{Address, Move, Moves};
+pub use zookeeper::{VersionedList, ZooKeeperLists};
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -12,10 +12,10 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
-use crate::{Host, Input, Notification, Output, PeerState, Problem};
-use types::quorum::{Membership, ServerSet};
+use crate::{Host, Input, Notification, Output, PeerState, Problem, polls_in};
+use types::quorum::ServerSet;
 use types::small::VecMap;
-use types::{ServerId, Zxid};
+use types::{Epoch, ServerId, Zxid};
 use zab::{Message, Payload, Role, State, StateSummary, Vote};
 
 /// The number of polls without a response after which a ZooKeeper server no longer delays Zab's
@@ -33,14 +33,24 @@ pub(crate) struct Election {
     sent: VecMap<ServerId, Notification>,
     /// Whether Zab was LOOKING at the last review.
     was_looking: bool,
+    /// The ZooKeeper servers that count other quorums. They may do so also when they are disconnected.
+    pub(crate) conflicts: ServerSet,
+    /// The servers that are [suspended](crate::suspension).
+    pub(crate) suspended: ServerSet,
+    /// The ZooKeeper leader under which this server last served, until it is known to have resigned.
+    former_leader: Option<ServerId>,
+    /// The number of polls for which this server does not return to that leader.
+    avoiding_polls: u32,
+    /// The last epoch that this server has left because another voter could not join it.
+    abandoned: Epoch,
 }
 
 /// A connected ZooKeeper server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Peer {
     is_voter: bool,
-    /// Whether its member list has other voters than this server's.
-    has_other_voters: bool,
+    /// Whether this server is a voter in its active list.
+    counts_me: bool,
     /// Its latest notification since Zab began to look for a leader.
     latest: Option<Notification>,
     silent_polls: u8,
@@ -56,12 +66,11 @@ impl Election {
         host: &mut impl Host<P>,
         id: ServerId,
         notification: Notification,
-        members: Membership,
+        counts_me: bool,
     ) {
-        let voting = |members: Membership| members.with_observers(ServerSet::EMPTY);
         let mut peer = Peer {
-            is_voter: host.membership().voters.contains(id),
-            has_other_voters: voting(members) != voting(host.membership().clone()),
+            is_voter: host.voter_config().votes(id),
+            counts_me,
             latest: Some(notification),
             silent_polls: 0,
         };
@@ -74,16 +83,17 @@ impl Election {
             (peer.latest, peer.silent_polls) = (None, before.map_or(0, |it| it.silent_polls));
         }
         self.peers.insert(id, peer);
-        if peer.has_other_voters && before.is_none_or(|it| !it.has_other_voters) {
-            host.emit(Output::Warn(Problem::OtherVoters(id)));
+        if self.former_leader == Some(id) && notification.state != PeerState::Leading {
+            self.former_leader = None;
         }
         if notification.summary.last_zxid > Zxid::ZERO && host.state().search().is_some() {
             host.run(Input::HasData(id));
         }
         // The peer needs a response unless both servers vote in the same round. A query would only
-        // make it repeat this notification.
+        // make it repeat this notification, and so would any message from a non-voter.
         let needs_response = |sent: &Notification| {
-            sent.state != PeerState::Looking || sent.round > notification.round || before.is_none()
+            let differs = sent.state != PeerState::Looking || sent.round > notification.round;
+            (differs && counts_me) || before.is_none()
         };
         if notification.state == PeerState::Looking
             && self.sent.get(&id).is_some_and(needs_response)
@@ -92,13 +102,74 @@ impl Election {
         }
     }
 
+    /// Records whether the ZooKeeper server `id` counts other quorums than this one.
+    pub(crate) fn set_conflict<P: Payload>(
+        &mut self,
+        host: &mut impl Host<P>,
+        id: ServerId,
+        conflicts: bool,
+    ) {
+        if !conflicts || !host.voter_config().votes(id) {
+            self.conflicts.remove(id);
+        } else if !self.conflicts.contains(id) {
+            self.conflicts.insert(id);
+            host.emit(Output::Warn(Problem::OtherVoters(id)));
+        }
+    }
+
+    /// Handles the connection to a server that has won an election.
+    ///
+    /// That server may now accept a later epoch, and can then never join the former leader. If this server
+    /// returned there, it could complete a quorum that excludes the winner permanently.
+    pub(crate) fn on_connected<P: Payload>(&mut self, host: &impl Host<P>, winner: ServerId) {
+        if self.former_leader.is_some_and(|it| it != winner) && host.voter_config().votes(host.id())
+        {
+            self.avoid_former_leader(host);
+        }
+    }
+
+    /// Leaves the ZooKeeper leader if a keepright voter has `accepted` a later epoch, and therefore cannot
+    /// join. That leader does not resign for this reason, so it must lose its quorum.
+    pub(crate) fn on_accepted_epoch<P: Payload>(
+        &mut self,
+        host: &mut impl Host<P>,
+        accepted: Epoch,
+    ) {
+        let own = host.state().storage().accepted_epoch;
+        let voters = host.voter_config();
+        if accepted > own
+            && self.abandoned < own
+            && voters.votes(host.id())
+            && !voters.is_quorum(&self.servers())
+        {
+            self.abandoned = own;
+            self.avoid_former_leader(host);
+            host.run(Input::Leave);
+        }
+    }
+
+    /// Stays away for syncLimit, after which a leader without a quorum has resigned.
+    fn avoid_former_leader<P: Payload>(&mut self, host: &impl Host<P>) {
+        self.avoiding_polls = polls_in(host.zab().config.peer_timeout);
+    }
+
     pub(crate) fn on_disconnected(&mut self, id: ServerId) {
         self.peers.remove(&id);
     }
 
     /// Repeats this server's notification, and ends a round in which no candidate can win.
     pub(crate) fn on_poll<P: Payload>(&mut self, host: &mut impl Host<P>) {
+        // A paused leader cannot notice the loss of its quorum, so that time does not count.
+        if self.former_leader.is_some_and(|it| self.leads(it)) {
+            self.avoiding_polls = self.avoiding_polls.saturating_sub(1);
+        }
         if !self.was_looking {
+            // A list that such a server has not activated yet may make this one a voter.
+            for (id, peer) in &self.peers {
+                if !peer.counts_me && peer.latest.is_some_and(|it| it.state == PeerState::Looking) {
+                    self.sent.remove(id);
+                }
+            }
             return self.query_unreached(host);
         }
         self.sent.clear();
@@ -109,7 +180,7 @@ impl Election {
         // ZooKeeper keeps a vote for a server that has failed or withdrawn until the round ends.
         let futile = self.votes().map(|(_, vote)| vote).find(is_futile);
         if let Some(vote) = futile
-            && host.membership().voters.contains(host.id())
+            && host.voter_config().votes(host.id())
         {
             let next = Notification {
                 leader: host.id(),
@@ -132,7 +203,10 @@ impl Election {
     /// Queries the members to which this server has no link. A ZooKeeper server that has a leader
     /// does not open a connection by itself.
     fn query_unreached<P: Payload>(&self, host: &mut impl Host<P>) {
-        let members = host.membership().voters.union(&host.membership().observers);
+        let members = host
+            .voter_config()
+            .voters()
+            .union(&host.voter_config().observers());
         let reached = host.state().links().unwrap_or(members.clone());
         let mut unreached = members.difference(&reached.union(&self.servers()));
         unreached.remove(host.id());
@@ -141,8 +215,16 @@ impl Election {
         }
     }
 
-    /// Forgets the notifications of earlier elections when Zab starts a new one.
-    pub(crate) fn review<P: Payload>(&mut self, host: &impl Host<P>) {
+    /// Forgets the notifications of earlier elections when Zab starts a new one. `leader` is the
+    /// ZooKeeper server under which this server serves.
+    pub(crate) fn review<P: Payload>(&mut self, host: &impl Host<P>, leader: Option<ServerId>) {
+        if host.state().serving() {
+            self.former_leader = leader;
+            self.avoiding_polls = 0;
+        }
+        for (id, peer) in self.peers.iter_mut() {
+            peer.is_voter = host.voter_config().votes(*id);
+        }
         let is_looking = matches!(host.state().role(), Role::Looking(_));
         if is_looking && !self.was_looking {
             for peer in self.peers.values_mut() {
@@ -154,16 +236,31 @@ impl Election {
 
     /// Returns whether Zab must not become the leader, because a ZooKeeper server may be able to.
     pub(crate) fn declines<P: Payload>(&self, host: &impl Host<P>) -> bool {
+        !self.conflicts.is_empty() || !self.awaited(host).is_empty()
+    }
+
+    /// Returns the ZooKeeper servers that may be able to lead, or have not responded yet.
+    pub(crate) fn awaited<P: Payload>(&self, host: &impl Host<P>) -> ServerSet {
         let state = host.state();
         let own = host.state().summary();
-        let may_lead = |(_, peer): (ServerId, &Peer)| match peer.latest {
+        let may_lead = |peer: &Peer| match peer.latest {
+            _ if state.is_leading() => false,
             _ if state.following().is_some() => true,
             None => peer.silent_polls <= MAX_SILENT_POLLS,
-            Some(it) if !self.peers.contains_key(&it.leader) => false,
+            Some(it) if !self.is_candidate(it.leader) => false,
             Some(it) if it.state == PeerState::Looking => it.summary >= own,
             Some(it) => it.summary.current_epoch >= own.current_epoch,
         };
-        self.has_conflict() || (!state.is_leading() && self.voters().any(may_lead))
+        let awaited = self.voters().filter(|(_, peer)| may_lead(peer));
+        awaited
+            .map(|(id, peer)| peer.latest.map_or(id, |it| it.leader))
+            .collect()
+    }
+
+    /// Returns whether the ZooKeeper server `id` has reported that it leads.
+    pub(crate) fn leads(&self, id: ServerId) -> bool {
+        let latest = self.peers.get(&id).and_then(|peer| peer.latest);
+        latest.is_some_and(|it| it.state == PeerState::Leading)
     }
 
     /// Returns whether a ZooKeeper voter is known to be looking for a leader.
@@ -174,7 +271,12 @@ impl Election {
     /// Lets Zab count the ZooKeeper voters that support its vote. `joining` are those that have
     /// already connected to this server's quorum port.
     pub(crate) fn pass_on_votes<P: Payload>(&self, host: &mut impl Host<P>, joining: ServerSet) {
-        for id in self.servers().union(&joining).iter() {
+        for id in self
+            .servers()
+            .union(&joining)
+            .difference(&self.suspended)
+            .iter()
+        {
             let (Role::Looking(election), Some(vote)) = (host.state().role(), native_vote(host))
             else {
                 return;
@@ -197,13 +299,13 @@ impl Election {
         let own = self.own(host);
         let mut recipients = self.servers();
         if own.state == PeerState::Looking {
-            recipients = host.membership().voters.clone();
+            recipients = host.voter_config().voters();
             recipients.remove(host.id());
-        } else if self.has_conflict() {
-            return;
         }
         for id in recipients.iter() {
-            if self.sent.insert(id, own) != Some(own) {
+            if self.suspended.contains(id) {
+                self.sent.remove(&id);
+            } else if self.sent.insert(id, own) != Some(own) {
                 host.emit(Output::Notify(id, own));
             }
         }
@@ -211,14 +313,18 @@ impl Election {
 
     /// Returns the ZooKeeper server that leads or is about to, while Zab is LOOKING.
     pub(crate) fn likely_leader<P: Payload>(&self, host: &impl Host<P>) -> Option<ServerId> {
-        if !matches!(host.state().role(), Role::Looking(_)) || self.has_conflict() {
+        if !matches!(host.state().role(), Role::Looking(_)) {
             return None;
         }
         let leaders = self.voters().filter_map(|(id, peer)| {
             let latest = peer.latest.filter(|it| it.state == PeerState::Leading)?;
             Some((latest.summary.current_epoch, id))
         });
-        let leader = leaders.max().map(|(_, id)| id);
+        let avoided = self.former_leader.filter(|_| self.avoiding_polls > 0);
+        let leader = leaders
+            .filter(|(_, id)| Some(*id) != avoided)
+            .max()
+            .map(|(_, id)| id);
         leader.or_else(|| Some(self.supported_vote(host)?.leader))
     }
 
@@ -226,7 +332,8 @@ impl Election {
     fn own<P: Payload>(&self, host: &impl Host<P>) -> Notification {
         let me = host.id();
         let state = host.state();
-        let is_voter = host.membership().voters.contains(me);
+        // A server that is not a member may be a voter in a list that it has not received yet.
+        let is_voter = !host.voter_config().observers().contains(me);
         let query = query(me);
         if let Some(leader) = state.leader(me) {
             return self.lasting_vote(host, leader).unwrap_or(Notification {
@@ -239,11 +346,7 @@ impl Election {
                 ..query
             });
         }
-        let Some((_, any)) = self
-            .votes()
-            .next()
-            .filter(|_| is_voter && !self.has_conflict())
-        else {
+        let Some((_, any)) = self.votes().next().filter(|_| is_voter) else {
             return query;
         };
         let native = native_vote(host).map(|vote| Notification {
@@ -282,7 +385,7 @@ impl Election {
     /// Returns the best vote for a ZooKeeper server, unless a keepright server is ahead of it.
     fn supported_vote<P: Payload>(&self, host: &impl Host<P>) -> Option<Notification> {
         let votes = self.votes().map(|(_, vote)| vote);
-        let votes = votes.filter(|vote| self.peers.contains_key(&vote.leader));
+        let votes = votes.filter(|vote| self.is_candidate(vote.leader));
         let best = votes.max_by_key(|vote| (vote.summary, vote.leader))?;
         let native = native_vote(host).map(StateSummary::from);
         (best.summary >= host.state().summary() && Some(best.summary) >= native).then_some(best)
@@ -299,12 +402,13 @@ impl Election {
     }
 
     fn voters(&self) -> impl Iterator<Item = (ServerId, &Peer)> {
-        let voters = self.peers.iter().filter(|(_, peer)| peer.is_voter);
+        let voters = self.peers.iter().filter(|(id, _)| self.is_candidate(**id));
         voters.map(|(id, peer)| (*id, peer))
     }
 
-    fn has_conflict(&self) -> bool {
-        self.voters().any(|(_, peer)| peer.has_other_voters)
+    /// Returns whether `id` is a connected ZooKeeper voter that is not suspended.
+    fn is_candidate(&self, id: ServerId) -> bool {
+        self.peers.get(&id).is_some_and(|it| it.is_voter) && !self.suspended.contains(id)
     }
 }
 

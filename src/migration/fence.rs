@@ -17,16 +17,27 @@ impl<P: Replay> Gateway<P> {
             host.emit(Output::Close(Link::Follower(follower)));
         }
         self.restrict(host, Restriction::None);
-        *self = Self::default();
+        // A server that was behind can receive a list together with the finalization.
+        self.update_lists(host, |_| {});
+        *self = Self {
+            lists: self.lists.take(),
+            ..Self::default()
+        };
     }
 }
 
-/// Handles an event after the finalization.
+/// Handles an event after the finalization, or during a repair.
 pub(crate) fn on_event<P: Replay>(host: &mut impl Host<P>, event: Event<P>) {
     match event {
         Event::Peer(peer, message) => resync::on_message(host, peer, message),
-        Event::Notified(peer, ..) => host.emit(Output::Warn(Problem::Fenced(peer))),
+        Event::Notified(peer, ..) if host.is_final() => {
+            host.emit(Output::Warn(Problem::Fenced(peer)))
+        }
         Event::Received(link, _) | Event::Closed(link) => host.emit(Output::Close(link)),
-        Event::Connected(_) | Event::Disconnected(_) | Event::Poll => {}
+        Event::Notified(..)
+        | Event::Activated(_)
+        | Event::Connected(_)
+        | Event::Disconnected(_)
+        | Event::Poll => {}
     }
 }

@@ -16,6 +16,7 @@
 //! Spec: `spec/server/migration.md`.
 
 use crate::{Host, Input, Link, Output, Packet, Problem, Replay, start_of};
+use members::VersionedList;
 use std::sync::Arc;
 use types::quorum::ServerSet;
 use types::small::VecMap;
@@ -106,7 +107,7 @@ impl Handover {
         match (self.followers.get_mut(&id), packet) {
             // Only a ZooKeeper leader can serve a ZooKeeper observer.
             (None, Packet::Info { is_observer, .. })
-                if is_observer || !host.membership().voters.contains(id) =>
+                if is_observer || !host.voter_config().votes(id) =>
             {
                 host.emit(Output::Close(Link::Follower(id)));
             }
@@ -145,8 +146,13 @@ impl Handover {
         self.must_resign |= was_last && is_prospective(host);
     }
 
-    /// Limits the time for which a ZooKeeper server can keep this leader from serving.
-    pub(crate) fn on_poll<P: Payload>(&mut self, host: &mut impl Host<P>, has_looking_voter: bool) {
+    /// Limits the time for which a ZooKeeper server can keep this leader from serving. Returns the
+    /// followers that have exceeded it.
+    pub(crate) fn on_poll<P: Payload>(
+        &mut self,
+        host: &mut impl Host<P>,
+        has_looking_voter: bool,
+    ) -> ServerSet {
         for follower in self.followers.values_mut() {
             if let Stage::Finishing(polls) = &mut follower.stage {
                 *polls = polls.saturating_add(1);
@@ -155,17 +161,26 @@ impl Handover {
         let is_deserted = is_prospective(host) && self.followers.is_empty() && has_looking_voter;
         let is_paused = self.is_finishing() && host.state().serving();
         self.waiting_polls = u8::from(is_deserted || is_paused) * (self.waiting_polls + 1);
-        if self.waiting_polls >= MAX_WAITING_POLLS {
-            self.waiting_polls = 0;
-            self.must_resign |= is_deserted;
-            for id in self.reaching(Stage::Synchronized).iter() {
-                self.on_closed(host, id);
-            }
+        if self.waiting_polls < MAX_WAITING_POLLS {
+            return ServerSet::EMPTY;
         }
+        self.waiting_polls = 0;
+        self.must_resign |= is_deserted;
+        let late = self.reaching(Stage::Synchronized);
+        for id in late.iter() {
+            self.on_closed(host, id);
+        }
+        late
     }
 
-    /// Takes the next steps with each follower. `declines` is whether Zab must not lead.
-    pub(crate) fn review<P: Replay>(&mut self, host: &mut impl Host<P>, declines: bool) {
+    /// Takes the next steps with each follower. `declines` is whether Zab must not lead, and `list`
+    /// is the latest member list.
+    pub(crate) fn review<P: Replay>(
+        &mut self,
+        host: &mut impl Host<P>,
+        declines: bool,
+        list: Option<&VersionedList>,
+    ) {
         for id in self.servers().iter() {
             let synchronized = self.reaching(Stage::Synchronized);
             let Some(follower) = self.followers.get_mut(&id) else {
@@ -174,7 +189,7 @@ impl Handover {
             let stays = match host.state().role() {
                 Role::Looking(_) => follower.stage == Stage::Waiting && !declines,
                 Role::Following(_) => false,
-                Role::Leading(_) => follower.advance(host, id, synchronized),
+                Role::Leading(_) => follower.advance(host, id, synchronized, list),
             };
             self.must_resign |= stays && follower.is_finished();
             if !stays {
@@ -214,6 +229,7 @@ impl Follower {
         host: &mut impl Host<P>,
         id: ServerId,
         synchronized: ServerSet,
+        list: Option<&VersionedList>,
     ) -> bool {
         if self.stage == Stage::Waiting {
             self.stage = Stage::Registered;
@@ -251,12 +267,12 @@ impl Follower {
             let holders = broadcast.acked.keys().copied().chain([host.id()]);
             let holders = holders.filter(|id| !broadcast.recovering.contains_key(id));
             let holders = synchronized.union(&holders.collect());
-            let is_complete = history.last_zxid() <= end && host.membership().is_quorum(&holders);
+            let is_complete = history.last_zxid() <= end && host.voter_config().is_quorum(&holders);
             if self.stage == Stage::Reported {
                 self.stage = Stage::Synchronizing;
                 // Without a later ACK to wait for, the follower's release remains unknown.
                 self.may_be_applying = matches!(packets.last(), Some(Packet::Commit(_)));
-                packets.push(Packet::NewLeader(self.epoch));
+                packets.push(Packet::NewLeader(self.epoch, list.cloned()));
             } else if self.stage == Stage::Synchronized && is_complete {
                 self.stage = Stage::UpToDate;
                 packets.push(Packet::UpToDate);

@@ -1,13 +1,25 @@
 //! The interface between the gateway and the server that runs it.
 
 use crate::packet::{Notification, Packet};
-use service::replica::Restriction;
-use types::quorum::Membership;
+use members::{VersionedList, ZooKeeperLists};
+use service::replica::{Restriction, Timer};
+use service::{PeerMsg, ZooKeeper};
+use types::version::Build;
 use types::{Epoch, ServerId, Zxid};
-use zab::{Entry, Message, Payload, Snapshot, State, Zab};
+use zab::{Entry, Message, Payload, Snapshot, State, VoterConfig, Zab};
 
 /// A payload whose transactions the gateway can apply to a snapshot.
 pub trait Replay: Payload {
+    /// Returns the member list of ZooKeeper that a transaction writes.
+    fn list_of(_: &Self::Txn) -> Option<VersionedList> {
+        None
+    }
+
+    /// Returns the member list of ZooKeeper in a snapshot.
+    fn list_in(_: &Self::Snapshot) -> Option<VersionedList> {
+        None
+    }
+
     /// Applies `entry` to `state`, which may already include it and some later transactions.
     fn replay(state: &mut Self::Snapshot, entry: &Entry<Self::Txn>);
 
@@ -46,9 +58,9 @@ pub trait Host<P: Payload> {
         false
     }
 
-    /// Returns the configured voters and observers.
-    fn membership(&self) -> &Membership {
-        &self.zab().config.membership
+    /// Returns the memberships of which a decision needs a quorum.
+    fn voter_config(&self) -> VoterConfig<'_> {
+        self.zab().voter_config(self.state())
     }
 }
 
@@ -65,6 +77,37 @@ pub enum Input<P: Payload> {
     HasData(ServerId),
     /// The limit on the actor's leadership from now on.
     Restrict(Restriction),
+    /// The lists that replace the configured membership from now on.
+    Members(ZooKeeperLists),
+}
+
+impl Input<ZooKeeper> {
+    /// Converts this input into those of a replica whose Zab actor has this state.
+    pub fn for_replica(
+        self,
+        state: &State<ZooKeeper>,
+    ) -> impl Iterator<Item = service::Input> + use<> {
+        let mut build = None;
+        let input = match self {
+            Self::Follow(leader) => {
+                build = Some(service::Input::Build(leader, Build::ZOOKEEPER));
+                let leading = Message::Notification(zab::Notification {
+                    round: state.role().round(),
+                    peer_state: zab::PeerState::Leading { has_quorum: true },
+                });
+                service::Input::Peer(leader, PeerMsg::Zab(leading))
+            }
+            Self::Leave => service::Input::Timeout(Timer::Zab(zab::Timer::Abandon)),
+            Self::Receive(peer, message) => service::Input::Peer(peer, PeerMsg::Zab(message)),
+            Self::HasData(peer) => service::Input::Contact(zab::Contact {
+                peer,
+                has_data: true,
+            }),
+            Self::Members(lists) => service::Input::Members(Box::new(lists)),
+            Self::Restrict(restriction) => service::Input::Restrict(restriction),
+        };
+        build.into_iter().chain([input])
+    }
 }
 
 /// A TCP connection between quorum ports. The learner is always the one that dials.
@@ -100,7 +143,9 @@ pub enum Output<P: Payload> {
 #[derive(Clone, Debug)]
 pub enum Event<P: Payload> {
     /// A ZooKeeper server has sent a notification, together with its member list.
-    Notified(ServerId, Notification, Membership),
+    Notified(ServerId, Notification, VersionedList),
+    /// A keepright server has reported its active member list.
+    Activated(VersionedList),
     /// The connection to the election port of a ZooKeeper server has ended.
     Disconnected(ServerId),
     /// The server that [`Output::Dial`] named has accepted the connection.
@@ -120,8 +165,8 @@ pub enum Event<P: Payload> {
 pub enum Problem {
     /// The two servers would count different quorums.
     #[error(
-        "ZooKeeper server {0} lists other voters than this server, so this server neither votes \
-         nor leads; copy that server's server.N lines into the configuration, and restart"
+        "ZooKeeper server {0} lists other voters than this server, so this server does not \
+         lead; copy that server's server.N lines into the configuration, and restart"
     )]
     OtherVoters(ServerId),
     /// This server has promised to ignore the leader's epoch.
@@ -130,6 +175,12 @@ pub enum Problem {
          join after the next election, which you can start by restarting that leader"
     )]
     EarlierEpoch(ServerId, Epoch),
+    /// The server has kept the keepright servers from serving, and is ignored for this many seconds.
+    #[error(
+        "ZooKeeper server {0} has failed to take over, so the keepright servers continue without \
+         it for {1} s; check its log, and that its quorum port accepts TCP connections"
+    )]
+    Suspended(ServerId, u32),
     /// The server has sent a packet that the protocol does not allow at that point.
     #[error("ZooKeeper server {0} has sent an unexpected packet; closing the connection")]
     Unexpected(ServerId),

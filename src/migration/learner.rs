@@ -33,6 +33,8 @@ pub(crate) struct Learner<P: Payload> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Connection<P: Payload> {
     leader: ServerId,
+    /// Whether this server has introduced itself as an observer.
+    is_observer: bool,
     /// The leader's epoch, from [`Stage::Promising`] on.
     epoch: Epoch,
     stage: Stage<P>,
@@ -101,6 +103,7 @@ impl<P: Replay> Learner<P> {
             self.connection = Some(Connection {
                 leader,
                 epoch: Epoch(0),
+                is_observer: false,
                 stage: Stage::Dialing,
                 committed: Zxid::ZERO,
                 unacknowledged: VecDeque::new(),
@@ -112,10 +115,11 @@ impl<P: Replay> Learner<P> {
     pub(crate) fn on_connected(&mut self, host: &mut impl Host<P>, leader: ServerId) {
         if let Some(connection) = self.connection.as_mut().filter(|it| it.leader == leader) {
             connection.stage = Stage::Introduced;
+            connection.is_observer = is_observer(host);
             let info = Packet::Info {
                 id: host.id(),
                 accepted_epoch: host.state().storage().accepted_epoch,
-                is_observer: !host.membership().voters.contains(host.id()),
+                is_observer: connection.is_observer,
             };
             connection.send(host, info);
         }
@@ -206,10 +210,11 @@ impl<P: Replay> Learner<P> {
     }
 
     /// Closes the connection if Zab has left its leader. Zab may since have promised a later epoch.
+    /// A server whose role has changed must also connect again.
     fn close_if_left(&mut self, host: &mut impl Host<P>) {
         if let Some(it) = &self.connection
             && it.is_following()
-            && !it.is_current(host)
+            && (!it.is_current(host) || it.is_observer != is_observer(host))
         {
             self.close(host);
         }
@@ -266,7 +271,7 @@ impl<P: Replay> Connection<P> {
                 self.begin_receiving(Base::Snapshot(snapshot), zxid);
             }
             (Receiving(..) | Adopting(_) | Synchronized | Serving, Packet::Proposal(entry)) => {
-                if host.membership().voters.contains(host.id()) {
+                if !self.is_observer {
                     self.unacknowledged.push_back(entry.zxid);
                 }
                 self.log(host, entry)?;
@@ -279,7 +284,7 @@ impl<P: Replay> Connection<P> {
             (Receiving(..) | Adopting(_) | Synchronized | Serving, Packet::Commit(zxid)) => {
                 self.on_commit(host, zxid);
             }
-            (Receiving(base, entries), Packet::NewLeader(epoch)) if epoch == self.epoch => {
+            (Receiving(base, entries), Packet::NewLeader(epoch, _)) if epoch == self.epoch => {
                 let base = base.clone();
                 let entries = std::mem::take(entries);
                 self.stage = Adopting(self.adopt(host, base, entries)?);
@@ -303,8 +308,8 @@ impl<P: Replay> Connection<P> {
     }
 
     fn on_leader_info(&mut self, host: &mut impl Host<P>, epoch: Epoch) -> Result<(), Failure> {
-        let is_voter = host.membership().voters.contains(host.id());
-        if is_voter && epoch < host.state().storage().accepted_epoch {
+        // The leader may count this server under a list that it has not received yet.
+        if !self.is_observer && epoch < host.state().storage().accepted_epoch {
             return Err(Failure::Problem(Problem::EarlierEpoch(self.leader, epoch)));
         }
         if matches!(host.state().role(), Role::Looking(_)) {
@@ -441,6 +446,10 @@ impl<P: Replay> Connection<P> {
         };
         self.pass_on(host, Message::Sync(sync));
     }
+}
+
+fn is_observer<P: Payload>(host: &impl Host<P>) -> bool {
+    host.voter_config().observers().contains(host.id())
 }
 
 fn snap<P: Payload>(snapshot: Arc<Snapshot<P::Snapshot>>) -> Difference<P> {

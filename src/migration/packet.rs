@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
+use members::VersionedList;
 use std::sync::Arc;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, Payload, Snapshot, StateSummary};
@@ -60,8 +61,9 @@ pub enum Packet<P: Payload> {
     Trunc(Zxid),
     /// Leader to learner: they continue this snapshot, which may already include some of them.
     Snap(Arc<Snapshot<P::Snapshot>>),
-    /// Leader to learner: the learner has received the initial history of this epoch.
-    NewLeader(Epoch),
+    /// Leader to learner: the learner has received the initial history of this epoch. The list is the
+    /// latest one that the leader knows.
+    NewLeader(Epoch, Option<VersionedList>),
     /// Leader to learner: a quorum has the initial history, so the learner may serve clients.
     UpToDate,
     /// Learner to leader: one proposal is durable. The start of the epoch acknowledges

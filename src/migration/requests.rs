@@ -106,10 +106,13 @@ fn packets(submission: &Submission) -> Option<Vec<u8>> {
         Write::CloseSession => encode(cxid, &Request::CloseSession),
         Write::Operation(operation) => encode(cxid, &request(operation)),
         Write::Multi(all) => encode(cxid, &Request::Multi(all.iter().map(request).collect())),
-        Write::Reconfigure(_)
-        | Write::MoveLeader { .. }
-        | Write::RaiseVersion { .. }
-        | Write::Reattach { .. } => return None,
+        Write::Reconfigure(change) => encode(
+            cxid,
+            &Request::Reconfig(jute::Reconfiguration::clone(change)),
+        ),
+        Write::MoveLeader { .. } | Write::RaiseVersion { .. } | Write::Reattach { .. } => {
+            return None;
+        }
     };
     bytes.extend(wire::request(session, &request, Some(&submission.auth)));
     Some(bytes)

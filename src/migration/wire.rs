@@ -8,15 +8,14 @@
 use crate::{Notification, Packet, PeerState, Replay, start_of};
 use jute::codec::{Reader, Writer};
 use jute::{DecodeError, SnapshotError};
-use members::{Members, MembersError};
+use members::{Endpoint, MembersError, VersionedList};
 use service::ZooKeeper;
 use simd_adler32::Adler32;
 use std::io::Read;
 use std::sync::Arc;
-use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, Snapshot, StateSummary};
-use znode::{Identities, SessionId, Tree, Txn};
+use znode::{CONFIG, Identities, SessionId, Tree, Txn, TxnBody};
 
 /// The first number of a greeting. ZooKeeper uses the next one for servers with several addresses.
 const GREETING_VERSION: i64 = -65536;
@@ -24,6 +23,8 @@ const GREETING_VERSION: i64 = -65536;
 const QUORUM_VERSION: i32 = 0x10000;
 /// The version of a notification without a member list. Only keepright still sends it.
 const SHORT_NOTIFICATION: i32 = 1;
+/// The version of keepright's notification with a member list. ZooKeeper treats it like its own.
+const KEEPRIGHT_NOTIFICATION: i32 = 0x6b72;
 /// The limit on a greeting or a notification.
 const MAX_ELECTION_BYTES: usize = 512 << 10;
 /// The limit on a packet, and on one record of a snapshot.
@@ -90,12 +91,31 @@ pub enum WireError {
          their data directories without zookeeperPeers"
     )]
     OldRelease(i64),
-    /// The leader has changed the members of the ensemble.
-    #[error("ZooKeeper has been reconfigured; check this server's server.N lines")]
-    Reconfigured,
+}
+
+/// Parses the content of `/zookeeper/config`. Zab itself follows the lists that keepright proposes.
+fn zookeeper_list(data: &[u8]) -> Option<VersionedList> {
+    let list = VersionedList::parse(std::str::from_utf8(data).ok()?).ok()?;
+    list.members.version().is_none().then_some(list)
 }
 
 impl Replay for ZooKeeper {
+    fn list_of(txn: &Arc<Txn>) -> Option<VersionedList> {
+        match &txn.body {
+            TxnBody::Reconfigure { data } => zookeeper_list(data),
+            TxnBody::SetData { path, data, .. }
+                if path == CONFIG && txn.session == SessionId::default() =>
+            {
+                zookeeper_list(data)
+            }
+            _ => None,
+        }
+    }
+
+    fn list_in(tree: &Tree) -> Option<VersionedList> {
+        zookeeper_list(&tree.node(CONFIG)?.data)
+    }
+
     fn replay(tree: &mut Tree, entry: &Entry<Arc<Txn>>) {
         // A transaction that the snapshot already includes may fail, and then changes nothing.
         let _ = tree.apply_unwatched(entry.zxid, &entry.txn);
@@ -130,6 +150,10 @@ enum Part {
     Znodes,
     Signature,
 }
+
+/// A unit of the election port: the notification, unless the sender is a keepright server, and the
+/// sender's active member list.
+pub type ElectionFrame = (Option<Notification>, Option<VersionedList>);
 
 /// A unit of the quorum port.
 #[derive(Debug)]
@@ -176,29 +200,33 @@ impl Decoder {
     }
 
     /// Decodes the greeting that starts a connection to the election port, and returns the caller's
-    /// id. Like the other methods, it returns `None` if it needs more bytes.
+    /// id and address. Like the other methods, it returns `None` if it needs more bytes.
     ///
     /// # Errors
     /// Fails if the greeting is malformed or has another version.
-    pub fn greeting(&mut self) -> Result<Option<ServerId>, WireError> {
+    pub fn greeting(&mut self) -> Result<Option<(ServerId, Option<Endpoint>)>, WireError> {
         self.next(MAX_ELECTION_BYTES, |reader| match reader.i64()? {
             GREETING_VERSION => {
                 let id = server_id(reader)?;
-                skip_buffer(reader)?;
-                Ok(id)
+                let address = reader.string()?;
+                let address = address.rsplit_once(':').and_then(|(host, port)| {
+                    Some(Endpoint {
+                        host: host.trim_matches(['[', ']']).to_owned(),
+                        port: port.parse().ok()?,
+                    })
+                });
+                Ok((id, address))
             }
             id @ 0..=255 => Err(WireError::OldRelease(id)),
             other => Err(WireError::Version(other)),
         })
     }
 
-    /// Decodes a notification. Its member list is `None` if the sender is a keepright server.
+    /// Decodes a notification.
     ///
     /// # Errors
     /// Fails if the notification is malformed.
-    pub fn notification(
-        &mut self,
-    ) -> Result<Option<(Notification, Option<Membership>)>, WireError> {
+    pub fn notification(&mut self) -> Result<Option<ElectionFrame>, WireError> {
         let Some(bytes) = self.next(MAX_ELECTION_BYTES, |reader| Ok(reader.buffer()?))? else {
             return Ok(None);
         };
@@ -218,9 +246,10 @@ impl Decoder {
             current_epoch: Epoch(u32::try_from(epoch).unwrap_or(u32::MAX)),
             last_zxid: Zxid(zxid.unsigned_abs()),
         };
-        let members = match reader.i32()? {
+        let version = reader.i32()?;
+        let list = match version {
             SHORT_NOTIFICATION => None,
-            _ => Some(Members::parse(&reader.string()?)?.membership().clone()),
+            _ => Some(VersionedList::parse(&reader.string()?)?),
         };
         let notification = Notification {
             state,
@@ -228,7 +257,8 @@ impl Decoder {
             summary,
             round: round.unsigned_abs(),
         };
-        Ok(Some((notification, members)))
+        let is_zookeeper = ![SHORT_NOTIFICATION, KEEPRIGHT_NOTIFICATION].contains(&version);
+        Ok(Some((is_zookeeper.then_some(notification), list)))
     }
 
     /// Decodes the next unit of the quorum port. Only a leader may send a snapshot.
@@ -348,7 +378,7 @@ fn decode_packet(
     is_from_leader: bool,
 ) -> Result<Option<Packet<ZooKeeper>>, WireError> {
     let reader = &mut Reader::new(data);
-    let entry = || {
+    let entry = |data| {
         let (zxid, txn) = jute::decode_txn(data)?;
         let txn = Arc::new(txn);
         Ok::<_, DecodeError>(Entry { zxid, txn })
@@ -369,18 +399,21 @@ fn decode_packet(
         },
         kind::DIFF => Packet::Diff,
         kind::TRUNC => Packet::Trunc(zxid),
-        kind::NEW_LEADER => Packet::NewLeader(zxid.epoch()),
+        kind::NEW_LEADER => Packet::NewLeader(zxid.epoch(), zookeeper_list(data)),
         kind::UP_TO_DATE => Packet::UpToDate,
         kind::ACK => Packet::Ack(zxid),
-        kind::PROPOSAL => Packet::Proposal(entry()?),
-        kind::INFORM => Packet::Inform(entry()?),
-        kind::COMMIT => Packet::Commit(zxid),
+        kind::PROPOSAL => Packet::Proposal(entry(data)?),
+        kind::INFORM => Packet::Inform(entry(data)?),
+        // Both packets that activate a list start with a suggested leader. The gateway holds an election
+        // instead.
+        kind::INFORM_AND_ACTIVATE => {
+            reader.i64()?;
+            Packet::Inform(entry(&data[reader.position()..])?)
+        }
+        kind::COMMIT | kind::COMMIT_AND_ACTIVATE => Packet::Commit(zxid),
         kind::PING if is_from_leader => Packet::Ping(zxid),
         kind::SYNC => Packet::Sync,
         kind::PING | kind::REQUEST | kind::REVALIDATE => return Ok(None),
-        kind::COMMIT_AND_ACTIVATE | kind::INFORM_AND_ACTIVATE => {
-            return Err(WireError::Reconfigured);
-        }
         other => return Err(reader.unknown(other, "the type of a packet").into()),
     }))
 }
@@ -393,17 +426,19 @@ pub fn greeting(id: ServerId, address: &str) -> Vec<u8> {
     writer.into_bytes()
 }
 
-/// Encodes a notification. It has no member list, so ZooKeeper cannot take it for a
-/// reconfiguration.
-pub fn notification(notification: Notification) -> Vec<u8> {
+/// Encodes a notification. A LOOKING ZooKeeper server adopts the list `active` if its own is older.
+pub fn notification(notification: Notification, active: Option<&VersionedList>) -> Vec<u8> {
     let mut writer = Writer::message();
     writer
         .i32(notification.state as i32)
         .i64(notification.leader.0 as i64)
         .zxid(notification.summary.last_zxid)
         .i64(notification.round.cast_signed())
-        .i64(notification.summary.current_epoch.0.into())
-        .i32(SHORT_NOTIFICATION);
+        .i64(notification.summary.current_epoch.0.into());
+    match active {
+        Some(list) => writer.i32(KEEPRIGHT_NOTIFICATION).string(&list.to_string()),
+        None => writer.i32(SHORT_NOTIFICATION),
+    };
     writer.into_message()
 }
 
@@ -452,7 +487,12 @@ pub fn packet(packet: &Packet<ZooKeeper>) -> Vec<u8> {
             writer.string(SIGNATURE);
             writer.into_bytes()
         }
-        Packet::NewLeader(epoch) => plain(kind::NEW_LEADER, start_of(*epoch)),
+        Packet::NewLeader(epoch, Some(list)) => with(
+            kind::NEW_LEADER,
+            start_of(*epoch),
+            list.to_string().as_bytes(),
+        ),
+        Packet::NewLeader(epoch, None) => plain(kind::NEW_LEADER, start_of(*epoch)),
         Packet::UpToDate => plain(kind::UP_TO_DATE, NO_ZXID),
         Packet::Ack(zxid) => plain(kind::ACK, *zxid),
         Packet::Proposal(entry) => txn(kind::PROPOSAL, entry),

@@ -94,7 +94,7 @@ pub struct App<S> {
     servers: BTreeMap<ServerId, PeerAddress>,
     /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
     /// which `servers` was computed.
-    members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
+    pub(crate) members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
     /// The ensemble version that the transport reports.
     version: EnsembleVersion,
     /// The gateway to ZooKeeper servers, during a migration.
@@ -116,7 +116,7 @@ impl<S: Io> App<S> {
     ) -> ServerLoop<S> {
         let me = replica.config().sid;
         let app = Self {
-            migration: replica.config().is_migrating.then(Box::default),
+            migration: Migration::of(replica.config()),
             time_read_at: io.now(),
             zookeeper_servers: ServerSet::EMPTY,
             for_zookeeper: VecDeque::new(),
@@ -135,6 +135,8 @@ impl<S: Io> App<S> {
         let mut server = EventLoop::new(app, link_layer, seed);
         server.step(Input::Start(Box::new(storage)));
         server.update_clock();
+        // Zab needs the member lists before it counts a quorum.
+        server.app.review_migration(&mut server.context);
         server
     }
 

@@ -11,7 +11,7 @@
 //! `spec/deviations.toml`.
 
 use config::{Config, ConfigFile, replace_file};
-use members::{Address, Endpoint, Members, Move, Moves, PeerAddress};
+use members::{Address, Endpoint, Members, Move, Moves, PeerAddress, ZooKeeperLists};
 use serde::{Deserialize, Serialize};
 use service::replica::State;
 use service::{ZooKeeper, reconfig};
@@ -116,8 +116,11 @@ pub(crate) struct MemberFiles {
     me: ServerId,
     record: Record,
     record_path: PathBuf,
-    /// The file to rewrite. As in ZooKeeper, a rewrite needs `reconfigEnabled`.
-    file: Option<ConfigFile>,
+    file: ConfigFile,
+    /// Whether the files are rewritten. As in ZooKeeper, that needs `reconfigEnabled`.
+    rewrites: bool,
+    /// The lists of ZooKeeper that the files contain, during a migration.
+    lists: Option<ZooKeeperLists>,
     /// The address at which this server accepts plaintext clients.
     client: Option<Endpoint>,
     /// Whether the files disable the plaintext client port that the history lists for this server.
@@ -168,11 +171,15 @@ impl MemberFiles {
         if let Some(own) = own.filter(|_| !is_plaintext_disabled) {
             listen_at(config, own, &listed[&me]);
         }
+        let lists = config.members.as_ref().map(|it| file.zookeeper_lists(it));
+        config.service.lists_in_files.clone_from(&lists);
         Some(Self {
             me: config.my_id,
             record,
             record_path,
-            file: config.service.reconfig.then_some(file),
+            file,
+            rewrites: config.service.reconfig,
+            lists,
             client: client_address(config),
             is_plaintext_disabled,
             written: None,
@@ -184,7 +191,7 @@ impl MemberFiles {
     /// Writes the record, if the ensemble is or can be reconfigured. The server must own the data
     /// directory.
     pub(crate) fn write_record(&self, history: &History<ZooKeeper>) {
-        if self.file.is_some() || !reconfig::servers(None, history, self.moves()).is_empty() {
+        if self.rewrites || !reconfig::servers(None, history, self.moves()).is_empty() {
             self.record.write(&self.record_path);
         }
     }
@@ -199,6 +206,9 @@ impl MemberFiles {
     pub(crate) fn on_iteration(&mut self, state: &State) {
         let zab = state.zab();
         let service = state.service();
+        if let Some(lists) = service.zookeeper_lists() {
+            return self.on_zookeeper_lists(lists);
+        }
         let history = &zab.storage().history;
         let changed = history.changes().last();
         let changed = changed.map_or(history.snapshot().zxid, |(zxid, _)| *zxid);
@@ -226,6 +236,34 @@ impl MemberFiles {
             return;
         }
         self.record.moves = service.moves().clone();
+        self.store(&members);
+    }
+
+    /// Writes ZooKeeper's lists if they have changed, so that either kind of server can start here.
+    fn on_zookeeper_lists(&mut self, lists: &ZooKeeperLists) {
+        if self.lists.as_ref() == Some(lists) {
+            return;
+        }
+        let before = self.lists.replace(lists.clone());
+        let active = &lists.active;
+        // A reconfiguration shows that the ensemble has `reconfigEnabled`, even if this file lacks it.
+        self.rewrites = true;
+        self.record.moves = Moves::default();
+        if before.is_none_or(|it| it.active != *active) {
+            self.store(&Members::clone(&active.members).proposed_at(active.version));
+        }
+        // ZooKeeper does not read lists from the log. The files must therefore have a proposed list before
+        // this server acknowledges it, so the event loop waits.
+        drop(self.writer.take().map(JoinHandle::join));
+        let is_stored = self.file.zookeeper_lists(&active.members).active == *active;
+        let next = lists.next.as_ref().or((!is_stored).then_some(active));
+        if let Err(error) = self.file.write_next(next) {
+            tracing::warn!(file = %self.file.path().display(), %error, "cannot write the proposed member list; make the directory writable before a rollback");
+        }
+    }
+
+    /// Starts writing an active member list.
+    fn store(&mut self, members: &Members) {
         for (server, address) in addresses(members.servers()) {
             self.record.remember(server, address);
         }
@@ -246,7 +284,7 @@ impl MemberFiles {
         let me = self.me;
         let client = self.client.clone();
         let previous = self.writer.take();
-        let job = self.file.clone().zip(members);
+        let job = self.rewrites.then(|| self.file.clone()).zip(members);
         let write = move || {
             let has_warned = previous.is_some_and(|writer| writer.join().unwrap_or_default());
             record.write(&path);

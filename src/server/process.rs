@@ -517,6 +517,9 @@ impl Io for Machine {
 
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
         self.network.watch(servers);
+        if let Some(ports) = &mut self.zookeeper {
+            ports.set_members(servers);
+        }
         let own = servers.get(&me);
         if let Some(address) = own.and_then(|own| own.client.clone()) {
             self.port.move_to(address);

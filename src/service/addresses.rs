@@ -12,7 +12,7 @@
 
 use crate::leader::state::Queued;
 use crate::{Config, Env, PeerMsg, Service, ServingRole, reconfig};
-use members::{Address, Members, Move, Moves};
+use members::{Address, Members, Move, Moves, ZooKeeperLists};
 use types::ServerId;
 use znode::{CONFIG, TxnBody};
 
@@ -20,6 +20,12 @@ impl Service {
     /// Returns the address changes that the member list does not contain yet.
     pub fn moves(&self) -> &Moves {
         &self.moves
+    }
+
+    /// Returns ZooKeeper's member lists, if they replace the configured one. They apply until keepright
+    /// has stored a list itself.
+    pub fn zookeeper_lists(&self) -> Option<&ZooKeeperLists> {
+        self.zookeeper_lists.as_deref()
     }
 
     /// Calls [`Self::review_addresses`] if an applied transaction has changed the member list.
@@ -38,10 +44,11 @@ impl Service {
             return;
         };
         let agreed = reconfig::agreed(&self.tree);
+        self.zookeeper_lists.take_if(|_| agreed.is_some());
         let listed = agreed.as_ref().unwrap_or(configured);
         self.moves.retain_pending(listed);
         if let ServingRole::Leader(leading) = &mut self.role {
-            if !self.moves.as_slice().is_empty() {
+            if !self.moves.as_slice().is_empty() || self.zookeeper_lists.is_some() {
                 leading.waiting.push(Queued::Members);
             }
         } else if let Some(leader) = self.leader(env.config.sid)

@@ -81,6 +81,8 @@ pub struct Config {
     pub members: Option<Members>,
     /// The stored addresses that an operator has replaced in the configuration file.
     pub moves: Moves,
+    /// During a migration, the lists in the configuration files with their versions.
+    pub lists_in_files: Option<members::ZooKeeperLists>,
     /// Whether clients may change the membership (`reconfigEnabled`).
     pub reconfig: bool,
     /// Whether a single voter means standalone mode. If so, a reconfiguration must keep at least
@@ -173,6 +175,7 @@ impl Config {
             versions: Build::CURRENT.oldest..=Build::CURRENT.latest,
             members: None,
             moves: Moves::default(),
+            lists_in_files: None,
             reconfig: false,
             standalone: true,
             digests: true,

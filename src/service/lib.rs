@@ -260,7 +260,8 @@ impl Service {
         let config = env.config;
         mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
         leading.waiting.on_committed(self.applied);
-        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves)?;
+        let lists = self.zookeeper_lists.as_deref();
+        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves, lists)?;
         self.announce_transfer(env, zxid);
         Some(txn)
     }

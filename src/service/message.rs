@@ -48,6 +48,8 @@ pub enum Msg {
     /// From the runtime: the versions of a server whose process has connected. It precedes all
     /// messages of that process.
     Build(ServerId, Build),
+    /// From the runtime: ZooKeeper's member lists, which replace the configured one.
+    Members(Box<members::ZooKeeperLists>),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// From a client connection: inputs that arrived together. Their writes form one batch.
@@ -82,6 +84,7 @@ macro_rules! input_message {
             | $crate::Msg::Renew(_)
             | $crate::Msg::Restrict(_)
             | $crate::Msg::Build(..)
+            | $crate::Msg::Members(_)
             | $crate::Msg::Client(_)
             | $crate::Msg::Pipeline(_)
     };

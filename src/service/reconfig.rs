@@ -11,11 +11,11 @@ pub use crate::payload::{agreed, change};
 use crate::requests::prepare::{self, Requester};
 use crate::{Config, Env};
 use jute::Reconfiguration;
-use members::{Members, MembersError, Moves, PeerAddress};
+use members::{Members, MembersError, Moves, PeerAddress, ZooKeeperLists};
 use std::collections::BTreeMap;
 use types::quorum::{Membership, ServerSet};
 use types::{ServerId, Zxid};
-use zab::{Change, History, Readiness};
+use zab::{Change, ExternalConfig, History, Readiness};
 use znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 
 /// The status of the ensemble according to the leader's replication layer.
@@ -163,6 +163,17 @@ pub fn servers(
     let both = [now, next].into_iter().flatten();
     both.flat_map(|members| moves.apply(&members).servers().clone())
         .collect()
+}
+
+/// Returns the memberships that Zab must use while ZooKeeper's `lists` apply.
+pub fn external_config(lists: &ZooKeeperLists) -> ExternalConfig {
+    ExternalConfig {
+        now: lists.active.members.membership().clone(),
+        next: lists
+            .next
+            .as_ref()
+            .map(|it| it.members.membership().clone()),
+    }
 }
 
 fn list(text: &str) -> Vec<&str> {

@@ -197,8 +197,8 @@ pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
 pub use history::{
     Batch, Change, Damage, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
-    EnsembleId, Entry, EpochRecord, Gap, History, Lineage, Payload, Run, Serializable, Snapshot,
-    StateSummary, Storage, VoterConfig, lineage, retained,
+    EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload, Run,
+    Serializable, Snapshot, StateSummary, Storage, VoterConfig, lineage, retained,
 };
 pub use inflow::{Early, Inflow};
 pub use message::{

@@ -47,6 +47,7 @@ impl Stats {
 pub struct Campaign<'a> {
     pub subject: &'a Subject,
     pub threads: usize,
+    pub is_mixed: bool,
     /// The number of failed runs at which the campaign ends.
     pub max_failures: usize,
     /// Returns whether a time limit or a signal ends the campaign.
@@ -62,7 +63,9 @@ impl Campaign<'_> {
         let mut kept = Vec::new();
         for first in seeds.clone().step_by(GENERATION as usize) {
             let generation = first..seeds.end.min(first.saturating_add(GENERATION));
-            let plans: Vec<Plan> = generation.map(|seed| choose(seed, &kept)).collect();
+            let plans: Vec<Plan> = generation
+                .map(|seed| choose(seed, &kept, self.is_mixed))
+                .collect();
             let outcomes = self.run_all(&plans, self.max_failures - stats.failures.len());
             for (plan, outcome) in plans.into_iter().zip(outcomes) {
                 let Some(outcome) = outcome.into_inner() else {
@@ -114,9 +117,9 @@ impl Campaign<'_> {
     }
 }
 
-fn choose(seed: u64, kept: &[Plan]) -> Plan {
+fn choose(seed: u64, kept: &[Plan], is_mixed: bool) -> Plan {
     if kept.is_empty() || seed.is_multiple_of(2) {
-        return Plan::draw(seed);
+        return Plan::draw(seed, is_mixed);
     }
     // The later plans have reached the rarer behaviours.
     let mut rng = Rng::new(seed);

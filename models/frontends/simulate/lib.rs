@@ -60,6 +60,9 @@ pub struct Options {
     /// Split the runs into N shards and make only shard I, where I is from 1 to N
     #[arg(long, value_name = "I/N", conflicts_with = "plan")]
     shard: Option<Shard>,
+    /// Simulate migrations, in which some servers run a model of Apache ZooKeeper
+    #[arg(long, conflicts_with = "plan")]
+    mixed: bool,
     /// Stop after this many failed runs
     #[arg(long, value_name = "N", default_value = "1")]
     max_failures: NonZeroUsize,
@@ -131,6 +134,7 @@ pub fn simulate(
     let campaign = Campaign {
         subject: &subject,
         threads: limits.threads,
+        is_mixed: options.mixed,
         max_failures: options.max_failures.get(),
         is_over: &|| {
             run::interrupted() || limits.max_time.is_some_and(|max| started.elapsed() >= max)
@@ -149,6 +153,7 @@ pub fn simulate(
         elapsed: started.elapsed(),
         mutant: options.mutant.clone(),
         only: options.run.only.clone(),
+        is_mixed: options.mixed,
         seeds,
         all_seeds,
     };

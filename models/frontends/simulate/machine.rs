@@ -4,12 +4,15 @@ use crate::network::{Envelope, Link};
 use crate::setup::{File, Setup};
 use explore::display::svg::{LaneRole, LaneState};
 use metrics::DiskMonitor;
+use migration::Gateway;
+use migration::requests::Translator;
 use service::clock::Time;
 use service::replica::{State, Timer};
-use service::{ClientInput, Replica, ZooKeeper};
+use service::{ClientInput, PeerMsg, Replica, ZooKeeper};
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::time::Duration;
+use types::quorum::ServerSet;
 use types::rng::Rng;
 use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
@@ -25,6 +28,14 @@ pub struct Machine {
     pub file: File,
     pub disk: Disk,
     pub process: Option<Process>,
+    /// The process that runs instead, if the machine runs ZooKeeper.
+    pub zookeeper: Option<mixed::process::Process>,
+    /// The time at which the current flush of that process began.
+    pub flushes_since: Option<Duration>,
+    /// Whether the last process was ZooKeeper.
+    pub runs_zookeeper: bool,
+    /// A firewall drops new TCP connections to the quorum port until this time.
+    pub blocked_until: Duration,
     /// Whether the operator has set up a server on this machine.
     pub is_installed: bool,
     /// Whether the server has reported that it serves since it got its disk.
@@ -61,6 +72,12 @@ pub struct Process {
     pub time: Time,
     pub disk_monitor: DiskMonitor,
     pub refinement: Option<Monitor<ZooKeeper>>,
+    /// The gateway in a mixed ensemble. It is absent while it takes a step.
+    pub gateway: Option<Box<Gateway<ZooKeeper>>>,
+    pub translator: Translator,
+    /// The peers that run ZooKeeper, and the service's messages for them.
+    pub zookeeper_servers: ServerSet,
+    pub for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
 }
 
 /// An event that waits while its process is paused.
@@ -69,6 +86,8 @@ pub enum ProcessEvent {
     Requests(u64, Vec<ClientInput>),
     Timer(Timer),
     Flushed,
+    /// The periodic poll of the gateway.
+    Poll,
 }
 
 /// The state of a server as an operator sees it.
@@ -126,9 +145,14 @@ impl Machine {
             file: File {
                 members: setup.initial.clone(),
                 seed: setup.file_seed,
+                lists: None,
             },
             disk,
             process: None,
+            zookeeper: None,
+            flushes_since: None,
+            runs_zookeeper: false,
+            blocked_until: Duration::ZERO,
             is_installed,
             has_data: false,
             booted_at: Duration::ZERO,
@@ -148,20 +172,41 @@ impl Machine {
         self.process.as_ref().filter(|_| self.paused_until <= now)
     }
 
+    /// Returns whether a process of either kind exists.
+    pub fn is_up(&self) -> bool {
+        self.process.is_some() || self.zookeeper.is_some()
+    }
+
+    pub fn is_awake(&self, now: Duration) -> bool {
+        self.is_up() && self.paused_until <= now
+    }
+
+    /// Returns the leader that the process has chosen.
+    pub fn leader(&self) -> Option<ServerId> {
+        match &self.zookeeper {
+            Some(process) => process.leader(),
+            None => self.process.as_ref()?.state.as_ref()?.zab().leader(self.id),
+        }
+    }
+
     pub fn is_healthy(&self, now: Duration) -> bool {
-        let is_running = self.awake(now).is_some_and(|it| it.stops_at.is_none());
-        is_running && self.disk.damage.is_none() && self.hung_until.max(self.slow_until) <= now
+        let is_running =
+            self.is_awake(now) && self.process.as_ref().is_none_or(|it| it.stops_at.is_none());
+        is_running
+            && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
+            && self.disk.damage.is_none()
     }
 
     pub fn serves(&self) -> bool {
         self.process.as_ref().is_some_and(|it| it.status.serves)
+            || self.zookeeper.as_ref().is_some_and(|it| it.serves())
     }
 
     /// Returns the label of the machine in a diagram, and a line that describes it.
     pub fn describe(&self, now: Duration) -> (LaneState, String) {
         let id = self.id;
         let state = self.process.as_ref().and_then(|it| it.state.as_ref());
-        let (role, mut label) = match state.map(|state| state.zab().leader(id)) {
+        let (role, mut label) = match self.is_up().then(|| self.leader()) {
             None => (LaneRole::Down, "down".to_owned()),
             Some(None) => (LaneRole::Idle, "LOOKING".to_owned()),
             Some(Some(leader)) if leader == id => (LaneRole::Leads, "LEADING".to_owned()),
@@ -173,6 +218,22 @@ impl Machine {
             label += ", damaged";
         } else if self.serves() {
             label += ", serving";
+        }
+        if let Some(process) = &self.zookeeper {
+            label = format!("ZooKeeper {label}");
+            let (current, accepted) = process.epochs();
+            let lists = process
+                .lists()
+                .into_iter()
+                .flat_map(|it| [&it.active].into_iter().chain(&it.next));
+            let voters =
+                Vec::from_iter(lists.map(|it| format!("{:?}", it.members.membership().voters)));
+            let line = format!(
+                "server {id}: {label}; epochs {current}/{accepted}; log to {}; voters {}",
+                process.last_zxid(),
+                voters.join(" and ")
+            );
+            return (LaneState::new(role, label), line);
         }
         let disk = state.map_or(&self.disk, |state| state.zab().storage());
         let config = disk.history.voter_config(self.file.members.membership());

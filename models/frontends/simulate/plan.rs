@@ -7,7 +7,7 @@ use std::str::FromStr;
 use types::rng::Rng;
 
 /// The kinds of faults that apply to replicas. The others need real files or a real transport.
-pub(crate) const KINDS: [FaultKind; 23] = [
+const KINDS: [FaultKind; 23] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -33,6 +33,31 @@ pub(crate) const KINDS: [FaultKind; 23] = [
     FaultKind::Damage,
 ];
 
+/// The kinds of faults in a mixed ensemble. ZooKeeper does not tolerate the loss of a disk.
+const MIXED_KINDS: [FaultKind; 15] = [
+    FaultKind::DegradedNetwork,
+    FaultKind::Links,
+    FaultKind::Isolation,
+    FaultKind::NarrowLinks,
+    FaultKind::Pause,
+    FaultKind::Restart,
+    FaultKind::Kill,
+    FaultKind::Power,
+    FaultKind::PowerAll,
+    FaultKind::SlowDisk,
+    FaultKind::HungDisk,
+    FaultKind::Connections,
+    FaultKind::SilentClient,
+    FaultKind::Reconfiguration,
+    FaultKind::KillAll,
+];
+/// The start of the text of a plan for a mixed ensemble.
+const MIXED_PREFIX: &str = "mixed/";
+
+pub(crate) fn kinds(is_mixed: bool) -> &'static [FaultKind] {
+    if is_mixed { &MIXED_KINDS } else { &KINDS }
+}
+
 /// The kinds of faults that make some servers unavailable.
 const OUTAGES: [FaultKind; 6] = [
     FaultKind::Kill,
@@ -44,6 +69,7 @@ const OUTAGES: [FaultKind; 6] = [
 ];
 /// The duration of the outages at the end of a run. It exceeds the limits on a stall.
 const LAST_OUTAGE_MS: u64 = 18_000;
+const LAST_MIXED_OUTAGE_MS: u64 = 40_000;
 /// The time within which faults begin.
 pub(crate) const DURATION_MS: u64 = 30_000;
 /// The largest number of ordinary clients.
@@ -54,17 +80,27 @@ const MAX_CLIENTS: u64 = 4;
 pub struct Plan {
     /// Determines the servers, their settings, and the requests of the clients.
     pub(crate) seed: u64,
+    /// Whether some servers run ZooKeeper.
+    pub(crate) is_mixed: bool,
     /// The number of ordinary clients.
     pub(crate) clients: u64,
     pub(crate) faults: Vec<Fault>,
 }
 
 impl Plan {
+    pub(crate) fn setup(&self) -> Setup {
+        if self.is_mixed {
+            Setup::draw_mixed(self.seed)
+        } else {
+            Setup::draw(self.seed)
+        }
+    }
+
     /// Draws a plan. It has only some kinds of faults, so that those occur often (swarm testing).
-    pub(crate) fn draw(seed: u64) -> Self {
+    pub(crate) fn draw(seed: u64, is_mixed: bool) -> Self {
         let mut rng = Rng::new(!seed);
         let count = rng.pick(&[1, 2, 3, 5, 8, 16]);
-        let mut kinds: Vec<FaultKind> = (0..count).map(|_| rng.pick(&KINDS)).collect();
+        let mut kinds: Vec<FaultKind> = (0..count).map(|_| rng.pick(kinds(is_mixed))).collect();
         // An old copy matters most if the membership has changed since.
         if Setup::draw(seed).reconfigures && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
         {
@@ -91,13 +127,18 @@ impl Plan {
         for _ in 0..rng.pick(&[0, 1, 1, 2]) {
             let at_ms = last_ms + rng.below(1500);
             faults.push(Fault {
-                lasts_ms: LAST_OUTAGE_MS,
+                lasts_ms: if is_mixed {
+                    LAST_MIXED_OUTAGE_MS
+                } else {
+                    LAST_OUTAGE_MS
+                },
                 times: 1,
                 ..outages.draw_one(&mut rng, at_ms)
             });
         }
         Self {
             seed,
+            is_mixed,
             clients: 1 + rng.below(MAX_CLIENTS),
             faults,
         }
@@ -106,7 +147,7 @@ impl Plan {
     /// Returns a plan that differs in a few faults.
     pub(crate) fn vary(&self, rng: &mut Rng) -> Self {
         let generator = Generator {
-            kinds: &KINDS,
+            kinds: kinds(self.is_mixed),
             duration_ms: DURATION_MS,
             interval_ms: 1000,
         };
@@ -150,10 +191,11 @@ impl Plan {
     }
 }
 
-/// Formats the plan as `SEED/CLIENTS/FAULT/FAULT...`.
+/// Formats the plan as `[mixed/]SEED/CLIENTS/FAULT/FAULT...`.
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.seed, self.clients)?;
+        let prefix = if self.is_mixed { MIXED_PREFIX } else { "" };
+        write!(f, "{prefix}{}/{}", self.seed, self.clients)?;
         self.faults
             .iter()
             .try_for_each(|fault| write!(f, "/{fault}"))
@@ -170,26 +212,29 @@ pub enum ParsePlanError {
     #[error(transparent)]
     Fault(#[from] ParseFaultError),
     /// Only the simulation of whole servers has this kind of fault.
-    #[error("the fault {0:?} does not apply to replicas; use one of {KINDS:?}")]
-    Kind(FaultKind),
+    #[error("the fault {0:?} does not apply to replicas; use one of {1:?}")]
+    Kind(FaultKind, &'static [FaultKind]),
 }
 
 impl FromStr for Plan {
     type Err = ParsePlanError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut parts = text.split('/');
+        let mixed = text.strip_prefix(MIXED_PREFIX);
+        let kinds = kinds(mixed.is_some());
+        let mut parts = mixed.unwrap_or(text).split('/');
         let mut number = |most: u64| {
             let number = parts.next().and_then(|part| part.parse().ok());
             number.filter(|it| *it <= most).ok_or(ParsePlanError::Start)
         };
         let plan = Self {
             seed: number(u64::MAX)?,
+            is_mixed: mixed.is_some(),
             clients: number(MAX_CLIENTS)?,
             faults: parts.map(str::parse).collect::<Result<_, _>>()?,
         };
-        match plan.faults.iter().find(|it| !KINDS.contains(&it.kind)) {
-            Some(fault) => Err(ParsePlanError::Kind(fault.kind)),
+        match plan.faults.iter().find(|it| !kinds.contains(&it.kind)) {
+            Some(fault) => Err(ParsePlanError::Kind(fault.kind, kinds)),
             None => Ok(plan),
         }
     }

@@ -1,8 +1,8 @@
 //! Prints the result of a simulation, and combines the results of its shards.
 
 use crate::campaign::Stats;
-use crate::plan::KINDS;
-use crate::world::{self, WITNESSES};
+use crate::plan::kinds;
+use crate::world::{self, MIXED_WITNESSES, WITNESSES};
 use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
 use console::outln;
 use explore::checked::Checked;
@@ -29,6 +29,8 @@ const LINE_PREFIX: &str = "simulated: ";
 pub struct Report {
     pub mutant: Option<String>,
     pub only: Option<String>,
+    #[serde(default)]
+    pub is_mixed: bool,
     pub seeds: Range<u64>,
     /// The seeds of all shards.
     pub all_seeds: Range<u64>,
@@ -54,7 +56,9 @@ impl Report {
             print_trace(&plan, subject, if number == 0 { files } else { &none })?;
         }
         let count = |event: &str| stats.events.get(event).copied().unwrap_or(0) as usize;
-        let kinds = KINDS.map(|kind| format!("{kind:?}"));
+        let kinds = kinds(self.is_mixed).iter().map(|kind| format!("{kind:?}"));
+        let mixed = MIXED_WITNESSES.into_iter().filter(|_| self.is_mixed);
+        let kinds = Vec::from_iter(kinds.chain(mixed.map(str::to_owned)));
         if stats.failures.is_empty() {
             let mut table = table_of(&["promise", "tested by"]);
             for (promise, witness) in Promise::ALL.into_iter().zip(WITNESSES) {
@@ -66,12 +70,12 @@ impl Report {
                 }
             }
             let faults = kinds
-                .each_ref()
+                .iter()
                 .map(|kind| format!("{} {kind}", grouped(count(kind))));
             outln!(
                 "{}\n\n{}\n",
                 table.trim_fmt(),
-                wrapped("faults: ", 4, &faults.join(", "))
+                wrapped("faults: ", 4, &Vec::from_iter(faults).join(", "))
             );
             files.write(None)?;
         }
@@ -182,6 +186,7 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
     for shard in shards {
         if (&shard.mutant, &shard.only, &shard.all_seeds)
             != (&total.mutant, &total.only, &total.all_seeds)
+            || shard.is_mixed != total.is_mixed
         {
             return Err(usage(
                 "the shards have different options; merge each simulation separately",

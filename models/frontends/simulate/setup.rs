@@ -4,7 +4,7 @@
 //! that a few transactions reach the code beyond them.
 
 use crate::Bug;
-use members::Members;
+use members::{Members, ZooKeeperLists};
 use service::Replica;
 use service::sessions::secret::SECRET_BYTES;
 use std::time::Duration;
@@ -38,6 +38,8 @@ pub struct Setup {
     pub think_time_ms: u64,
     /// The [`File::seed`] with which all servers start.
     pub file_seed: u64,
+    /// In a mixed ensemble, a member that always runs keepright, so that clients can connect.
+    pub anchor: Option<ServerId>,
     max_counter: u32,
 }
 
@@ -75,8 +77,35 @@ impl Setup {
             retransmits: rng.one_in(2),
             think_time_ms: rng.pick(&[300, 1000, 4000]),
             file_seed: seed.wrapping_add(1 << 62),
+            anchor: None,
             max_counter: rng.pick(&[20, 200, u32::MAX, u32::MAX]),
         }
+    }
+
+    /// Draws a setup that a migration supports.
+    pub fn draw_mixed(seed: u64) -> Self {
+        let mut setup = Self::draw(seed);
+        let mut rng = Rng::new(seed.rotate_left(32));
+        let voters = rng.pick(&[3, 3, 5]);
+        setup.ids = (1..=if setup.reconfigures { 5 } else { voters })
+            .map(ServerId)
+            .collect();
+        setup.initial = parse((1..=voters).map(|id| line(ServerId(id), false)));
+        setup.anchor = Some(ServerId(1 + rng.below(voters)));
+        setup.settings.is_migrating = true;
+        setup.settings.tick = Duration::from_millis(rng.pick(&[500, 800]));
+        setup.settings.bootstrap_wait = Some(setup.sync_limit());
+        Self {
+            autocreates: true,
+            local_sessions: false,
+            rewrites_files: false,
+            max_counter: u32::MAX,
+            ..setup
+        }
+    }
+
+    pub fn is_mixed(&self) -> bool {
+        self.anchor.is_some()
     }
 
     /// Returns `syncLimit` as a duration.
@@ -141,11 +170,13 @@ impl Setup {
             extended_types: true,
             container_check_ms: 500,
             enforce_quota: true,
-            keeper_operations: true,
+            keeper_operations: !self.is_mixed(),
+            is_migrating: self.is_mixed(),
+            lists_in_files: file.lists.clone(),
             local_sessions: self.local_sessions,
             local_sessions_upgrading: true,
             read_only_mode: rng.one_in(4),
-            reads_through_quorum: rng.one_in(4),
+            reads_through_quorum: rng.one_in(4) && !self.is_mixed(),
             hold_connections: !rng.one_in(6),
             hooks: bug.service,
             ..service::Config::new(id, incarnation, self.settings.tick)
@@ -163,6 +194,8 @@ impl Setup {
 #[derive(Clone)]
 pub struct File {
     pub members: Members,
+    /// In a mixed ensemble, the same list with its version, and any proposed list.
+    pub lists: Option<ZooKeeperLists>,
     /// Determines the settings in which the servers of an ensemble may differ.
     pub seed: u64,
 }
@@ -194,6 +227,20 @@ pub fn draw_members(rng: &mut Rng, ids: &[ServerId]) -> Members {
     let groups = (1..).zip(groups);
     lines.extend(groups.map(|(number, group)| format!("group.{number}={}", group.join(":"))));
     parse(lines)
+}
+
+/// Draws at least two voters for a mixed ensemble. Only `anchor` may be an observer.
+pub fn draw_mixed_members(rng: &mut Rng, ids: &[ServerId], anchor: ServerId) -> Members {
+    let mut others = Vec::from_iter(ids.iter().copied().filter(|id| *id != anchor));
+    for _ in 0..rng.pick(&[0, 0, 1, 2, 2]) {
+        others.remove(rng.below(others.len() as u64) as usize);
+    }
+    parse(
+        others
+            .into_iter()
+            .map(|id| line(id, false))
+            .chain([line(anchor, rng.one_in(5))]),
+    )
 }
 
 /// Returns the list for the file of a server, which must contain that server.

@@ -2,7 +2,6 @@
 //!
 //! The trace files, the diagrams and the web page of the searches therefore work for a run too.
 
-use crate::setup::Setup;
 use crate::world::{self, Step};
 use crate::{NAME, Plan, Subject};
 use explore::checked::{Checked, ModelInfo, StateLine};
@@ -34,7 +33,7 @@ impl Recording {
             flags += " --all-steps";
         }
         let info = ModelInfo::unmodified(NAME, format!("seed {}", plan.seed), flags);
-        let ids = Setup::draw(plan.seed).ids;
+        let ids = plan.setup().ids;
         Self {
             info: info.with_optional_mutant(subject.bug.name),
             lanes: ids.iter().map(|id| format!("server {id}")).collect(),

@@ -42,6 +42,7 @@ impl User {
             client.workload = match probes {
                 Some(_) => Workload::Writes,
                 None if number == ADMINISTRATOR || rng.one_in(4) => Workload::Pings,
+                None if setup.is_mixed() => Workload::Anything,
                 None => Workload::Extended,
             };
             Self {

@@ -54,6 +54,7 @@ impl Simulation {
             current: Epoch(1),
             log: vec![Zxid::new(Epoch(1), 1)],
             snapshot: Zxid::ZERO,
+            lists: None,
         };
         let mut world = World::default();
         let down = |id| (id, Shared::new(Server::Down(disk.clone())));

@@ -116,6 +116,7 @@ impl Server<'_> {
     fn synchronization(&mut self, last: Zxid, epoch: Epoch) -> Vec<Packet<Zxids>> {
         let started = self.state.started.max(self.state.disk.snapshot);
         let snap = self.config.snap;
+        let list = self.state.disk.lists.as_ref().map(|it| it.latest().clone());
         let leader = self.leader();
         let (committed, outstanding) = leader.log.split_at(leader.committed);
         let newest = committed.last().copied().unwrap_or_default();
@@ -149,7 +150,7 @@ impl Server<'_> {
             packets.extend([proposal(zxid), Packet::Commit(*zxid)]);
         }
         packets.extend(outstanding.iter().map(proposal));
-        packets.push(Packet::NewLeader(epoch));
+        packets.push(Packet::NewLeader(epoch, list));
         packets
     }
 
@@ -165,16 +166,19 @@ impl Server<'_> {
             _ => {}
         }
         leader.acks.entry(zxid).or_default().insert(from);
-        let acks = leader.acks.clone();
-        let has_quorum = |server: &Self, zxid| {
-            acks.get(&zxid)
-                .is_some_and(|it| server.is_quorum(it.iter()))
+        let has_quorum = |server: &mut Self, zxid| {
+            let acks = server.leader().acks.get(&zxid).cloned();
+            acks.is_some_and(|it| server.is_quorum(it.iter()))
         };
-        if !has_quorum(self, start) || !acks[&start].contains(self.me) {
+        let me = self.me;
+        let is_established = self.leader().is_established
+            || has_quorum(self, start) && self.leader().acks[&start].contains(me);
+        if !is_established {
             return;
         }
         if !std::mem::replace(&mut self.leader().is_established, true) {
             self.state.started = start;
+            self.activate_through(start);
             self.out.cancel_timer(Timer::Limit);
             self.set_timer(Timer::Ping, PING_INTERVAL);
         }
@@ -187,8 +191,11 @@ impl Server<'_> {
         while let Leader { log, committed, .. } = self.leader()
             && let Some(&next) = log.get(*committed)
             && has_quorum(self, next)
+// A leader that has been removed commits nothing more.
+&& self.voters().contains(me)
         {
             self.leader().committed += 1;
+            self.activate_through(next);
             self.broadcast(&Packet::Commit(next));
         }
     }

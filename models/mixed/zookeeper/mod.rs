@@ -6,8 +6,10 @@
 //! Spec: `spec/server/migration.md`.
 
 mod leader;
+mod reconfiguration;
 
 use crate::keepright::Zxids;
+use members::{VersionedList, ZooKeeperLists};
 use migration::{Link, Notification, Packet, PeerState};
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
@@ -41,6 +43,10 @@ pub enum Msg {
     Close(Link),
     /// From the oracle.
     Elected(ServerId),
+    /// From the election port: the sender's active list, which precedes its notification.
+    Listed(VersionedList),
+    /// From the runtime: the next write or proposal contains this list.
+    Proposed(VersionedList),
     /// From a client.
     Write,
     /// From the runtime, which lets the server take the next of its [`State::steps`].
@@ -63,6 +69,8 @@ pub struct Disk {
     pub log: Vec<Zxid>,
     /// The zxid in the name of the newest snapshot. It may be the start of an epoch.
     pub snapshot: Zxid,
+    /// The dynamic configuration files, if the ensemble has `reconfigEnabled`.
+    pub lists: Option<Box<ZooKeeperLists>>,
 }
 
 impl Disk {
@@ -214,6 +222,8 @@ impl Actor for ZooKeeper {
                 server.look();
                 server.conclude((StateSummary::default(), leader));
             }
+            Msg::Listed(list) => server.on_listed(list),
+            Msg::Proposed(list) => server.on_proposed(list),
             Msg::Write => server.propose(),
             Msg::Work => server.work(),
         }
@@ -250,7 +260,8 @@ struct Server<'a> {
 
 const FINALIZE_WAIT: Duration = Duration::from_millis(200);
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-const INIT_LIMIT: Duration = Duration::from_secs(20);
+/// The limits of ZooKeeper's sample configuration.
+pub const INIT_LIMIT: Duration = Duration::from_secs(20);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The election.
@@ -262,10 +273,6 @@ impl Server<'_> {
     fn send(&mut self, link: Link, packet: Packet<Zxids>) {
         let (Link::Leader(to) | Link::Follower(to)) = link;
         self.out.send(to.into(), Msg::Packet(link, packet));
-    }
-
-    fn is_quorum(&self, servers: impl Iterator<Item = ServerId>) -> bool {
-        ServerSet::from_iter(servers).is_majority_of(&self.config.voters)
     }
 
     /// Ends the role, flushes the log, and starts the next round.
@@ -283,7 +290,7 @@ impl Server<'_> {
         self.state.role = Role::Looking(Election::default());
         self.out.cancel_timer(Timer::Limit);
         if self.config.elects {
-            self.vote(self.state.round + 1, (self.state.summary(), self.me));
+            self.vote(self.state.round + 1, self.own_vote());
         }
     }
 
@@ -296,7 +303,7 @@ impl Server<'_> {
         }
         election.vote = vote;
         election.votes.insert(self.me, vote);
-        for to in self.config.voters.iter().filter(|to| *to != self.me) {
+        for to in self.voters().iter().filter(|to| *to != self.me) {
             self.out.send(to.into(), Msg::Notify(self.notification()));
         }
         self.wait_for_notifications();
@@ -332,11 +339,17 @@ impl Server<'_> {
     }
 
     fn on_notification(&mut self, from: ServerId, it: Notification) {
-        let own = (self.state.summary(), self.me);
+        if !self.voters().contains(from) {
+            return self.out.send(from.into(), Msg::Notify(self.notification()));
+        }
+        let own = self.own_vote();
         let round = self.state.round;
         let is_looking = matches!(self.state.role, Role::Looking(_));
         if it.state == PeerState::Looking && (!is_looking || it.round < round) {
             self.out.send(from.into(), Msg::Notify(self.notification()));
+        }
+        if !self.voters().contains(it.leader) || it.state == PeerState::Observing {
+            return self.wait_for_notifications();
         }
         let Role::Looking(election) = &mut self.state.role else {
             return;
@@ -431,6 +444,22 @@ impl Server<'_> {
     }
 
     fn on_leader_packet(&mut self, packet: Packet<Zxids>) {
+        if let Packet::NewLeader(_, Some(list)) = &packet {
+            self.on_proposed(list.clone());
+        }
+        self.follow(packet);
+        if let Role::Following(it) = &self.state.role
+            && it.is_serving
+        {
+            let leader = it.leader;
+            self.activate_through(it.committed.max(Zxid::new(it.epoch, 0)));
+            if !self.voters().contains(leader) {
+                self.look();
+            }
+        }
+    }
+
+    fn follow(&mut self, packet: Packet<Zxids>) {
         let last_zxid = self.state.summary().last_zxid;
         let State {
             disk,
@@ -488,7 +517,7 @@ impl Server<'_> {
                     *snapshot = zxid.max(*snapshot);
                 }
             }
-            Packet::NewLeader(epoch) => {
+            Packet::NewLeader(epoch, _) => {
                 it.has_new_leader = true;
                 let is_late = self.config.epoch_first;
                 let later = it.unlogged.iter().copied();

@@ -6,7 +6,7 @@
 //! Spec: `spec/promises.md`.
 
 use super::client::WatchKind;
-use crate::specification::Specification;
+use crate::specification::{Specification, is_denied};
 use crate::{Promise, Violation};
 use jute::{MultiResult, Reply, Request, Response};
 use members::Members;
@@ -209,6 +209,45 @@ impl Oracle {
         leadership.map_err(|what| Promise::OneEnsemble.violation(what))
     }
 
+    /// Checks the commits of a ZooKeeper server that leads `epoch`. Each has its index in the history.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they contradict the committed history, or if another server has led that epoch.
+    pub fn observe_zookeeper(
+        &mut self,
+        sid: u64,
+        epoch: Epoch,
+        commits: &[(usize, Entry<Arc<Txn>>)],
+    ) -> Result<(), Violation> {
+        for (index, entry) in commits {
+            match self.commits.get(*index).map(|it| &it.entry) {
+                Some(other) if other == entry => {}
+                Some(other) => {
+                    self.wrong = self.wrong.take().or(Some(format!(
+                        "server {sid} commits {} where others have {}",
+                        entry.zxid, other.zxid
+                    )))
+                }
+                None => self.append(entry),
+            }
+        }
+        if let Some(what) = self.wrong.take() {
+            return Err(Promise::Consistency.violation(what));
+        }
+        self.check_leader(sid, epoch)
+            .map_err(|what| Promise::OneEnsemble.violation(what))
+    }
+
+    fn check_leader(&mut self, sid: u64, epoch: Epoch) -> Result<(), String> {
+        match *self.leaders.entry(epoch).or_insert(sid) {
+            leader if leader == sid => Ok(()),
+            leader => Err(format!(
+                "servers {leader} and {sid} have both led epoch {epoch}"
+            )),
+        }
+    }
+
     fn check_ensemble(&mut self, sid: u64, state: &State) -> Result<(), String> {
         let zab = state.zab();
         // Count only established epochs. A leader that has exhausted its zxid counter keeps serving
@@ -219,12 +258,7 @@ impl Oracle {
             ..
         }) = zab.broadcast()
         {
-            let leader = *self.leaders.entry(*epoch).or_insert(sid);
-            if leader != sid {
-                return Err(format!(
-                    "servers {leader} and {sid} have both led epoch {epoch}"
-                ));
-            }
+            self.check_leader(sid, *epoch)?;
         }
         if zab.is_leading()
             && zab.committed() > Zxid::ZERO
@@ -266,7 +300,15 @@ impl Oracle {
             }
             let snapshot = history.snapshot();
             after = history.start().max(snapshot.zxid);
-            self.compare(sid, snapshot.zxid, &snapshot.state)?;
+            if after.counter() == 0 {
+                // ZooKeeper can name a snapshot after the start of an epoch.
+                after = self
+                    .indices
+                    .range(..after)
+                    .next_back()
+                    .map_or(Zxid::ZERO, |it| *it.0);
+            }
+            self.compare(sid, after, &snapshot.state)?;
         }
         let first = match after {
             Zxid::ZERO => 0,
@@ -356,7 +398,7 @@ impl Oracle {
     fn check_order(&mut self, txn: &Txn) -> Result<(), String> {
         let session = txn.session;
         let xid = txn.cxid;
-        match (xid > 0).then(|| self.last_xids.insert(session, xid)) {
+        match (xid > 0 && !is_denied(txn)).then(|| self.last_xids.insert(session, xid)) {
             Some(Some(last)) if last >= xid => Err(format!(
                 "request {xid} of session {session} is committed after its request {last}"
             )),
@@ -436,8 +478,10 @@ impl Oracle {
     /// Returns the xid and zxid of each committed request of a session.
     pub fn requests(&self, session: SessionId) -> impl Iterator<Item = (i32, Zxid)> {
         let own = self.commits.iter().map(|commit| &commit.entry);
-        own.filter(move |entry| entry.txn.session == session && entry.txn.cxid > 0)
-            .map(|entry| (entry.txn.cxid, entry.zxid))
+        own.filter(move |entry| {
+            entry.txn.session == session && entry.txn.cxid > 0 && !is_denied(&entry.txn)
+        })
+        .map(|entry| (entry.txn.cxid, entry.zxid))
     }
 
     /// Checks a reply against the committed history. `floor` is the latest zxid that any client had

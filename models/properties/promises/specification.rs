@@ -30,8 +30,8 @@ impl Specification {
     pub fn on_commit(&mut self, zxid: Zxid, txn: &Txn, tree: &Tree) -> Result<(), String> {
         self.tree.begin(zxid, txn.time);
         match self.requests.remove(&(txn.session, txn.cxid)) {
-            // The write has no effect if its client has moved to another connection meanwhile.
-            Some(_) if txn.body == znode::TxnBody::Error(Some(ErrorCode::SessionMoved)) => {}
+            // The write has no effect if its client has lost its session or has moved meanwhile.
+            Some(_) if is_denied(txn) => {}
             Some(request) => {
                 let caller = Caller {
                     session: txn.session,
@@ -53,4 +53,13 @@ impl Specification {
             ))
         })
     }
+}
+
+/// Returns whether a leader has rejected a request because its connection no longer had the session.
+pub fn is_denied(txn: &Txn) -> bool {
+    use ErrorCode::{SessionExpired, SessionMoved};
+    matches!(
+        txn.body,
+        znode::TxnBody::Error(Some(SessionExpired | SessionMoved))
+    )
 }

@@ -33,6 +33,10 @@ fn packets(bytes: &[u8], piece: usize) -> Result<Vec<Packet<ZooKeeper>>, WireErr
     Ok(packets)
 }
 
+fn list() -> VersionedList {
+    VersionedList::parse("server.1=a:1:2\nversion=100000002").unwrap()
+}
+
 /// Returns one packet of each kind.
 fn examples() -> Vec<Packet<ZooKeeper>> {
     let epoch = Epoch(3);
@@ -73,7 +77,8 @@ fn examples() -> Vec<Packet<ZooKeeper>> {
         Packet::Proposal(entry.clone()),
         Packet::Commit(zxid),
         Packet::Inform(entry),
-        Packet::NewLeader(epoch),
+        Packet::NewLeader(epoch, None),
+        Packet::NewLeader(epoch, Some(list())),
         Packet::Ack(zxid),
         Packet::UpToDate,
         Packet::Ping(zxid),
@@ -86,6 +91,22 @@ fn packets_decode_however_the_stream_is_split() {
     let bytes = Vec::from_iter(examples().iter().flat_map(packet));
     for piece in [1, 7, 64, bytes.len()] {
         assert_eq!(packets(&bytes, piece).unwrap(), examples());
+    }
+}
+
+#[test]
+fn activations_are_commits() {
+    let leader = 2_i64.to_be_bytes();
+    for example in examples() {
+        let bytes = match &example {
+            Packet::Commit(zxid) => frame(kind::COMMIT_AND_ACTIVATE, *zxid, Some(&leader), None),
+            Packet::Inform(it) => {
+                let data = [&leader[..], &jute::encode_txn(it.zxid, &it.txn)].concat();
+                frame(kind::INFORM_AND_ACTIVATE, it.zxid, Some(&data), None)
+            }
+            _ => continue,
+        };
+        assert_eq!(packets(&bytes, 9).unwrap(), [example]);
     }
 }
 
@@ -103,7 +124,7 @@ fn learner_sends_the_bytes_that_zookeeper_accepts() {
 }
 
 #[test]
-fn only_a_notification_from_zookeeper_has_members() {
+fn only_a_notification_from_zookeeper_has_a_vote() {
     let own = Notification {
         state: PeerState::Leading,
         leader: ServerId(3),
@@ -113,8 +134,12 @@ fn only_a_notification_from_zookeeper_has_members() {
         },
         round: 5,
     };
-    let decoded = decoder(&notification(own)).notification().unwrap();
-    assert_eq!(decoded, Some((own, None)));
+    for list in [None, Some(list())] {
+        let decoded = decoder(&notification(own, list.as_ref()))
+            .notification()
+            .unwrap();
+        assert_eq!(decoded, Some((None, list)));
+    }
 
     let mut writer = Writer::message();
     writer.i32(2).i64(3).i64(9).i64(5).i64(1).i32(2);
@@ -123,9 +148,9 @@ fn only_a_notification_from_zookeeper_has_members() {
         .notification()
         .unwrap()
         .unwrap();
-    assert_eq!(decoded, own);
+    assert_eq!(decoded, Some(own));
     assert_eq!(
-        Vec::from_iter(members.unwrap().voters.iter()),
+        Vec::from_iter(members.unwrap().members.membership().voters.iter()),
         [ServerId(3)]
     );
 }
@@ -136,11 +161,6 @@ fn unsupported_input_has_a_precise_error() {
     assert!(matches!(several_addresses, Err(WireError::Version(_))));
     let too_long = decoder(&i32::MAX.to_be_bytes()).notification();
     assert!(matches!(too_long, Err(WireError::TooLong(_))));
-    let reconfig = frame(kind::COMMIT_AND_ACTIVATE, Zxid(1), None, None);
-    assert!(matches!(
-        packets(&reconfig, 99),
-        Err(WireError::Reconfigured)
-    ));
     let snapshot = frame(kind::SNAP, Zxid(1), None, None);
     assert!(decoder(&snapshot).frame(false).is_err());
 }

@@ -106,7 +106,13 @@ async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Resul
 
 async fn download(context: &Context, leader: ServerId, epoch: Epoch) -> io::Result<Snapshot<Tree>> {
     let address = context.address(leader, false)?;
-    let mut stream = limit(context.read_timeout, context.security.connect(&address)).await?;
+    let connecting = tokio::net::TcpStream::connect((address.host.as_str(), address.port));
+    let socket = limit(context.read_timeout, connecting).await?;
+    let mut stream = limit(
+        context.read_timeout,
+        context.security.connect(&address, socket),
+    )
+    .await?;
     let mut decoder = Decoder::default();
     let mut buffer = vec![0; READ_BYTES];
     let (mut download, first) = Download::new(epoch);

@@ -10,24 +10,23 @@ pub(crate) mod ports;
 pub(crate) mod secure;
 
 use crate::application::{App, Io};
+use members::VersionedList;
 use migration::audit::Audit;
 use migration::requests::Translator;
 use migration::{Event, Gateway, Host, Link, Notification, Output, Packet};
 use runtime::{Application, Context};
 use service::digest::Comparison;
-use service::replica::Timer;
 use service::{Input, PeerMsg, ZooKeeper};
 use std::sync::Arc;
-use types::version::Build;
 use types::{Epoch, ServerId};
-use zab::{Contact, Entry, Message, PeerState, State, Zab};
+use zab::{Entry, State, Zab};
 use znode::Txn;
 
 /// An action on the connections to ZooKeeper servers.
 #[derive(Debug)]
 pub enum Action {
-    /// See [`Output::Notify`].
-    Notify(ServerId, Notification),
+    /// See [`Output::Notify`]. The list is the active one of ZooKeeper, if this server uses any.
+    Notify(ServerId, Notification, Option<VersionedList>),
     /// See [`Output::Dial`].
     Dial(ServerId),
     /// Sends a packet.
@@ -39,11 +38,23 @@ pub enum Action {
 }
 
 /// The state of a migration in the event loop.
-#[derive(Default)]
 pub(crate) struct Migration {
     gateway: Gateway<ZooKeeper>,
     audit: Audit,
     translator: Translator,
+}
+
+impl Migration {
+    /// Returns the initial state, or `None` if the server takes part in no migration.
+    pub(crate) fn of(config: &service::Config) -> Option<Box<Self>> {
+        config.is_migrating.then(|| {
+            Box::new(Self {
+                gateway: Gateway::new(config),
+                audit: Audit::default(),
+                translator: Translator::default(),
+            })
+        })
+    }
 }
 
 /// The server as the host of its gateway.
@@ -145,30 +156,20 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
     }
 
     fn run(&mut self, input: migration::Input<ZooKeeper>) {
-        let input = match input {
-            migration::Input::Follow(leader) => {
-                let build = Input::Build(leader, Build::ZOOKEEPER);
-                self.app.step(build, self.context);
-                let leading = Message::Notification(zab::Notification {
-                    round: self.state().role().round(),
-                    peer_state: PeerState::Leading { has_quorum: true },
-                });
-                Input::Peer(leader, PeerMsg::Zab(leading))
-            }
-            migration::Input::Leave => Input::Timeout(Timer::Zab(zab::Timer::Abandon)),
-            migration::Input::Receive(peer, message) => Input::Peer(peer, PeerMsg::Zab(message)),
-            migration::Input::HasData(peer) => Input::Contact(Contact {
-                peer,
-                has_data: true,
-            }),
-            migration::Input::Restrict(restriction) => Input::Restrict(restriction),
-        };
-        self.app.step(input, self.context);
+        if matches!(input, migration::Input::Members(_)) {
+            self.app.members_version = None;
+        }
+        for input in input.for_replica(self.state()) {
+            self.app.step(input, self.context);
+        }
     }
 
     fn emit(&mut self, output: Output<ZooKeeper>) {
         let action = match output {
-            Output::Notify(peer, notification) => Action::Notify(peer, notification),
+            Output::Notify(peer, notification) => {
+                let lists = self.app.state().service().zookeeper_lists();
+                Action::Notify(peer, notification, lists.map(|it| it.active.clone()))
+            }
             Output::Dial(leader) => {
                 *self.translator = Translator::default();
                 Action::Dial(leader)

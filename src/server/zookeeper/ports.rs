@@ -9,7 +9,7 @@ use super::Action;
 use super::secure::{Security, Stream};
 use crate::process::{Control, RunError, Server};
 use config::Config;
-use members::{Endpoint, Members};
+use members::{Endpoint, Members, PeerAddress};
 use migration::wire::{self, Decoder, Frame, WireError};
 use migration::{Event, Link, POLL_INTERVAL, Packet};
 use service::ZooKeeper;
@@ -69,7 +69,11 @@ impl Drop for Connection {
 /// What all tasks share.
 pub(super) struct Context {
     me: ServerId,
-    members: Members,
+    members: RefCell<BTreeMap<ServerId, PeerAddress>>,
+    /// The election addresses of the callers that are not members. It is `None` without
+    /// `reconfigEnabled`, because no server can join then.
+    joiners: Option<RefCell<BTreeMap<ServerId, Endpoint>>>,
+    listens_on_all_ips: bool,
     pub(super) security: Security,
     /// The silence after which a connection to a quorum port ends (initLimit).
     pub(super) read_timeout: Duration,
@@ -91,6 +95,8 @@ pub(crate) struct Ports {
     connections: BTreeMap<Key, Connection>,
     /// The latest notification for each server. A new connection starts with it.
     notifications: BTreeMap<ServerId, Vec<u8>>,
+    /// The tasks that accept callers, for the quorum port and for the election port.
+    listeners: Vec<(Endpoint, AbortHandle)>,
 }
 
 impl Ports {
@@ -102,21 +108,22 @@ impl Ports {
     ) -> Result<Self, RunError> {
         let context = Rc::new(Context {
             me: config.my_id,
-            members: members.clone(),
+            members: members.servers().clone().into(),
+            joiners: config.service.reconfig.then(RefCell::default),
+            listens_on_all_ips: config.peers.listen_on_all_ips,
             security: Security::reloading(config.peers.credentials.as_ref())?,
             read_timeout: config.tick_time * config.init_limit,
             queue,
             accepted: Default::default(),
             errors: Default::default(),
         });
-        for is_election in [true, false] {
-            let mut own = context.address(config.my_id, is_election)?;
-            if config.peers.listen_on_all_ips {
-                own.host = "0.0.0.0".to_owned();
-            }
+        let mut listeners = Vec::new();
+        for is_election in [false, true] {
+            let own = context.own_address(is_election)?;
             let listener = TcpListener::bind((own.host.as_str(), own.port)).await;
-            let listener = listener.map_err(|error| RunError::ZooKeeperPort(own, error))?;
-            spawn_local(Rc::clone(&context).listen(listener, is_election));
+            let listener = listener.map_err(|error| RunError::ZooKeeperPort(own.clone(), error))?;
+            let task = spawn_local(Rc::clone(&context).listen(listener, is_election));
+            listeners.push((own, task.abort_handle()));
         }
         spawn_local(super::comparison::run(Rc::clone(&context)));
         let polling = Rc::clone(&context);
@@ -132,14 +139,32 @@ impl Ports {
             context,
             connections: BTreeMap::new(),
             notifications: BTreeMap::new(),
+            listeners,
         })
+    }
+
+    /// Uses these addresses from now on, and moves this server's ports if necessary.
+    pub(crate) fn set_members(&mut self, servers: &BTreeMap<ServerId, PeerAddress>) {
+        // A removed server can still be needed until all servers know of its removal.
+        self.context.members.borrow_mut().extend(servers.clone());
+        for (is_election, (bound, task)) in [false, true].into_iter().zip(&mut self.listeners) {
+            if let Ok(own) = self.context.own_address(is_election)
+                && own != *bound
+                && !(bound.is_wildcard() && own.port == bound.port)
+            {
+                task.abort();
+                bound.clone_from(&own);
+                *task =
+                    spawn_local(Rc::clone(&self.context).rebind(own, is_election)).abort_handle();
+            }
+        }
     }
 
     pub(crate) fn act(&mut self, action: Action) {
         let (key, outgoing) = match action {
-            Action::Notify(peer, notification) => {
+            Action::Notify(peer, notification, list) => {
                 let key = Key::Election(peer);
-                let bytes = wire::notification(notification);
+                let bytes = wire::notification(notification, list.as_ref());
                 self.notifications.insert(peer, bytes.clone());
                 if !self.connections.contains_key(&key) {
                     return self.start(key, None);
@@ -215,13 +240,41 @@ fn adopt_callers(server: &mut Server) {
 
 impl Context {
     pub(super) fn address(&self, id: ServerId, is_election: bool) -> io::Result<Endpoint> {
-        let line = self.members.servers().get(&id);
+        let members = self.members.borrow();
+        let line = members.get(&id);
+        if let (None, true, Some(joiners)) = (line, is_election, &self.joiners)
+            && let Some(address) = joiners.borrow().get(&id)
+        {
+            return Ok(address.clone());
+        }
         let line = line.ok_or_else(|| io::Error::other(format!("server {id} is not a member")))?;
         let mut address = line.peer().clone();
         if is_election {
             address.port = line.addresses[0].election_port;
         }
         Ok(address)
+    }
+
+    /// Returns the address on which this server listens.
+    fn own_address(&self, is_election: bool) -> io::Result<Endpoint> {
+        let mut own = self.address(self.me, is_election)?;
+        if self.listens_on_all_ips {
+            own.host = "0.0.0.0".to_owned();
+        }
+        Ok(own)
+    }
+
+    /// Listens at a new address as soon as that is possible.
+    async fn rebind(self: Rc<Self>, own: Endpoint, is_election: bool) {
+        loop {
+            match TcpListener::bind((own.host.as_str(), own.port)).await {
+                Ok(listener) => return self.listen(listener, is_election).await,
+                Err(error) => {
+                    tracing::warn!(address = %own, %error, "cannot listen for ZooKeeper servers")
+                }
+            }
+            sleep(OPEN_TIMEOUT).await;
+        }
     }
 
     /// Runs `function` on the event loop, and waits for it. That limits the data in the queue.
@@ -266,7 +319,13 @@ impl Context {
         let mut first = (&mut stream).take(MAX_INTRODUCTION_BYTES);
         let (id, key) = loop {
             read(&mut first, &mut decoder, &mut [0; 512]).await?;
-            if is_election && let Some(id) = decoder.greeting().map_err(malformed)? {
+            if is_election && let Some((id, address)) = decoder.greeting().map_err(malformed)? {
+                // The limit on the id also limits the number of connections.
+                if let (Some(joiners), Some(address), Ok(_)) =
+                    (&self.joiners, address, u8::try_from(id.0))
+                {
+                    joiners.borrow_mut().insert(id, address);
+                }
                 break (id, Key::Election(id));
             }
             if !is_election && let Some(frame) = decoder.frame(false).map_err(malformed)? {
@@ -352,9 +411,17 @@ impl Task {
     async fn dial(&self) -> io::Result<Stream> {
         let context = &self.context;
         let is_election = matches!(self.key, Key::Election(_));
-        let address = context.address(self.peer(), is_election)?;
+        let open = async || {
+            // A reconfiguration can change the address between two attempts.
+            let address = context.address(self.peer(), is_election)?;
+            let connecting = TcpStream::connect((address.host.as_str(), address.port));
+            let socket = limit(OPEN_TIMEOUT, connecting).await?;
+            io::Result::Ok((address, socket))
+        };
         if is_election {
-            let mut stream = limit(OPEN_TIMEOUT, context.security.connect(&address)).await?;
+            let (address, socket) = open().await?;
+            let mut stream =
+                limit(OPEN_TIMEOUT, context.security.connect(&address, socket)).await?;
             let own = context.address(context.me, true)?.to_string();
             stream.write_all(&wire::greeting(context.me, &own)).await?;
             stream.flush().await?;
@@ -362,14 +429,18 @@ impl Task {
         }
         // A new leader opens its port first, and loads its data before it accepts connections.
         loop {
-            match limit(context.read_timeout, context.security.connect(&address)).await {
-                Ok(stream) => {
+            match open().await {
+                Ok((address, socket)) => {
                     self.report(vec![Event::Connected(self.peer())]).await;
-                    return Ok(stream);
+                    return limit(
+                        context.read_timeout,
+                        context.security.connect(&address, socket),
+                    )
+                    .await;
                 }
                 Err(error) if is_routine(&error) => sleep(DIAL_INTERVAL).await,
                 Err(error) => {
-                    log(&address.to_string(), &error);
+                    log(&format!("server {}", self.peer()), &error);
                     sleep(POLL_INTERVAL).await;
                 }
             }
@@ -404,8 +475,11 @@ impl Task {
         events: &mut Vec<Event<ZooKeeper>>,
     ) -> io::Result<()> {
         let Key::Quorum(link) = self.key else {
-            while let Some((notification, members)) = decoder.notification().map_err(malformed)? {
-                events.extend(members.map(|it| Event::Notified(self.peer(), notification, it)));
+            while let Some((notification, list)) = decoder.notification().map_err(malformed)? {
+                events.extend(list.map(|list| match notification {
+                    Some(notification) => Event::Notified(self.peer(), notification, list),
+                    None => Event::Activated(list),
+                }));
             }
             return Ok(());
         };

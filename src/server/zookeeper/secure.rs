@@ -90,8 +90,8 @@ impl Security {
         self.0.borrow().clone()
     }
 
-    pub(super) async fn connect(&self, to: &Endpoint) -> io::Result<Stream> {
-        let socket = TcpStream::connect((to.host.as_str(), to.port)).await?;
+    /// Starts a connection on a socket that has dialed `to`.
+    pub(super) async fn connect(&self, to: &Endpoint, socket: TcpStream) -> io::Result<Stream> {
         socket.set_nodelay(true)?;
         match self.current() {
             Some(tls) => tls.connect(&to.host, socket).await,

@@ -202,6 +202,7 @@ impl LeaderState {
         ensemble: &dyn Fn() -> EnsembleStatus,
         clock: &Clock,
         moves: &Moves,
+        lists: Option<&members::ZooKeeperLists>,
     ) -> Option<Txn> {
         let config = env.config;
         let time = clock.stamp_ms();
@@ -238,7 +239,7 @@ impl LeaderState {
                     .write_checkpoint(config.boot_id, &self.tree)
                     .map(internal),
                 Queued::Members => self
-                    .update_members(config, zxid, ensemble, moves)
+                    .update_members(config, zxid, ensemble, moves, lists)
                     .map(internal),
                 Queued::Probe => Some(internal(TxnBody::Error(None))),
                 Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),

@@ -54,6 +54,8 @@ pub enum Input {
     Renew(Vec<SessionId>),
     /// A process of this server has connected, and supports these versions.
     Build(ServerId, Build),
+    /// ZooKeeper's member lists have changed during a migration.
+    Members(Box<members::ZooKeeperLists>),
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -120,6 +122,7 @@ impl Input {
             Self::Disk(health) => (id, Msg::Disk(health)),
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
+            Self::Members(lists) => (id, Msg::Members(lists)),
             Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
             Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
             Self::Renew(sessions) => (id, Msg::Renew(sessions)),
@@ -160,6 +163,11 @@ impl Input {
             Self::Summary(peer, _) => {
                 format!("server {server} receives the summary of server {peer}")
             }
+            Self::Members(lists) => format!(
+                "server {server} uses the member lists {} to {}",
+                lists.active.version,
+                lists.latest().version
+            ),
             Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
             Self::Renew(all) => format!("server {server} renews {} sessions", all.len()),
             Self::Build(peer, _) => format!("server {server} learns the versions of server {peer}"),

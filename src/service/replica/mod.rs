@@ -186,6 +186,9 @@ impl Replica {
     /// for a standalone server.
     pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
         let history = &state.zab().storage().history;
+        if let (Some(lists), []) = (state.service.zookeeper_lists(), history.changes()) {
+            return lists.servers();
+        }
         let configured = self.config.members.as_ref();
         let servers = |history| reconfig::servers(configured, history, state.service.moves());
         let Some(repair) = state.zab().repair() else {
@@ -288,6 +291,13 @@ impl Replica {
                     .decline_leadership(step.service.must_not_lead());
             }
             Msg::Build(peer, build) => step.service.on_build(&mut step.env, peer, build),
+            Msg::Members(lists) => {
+                let external = reconfig::external_config(&lists);
+                let me = self.config.sid;
+                step.replication
+                    .step(|zab, _, state, out| zab.configure(me, state, external, out));
+                step.service.zookeeper_lists = Some(lists);
+            }
             Msg::Stopping => step.on_stopping(),
             Msg::Renew(sessions) => {
                 sessions.iter().for_each(|it| step.renewals.forget(*it));

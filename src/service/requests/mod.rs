@@ -20,7 +20,7 @@ pub mod visible;
 
 pub(crate) mod commit;
 pub(crate) mod missed;
-pub(crate) mod prepare;
+pub mod prepare;
 pub(crate) mod response;
 pub(crate) mod size;
 

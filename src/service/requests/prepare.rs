@@ -33,14 +33,20 @@ pub(crate) const ANY_VERSION: i32 = -1;
 /// The client that requested a write, and the configuration that applies to it.
 #[derive(Clone, Copy, Debug)]
 pub struct Requester<'a> {
+    /// The client's session.
     pub session: SessionId,
+    /// The identities of its connection.
     pub auth: &'a Identities,
     /// Whether the session is local to one server, and therefore cannot own ephemerals.
     pub is_local: bool,
+    /// The leader's configuration.
     pub config: &'a Config,
 }
 
 /// Validates an operation against `tree` and returns its transaction, or the error for the client.
+///
+/// # Errors
+/// Fails if the path, the ACL, the version or a quota forbids the operation.
 pub fn operation(
     tree: &Tree,
     requester: Requester,

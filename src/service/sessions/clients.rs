@@ -154,6 +154,7 @@ impl Service {
     /// Returns the advice for the operator if a migration rules out `write`.
     fn conflict_with_migration(&self, config: &Config, write: &Write) -> Option<&'static str> {
         match write {
+            Write::Reconfigure(_) if self.may_follow_zookeeper(config) => None,
             Write::Reconfigure(_) | Write::MoveLeader { .. } if self.is_migrating(config) => {
                 Some("run `keepright migrate finalize` first")
             }

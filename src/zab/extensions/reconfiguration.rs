@@ -16,12 +16,14 @@
 //! Spec: `spec/extensions/reconfiguration.md`. Departs from ZooKeeper: D44 in
 //! `spec/deviations.toml`.
 
-use crate::actor::Zab;
-use crate::history::{Change, History, Payload, VoterConfig};
+use crate::actor::{Out, Zab};
+use crate::history::{Change, ExternalConfig, History, Payload, VoterConfig};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
+use std::borrow::Cow;
+use std::sync::Arc;
 use types::{ServerId, Zxid};
 
 impl<P: Payload> Zab<P> {
@@ -35,6 +37,37 @@ impl<P: Payload> Zab<P> {
         let voters = history.voter_config(&self.config.membership);
         mutant!(self.hooks, voters = voter_config());
         voters
+    }
+
+    /// Replaces the configured membership. The runtime must repeat this after each start.
+    pub fn configure(
+        &self,
+        me: ServerId,
+        state: &mut Cow<State<P>>,
+        external: ExternalConfig,
+        out: &mut Out<P>,
+    ) -> StepOutcome {
+        let before: Vec<_> = self.voter_config(state).memberships().cloned().collect();
+        let history = &mut state.to_mut().storage.history;
+        history.set_external_config(Some(Arc::new(external)));
+        let after = self.voter_config(state);
+        let is_known = after.memberships().all(|it| before.contains(it));
+        let is_same = is_known
+            && before
+                .iter()
+                .all(|old| after.memberships().any(|it| it == old));
+        let mut step = Step::new(self, me, state, out);
+        if step.state.is_leading() && !step.is_voter(me) {
+            return step.step_down(ElectionReason::Removed);
+        }
+        if step.state.is_leading() && !is_known {
+            // No quorum of the new membership has promised this epoch.
+            return step.step_down(ElectionReason::Unsupported);
+        }
+        if step.state.leader(me).is_none() && !is_same {
+            step.look_for_leader(step.state.role.round());
+        }
+        StepOutcome::Handled
     }
 
     /// Returns the last zxid that the service may apply and acknowledge. This is the commit point,

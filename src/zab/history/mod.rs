@@ -26,5 +26,5 @@ pub use damage::{Damage, Gap, Run};
 pub use disks::{DiskId, DiskTable};
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
-pub use membership::{Change, VoterConfig};
+pub use membership::{Change, ExternalConfig, VoterConfig};
 pub use storage::{DiskState, DurableMark, StateSummary, Storage};

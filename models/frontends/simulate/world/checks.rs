@@ -95,8 +95,12 @@ impl World<'_> {
     }
 
     fn limits(&self) -> StallLimits {
-        let undisturbed = millis(2500) + self.setup.link_timeout;
+        let mut undisturbed = millis(2500) + self.setup.link_timeout;
         let init_limit = self.setup.settings.tick * self.setup.settings.init_limit;
+        if self.setup.is_mixed() {
+            // ZooKeeper detects a failure only after syncLimit, and each failed attempt takes initLimit.
+            undisturbed += self.setup.sync_limit() + 2 * init_limit + millis(8000);
+        }
         StallLimits {
             undisturbed,
             disturbed: 3 * undisturbed + init_limit,
@@ -109,8 +113,10 @@ impl World<'_> {
             self.checks.progress.on_failure(faulty, self.now, false);
         }
         let limits = self.limits();
+        let mut quorums = self.checks.quorums.clone();
+        quorums.retain(|it| !self.setup.is_mixed() || self.must_commit(it));
         let progress = &mut self.checks.progress;
-        progress.update(self.now, &self.checks.quorums);
+        progress.update(self.now, &quorums);
         let stall = progress.check(self.now, self.oracle.last_acknowledged, limits);
         let is_ending = self.now > self.faults_end;
         let is_stalled = stall.as_ref().is_ok_and(|stall| *stall >= PROBE_AFTER);
@@ -125,8 +131,8 @@ impl World<'_> {
         }
         self.check_members();
         self.check_waiting_clients();
-        let leaders = self.machines.iter().filter_map(|it| it.process.as_ref());
-        let has_rivals = leaders.filter(|it| it.state().zab().is_leading()).count() > 1;
+        let leaders = self.machines.iter().filter(|it| it.leader() == Some(it.id));
+        let has_rivals = leaders.count() > 1;
         if !std::mem::replace(&mut self.checks.has_rivals, has_rivals) && has_rivals {
             self.count(RIVALS);
         }
@@ -209,16 +215,18 @@ impl World<'_> {
             .filter(|it| quorum.contains(self.setup.ids[*it]));
         let interferes = |other: usize| {
             !quorum.contains(self.setup.ids[other])
-                && self.machines[other].awake(self.now).is_some()
+                && self.machines[other].is_awake(self.now)
                 && inside
                     .clone()
                     .any(|it| !self.network.is_cut(self.now, it, other))
         };
-        if self.indices().any(interferes) {
+        if self.indices().any(interferes) || self.setup.is_mixed() && !self.must_commit(&quorum) {
             return;
         }
         let members: ServerSet = self.members().servers().keys().copied().collect();
-        let settled = quorum.intersection(&members);
+        let settled = quorum
+            .intersection(&members)
+            .difference(&self.excluded_servers());
         let is_new = std::mem::replace(&mut self.checks.settled, settled.clone()) != settled;
         if is_new
             && !self
@@ -268,7 +276,7 @@ impl World<'_> {
             .machines
             .iter()
             .filter(|it| members.contains_key(&it.id) && !it.serves());
-        let idle: ServerSet = idle.map(|it| it.id).collect();
+        let idle = ServerSet::from_iter(idle.map(|it| it.id)).difference(&self.excluded_servers());
         let has_recovered = idle.is_empty()
             && self.oracle.last_acknowledged > self.faults_end
             && self.oracle.is_membership_active();

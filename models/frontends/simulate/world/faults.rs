@@ -82,6 +82,11 @@ impl World<'_> {
                 self.on_failure(index);
                 format!("server {id} {text}")
             }
+            FaultKind::Links if self.setup.is_mixed() && rng.one_in(3) => {
+                extend(&mut machine.blocked_until);
+                self.on_failure(index);
+                format!("the quorum port of server {id} accepts no TCP connections")
+            }
             FaultKind::Links => {
                 let sides = rng.next_u64();
                 let links = if rng.one_in(2) {
@@ -98,13 +103,13 @@ impl World<'_> {
                 format!("the links from {} fail", Vec::from_iter(names).join(", "))
             }
             FaultKind::Pause => {
-                machine.process.as_ref()?;
+                machine.is_up().then_some(())?;
                 extend(&mut machine.paused_until);
                 self.schedule(lasts, Event::Resume(index));
                 self.on_failure(index);
                 format!("server {id} pauses")
             }
-            FaultKind::Restart => {
+            FaultKind::Restart if machine.zookeeper.is_none() => {
                 machine.awake(self.now)?;
                 machine
                     .process
@@ -117,7 +122,7 @@ impl World<'_> {
                 self.step(index, Input::Stopping);
                 format!("the operator stops server {id}")
             }
-            FaultKind::Kill => {
+            FaultKind::Kill | FaultKind::Restart => {
                 self.crash(index, lasts);
                 format!("server {id} is killed, and stays down")
             }

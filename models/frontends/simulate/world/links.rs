@@ -17,6 +17,12 @@ const FIRST_REPORT: Duration = Duration::from_millis(500);
 
 impl World<'_> {
     pub(super) fn send(&mut self, from: usize, to: Id, message: PeerMsg) {
+        if let (Some(process), Some(peer)) =
+            (&mut self.machines[from].process, ServerId::from_actor(to))
+            && process.zookeeper_servers.contains(peer)
+        {
+            return process.for_zookeeper.push_back((peer, message));
+        }
         let to = ServerId::from_actor(to).and_then(|id| self.index_of(id));
         let Some((to, link)) = to.and_then(|to| Some((to, self.link(from, to)?))) else {
             return;
@@ -63,7 +69,13 @@ impl World<'_> {
                     connection.spans_snapshot |= connection.machine == to;
                 }
             }
-            self.step(to, Input::Peer(self.setup.ids[from], message));
+            let peer = self.setup.ids[from];
+            match message {
+                PeerMsg::Zab(message) if self.setup.is_mixed() => {
+                    self.on_gateway_event(to, migration::Event::Peer(peer, message))
+                }
+                message => self.step(to, Input::Peer(peer, message)),
+            }
         }
     }
 
@@ -135,6 +147,16 @@ impl World<'_> {
             }
         }
         for (end, other) in ends {
+            if let Some(process) = self.machines[other]
+                .process
+                .as_ref()
+                .filter(|_| self.setup.is_mixed())
+            {
+                self.step(
+                    end,
+                    Input::Build(self.setup.ids[other], process.replica.config().build()),
+                );
+            }
             self.report_contact(end, other);
             self.report_links(end);
         }
@@ -161,13 +183,15 @@ impl World<'_> {
         }
     }
 
-    fn report_links(&mut self, index: usize) {
+    pub(super) fn report_links(&mut self, index: usize) {
         let Some(process) = &self.machines[index].process else {
             return;
         };
         let zab = process.state().zab();
         let id = |peer: &usize| self.setup.ids[*peer];
-        let links: ServerSet = process.links.keys().map(id).collect();
+        let links = process
+            .zookeeper_servers
+            .union(&process.links.keys().map(id).collect());
         let voters = process.replica.zab().voter_config(zab).voters();
         let are_known = zab.links().is_some()
             || self.now >= process.started_at + FIRST_REPORT

@@ -8,8 +8,10 @@ mod clients;
 mod damage;
 mod faults;
 mod links;
+mod migration;
 mod operator;
 mod processes;
+mod tcp;
 
 use crate::Subject;
 use crate::machine::{Machine, ProcessEvent};
@@ -33,6 +35,7 @@ use types::rng::Rng;
 use types::small::VecMap;
 
 pub use checks::{NO_PANIC, WITNESSES};
+pub use migration::MIXED_WITNESSES;
 
 /// The interval at which links are updated and progress is checked.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -89,6 +92,10 @@ enum Event {
     Process(usize, u64, ProcessEvent),
     /// The pause of a machine may have ended.
     Resume(usize),
+    /// Data may have arrived on the TCP connection with this number.
+    Readable(u64),
+    /// The flush of a ZooKeeper server may have ended.
+    ZooKeeperFlushed(usize),
     /// A client takes its next action.
     Client(usize),
     /// A message, or the end of the connection, reaches a client.
@@ -107,6 +114,8 @@ struct World<'a> {
     sequence: u64,
     machines: Vec<Machine>,
     network: Network,
+    tcp: tcp::Tcp,
+    transactions: mixed::process::Transactions,
     users: Vec<User>,
     connections: VecMap<u64, Connection>,
     operator: Operator,
@@ -121,7 +130,7 @@ struct World<'a> {
 
 impl<'a> World<'a> {
     fn new(plan: &Plan, subject: &'a Subject) -> Self {
-        let setup = Setup::draw(plan.seed);
+        let setup = plan.setup();
         // Each part has its own generator, so that removing a fault changes little else.
         let mut rng = Rng::new(plan.seed.wrapping_add(1 << 63));
         let origin = Instant::now();
@@ -137,6 +146,8 @@ impl<'a> World<'a> {
             network: Network::new(setup.ids.len(), rng.next_u64()),
             users: User::all(&setup, plan.clients as usize, origin, &mut rng),
             connections: VecMap::new(),
+            tcp: tcp::Tcp::default(),
+            transactions: Default::default(),
             operator: Operator::default(),
             waiting: Vec::new(),
             faults_end: Duration::ZERO,
@@ -149,6 +160,9 @@ impl<'a> World<'a> {
 
     fn run(&mut self, plan: &Plan) {
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
+        if self.setup.is_mixed() {
+            self.install_zookeeper();
+        }
         for index in self.indices() {
             if self.machines[index].is_installed {
                 let rng = &mut self.machines[index].rng;
@@ -180,6 +194,9 @@ impl<'a> World<'a> {
             Event::Sample => {
                 self.schedule(SAMPLE_INTERVAL, Event::Sample);
                 self.update_links();
+                if self.setup.is_mixed() {
+                    self.sample_migration();
+                }
                 self.operate();
                 self.check_progress();
             }
@@ -196,6 +213,8 @@ impl<'a> World<'a> {
             }
             Event::Start(index) => self.start(index),
             Event::Process(index, incarnation, event) => self.on_event(index, incarnation, event),
+            Event::Readable(number) => self.read_stream(number),
+            Event::ZooKeeperFlushed(index) => self.flush_zookeeper(index),
             Event::Resume(index) => self.resume(index),
             Event::Client(number) => self.on_client(number),
             Event::ToClient(connection, message) => self.on_response(connection, message),

@@ -5,7 +5,7 @@
 
 use super::{Event, ProcessEvent, World, millis};
 use crate::machine::{Disk, empty_disk};
-use crate::setup::{File, describe_members, draw_members, line, with_server};
+use crate::setup::{File, describe_members, draw_members, draw_mixed_members, line, with_server};
 use crate::user::ADMINISTRATOR;
 use jute::{Reconfiguration, Request};
 use members::Members;
@@ -60,6 +60,9 @@ impl World<'_> {
 
     /// Returns the memberships of which a commit may need a quorum.
     pub(super) fn deciding_memberships(&self) -> Vec<Membership> {
+        if self.setup.is_mixed() {
+            return self.listed_memberships();
+        }
         let histories = self.machines.iter().map(|machine| match &machine.process {
             Some(process) => &process.state().zab().storage().history,
             None => &machine.disk.history,
@@ -138,7 +141,10 @@ impl World<'_> {
             2 => current.change(&[&leaving], &[&joining]).ok(),
             _ => None,
         };
-        let next = small_change.unwrap_or_else(|| draw_members(rng, &self.setup.ids));
+        let next = match self.setup.anchor {
+            Some(anchor) => draw_mixed_members(rng, &self.setup.ids, anchor),
+            None => small_change.unwrap_or_else(|| draw_members(rng, &self.setup.ids)),
+        };
         let membership = next.membership();
         // The leader may not know yet that a server has lost its data.
         if !membership.is_quorum(&membership.voters.difference(&self.operator.lost)) {
@@ -151,6 +157,10 @@ impl World<'_> {
                 if self.could_bootstrap(index, &members) {
                     return None;
                 }
+                self.machines[index].file.lists = self
+                    .setup
+                    .is_mixed()
+                    .then(|| super::migration::only(Zxid::ZERO, &members));
                 self.machines[index].file.members = members;
                 self.machines[index].is_installed = true;
                 self.schedule(millis(rng.pick(&[0, 0, 1000])), Event::Start(index));
@@ -212,6 +222,7 @@ impl World<'_> {
         self.machines[index].file = File {
             members,
             seed: rng.next_u64(),
+            lists: None,
         };
         self.crash(index, downtime / 4);
         Some(format!(
@@ -238,7 +249,7 @@ impl World<'_> {
         }
         let file = File {
             members,
-            ..self.machines[index].file
+            ..self.machines[index].file.clone()
         };
         let disk = empty_disk(&self.setup);
         let old = self.swap_data(

@@ -18,13 +18,13 @@ use verification::refinement::{self, Monitor};
 use zab::{History, StepOutcome};
 
 /// The wall-clock time at which every run starts: a day in 2026.
-const BEGINNING_MS: i64 = 1_780_000_000_000;
+pub(super) const BEGINNING_MS: i64 = 1_780_000_000_000;
 
 impl World<'_> {
     pub(super) fn start(&mut self, index: usize) {
         let instant = self.instant();
         let machine = &mut self.machines[index];
-        if machine.process.is_some() || !machine.is_installed || self.now < machine.down_until {
+        if machine.is_up() || !machine.is_installed || self.now < machine.down_until {
             return;
         }
         let incarnation = machine.rng.next_u64().max(1);
@@ -33,14 +33,23 @@ impl World<'_> {
         let replica = self
             .setup
             .replica(machine.id, &machine.file, incarnation, boot_id, bug);
+        if self.choose_program(index) {
+            return self.start_zookeeper(index, replica.config().clone());
+        }
+        let is_mixed = self.setup.is_mixed();
+        let machine = &mut self.machines[index];
         // Recovery keeps only what the files contain.
         let old = &machine.disk.history;
         let history =
             History::from_parts(old.start(), old.entries().clone(), old.snapshot().clone());
         machine.disk.history = history.expect("the saved history is valid");
-        machine.disk = machine.disk.clone().for_process(incarnation);
+        if is_mixed {
+            machine.disk.lineage = zab::Lineage::default();
+        } else {
+            machine.disk = machine.disk.clone().for_process(incarnation);
+        }
         let disk = machine.disk.clone();
-        let checks_refinement = self.subject.checks(refinement::ID);
+        let checks_refinement = self.subject.checks(refinement::ID) && !is_mixed;
         machine.process = Some(Process {
             incarnation,
             state: None,
@@ -56,10 +65,17 @@ impl World<'_> {
             time: Time::default(),
             disk_monitor: DiskMonitor::new(instant, replica.zab().config.disk_timeout),
             refinement: checks_refinement.then(|| Monitor::new(machine.id, disk.clone())),
+            gateway: is_mixed.then(|| Box::new(migration::Gateway::new(replica.config()))),
+            translator: Default::default(),
+            zookeeper_servers: Default::default(),
+            for_zookeeper: VecDeque::new(),
             replica,
         });
         self.oracle.on_restart(machine.id.0);
         self.step(index, Input::Start(Box::new(disk)));
+        if is_mixed {
+            self.post(migration::POLL_INTERVAL, index, ProcessEvent::Poll);
+        }
     }
 
     /// Ends a process, and starts it again after `downtime`. The disk keeps some of the pending
@@ -67,6 +83,8 @@ impl World<'_> {
     pub(super) fn crash(&mut self, index: usize, downtime: Duration) {
         self.on_failure(index);
         self.break_connections(index);
+        self.close_streams(index);
+        self.stop_zookeeper(index);
         let mutant = self.subject.bug.protocol;
         let machine = &mut self.machines[index];
         if let Some(Process { mut pending, .. }) = machine.process.take() {
@@ -104,6 +122,10 @@ impl World<'_> {
         match event {
             ProcessEvent::Message(envelope) => self.deliver(index, *envelope),
             ProcessEvent::Requests(id, inputs) => self.step(index, Input::from_client(id, inputs)),
+            ProcessEvent::Poll => {
+                self.post(migration::POLL_INTERVAL, index, event);
+                self.on_gateway_event(index, migration::Event::Poll);
+            }
             ProcessEvent::Timer(timer) => match process.timers.get(&timer) {
                 Some(&due) if due > now => self.post(due - now, index, event),
                 Some(_) => {
@@ -145,7 +167,7 @@ impl World<'_> {
         backlog.sort_by_key(|event| match event {
             ProcessEvent::Message(_) => ranks[0],
             ProcessEvent::Requests(..) => ranks[1],
-            ProcessEvent::Timer(_) | ProcessEvent::Flushed => ranks[2],
+            ProcessEvent::Timer(_) | ProcessEvent::Poll | ProcessEvent::Flushed => ranks[2],
         });
         self.note(Some(index), Mark::Step, |it| {
             format!("server {} resumes", it.setup.ids[index])
@@ -193,6 +215,9 @@ impl World<'_> {
                 .check(zab, received, state.zab(), &saves, &sent)
                 .err()
         });
+        if self.setup.is_mixed() && state.zab().is_leading() {
+            self.transactions.record(&state.zab().storage().history);
+        }
         let last = self.oracle.last();
         let observed = self.oracle.observe(machine.id.0, state);
         let health = process
@@ -222,6 +247,7 @@ impl World<'_> {
         if is_health_new {
             self.step(index, Input::Disk(health));
         }
+        self.run_gateway(index, None);
     }
 
     fn execute(&mut self, index: usize, out: Out<Replica>) -> StepOutcome {
