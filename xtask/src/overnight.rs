@@ -35,6 +35,9 @@ const STEPS: &[Step] = &[
     Step::new("kills", |sh, options| {
         pytest(sh, options, "soak/test_kills.py --rounds=200")
     }),
+    Step::new("upgrade", |sh, options| {
+        pytest(sh, options, "servers/test_upgrade.py")
+    }),
     Step::new("migration", |sh, options| pytest(sh, options, "migration")),
     Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
     Step::new("mutation-zab", |sh, _| tools::mutate(sh, &["--unlisted"])),

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::encoding::encode;
+use crate::encoding::{Wire, encode};
 use crate::transport::links::Heartbeat;
 use jute::{CreateMode, Reconfiguration};
 use service::replica::read_index::{RoundId, RoundStep};
@@ -438,10 +438,38 @@ fn wire_format_matches_the_golden_file() {
     let written: Vec<_> = written.filter(|line| !line.starts_with('#')).collect();
     assert!(
         found == written,
-        "the wire format differs from golden.txt. If the change is intended, raise the version in PROTOCOL, state in \
-                 CHANGELOG.md that all servers must be stopped before the upgrade, and replace the lines with:\n{}",
+        "the wire format differs from golden.txt. If the change is intended, follow \"Change a \
+         format\" in CONTRIBUTING.md, and replace the lines with:\n{}",
         found.join("\n")
     );
+}
+
+/// The messages of an earlier version N are in `golden-N.txt`.
+#[test]
+fn recorded_messages_of_each_supported_version_are_read_and_written() {
+    let Build { oldest, latest, .. } = Build::CURRENT;
+    for version in (oldest.0..=latest.0).map(EnsembleVersion) {
+        let older = (version < latest).then_some(version);
+        let suffix = older.map(|it| format!("-{it}")).unwrap_or_default();
+        let path = format!("{}/tests/golden{suffix}.txt", env!("CARGO_MANIFEST_DIR"));
+        let text = std::fs::read_to_string(&path).expect(&path);
+        let lines = text.lines().filter(|it| !it.starts_with('#'));
+        for (name, hex) in lines.filter_map(|it| it.rsplit_once(": ")) {
+            let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+            let bytes = Vec::from_iter((0..hex.len()).step_by(2).map(byte));
+            if name == "transport heartbeat" {
+                postcard::from_bytes::<Heartbeat>(&bytes).expect(name);
+            } else if name != "transport frame" {
+                let message = postcard::from_bytes::<PeerMsg>(&bytes)
+                    .expect(name)
+                    .into_latest();
+                let sent = older
+                    .and_then(|it| message.for_version(it))
+                    .unwrap_or(message);
+                assert_eq!(postcard::to_stdvec(&sent), Ok(bytes), "{name} in {path}");
+            }
+        }
+    }
 }
 
 /// Returns whether a message variant with this number exists, by decoding it with all fields zero.

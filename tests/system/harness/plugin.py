@@ -28,7 +28,7 @@ def pytest_addoption(parser):
     add("--wheel", type=path, help="the wheel for the book's examples (default: build it)")
     add("--other", type=path, help="the keepright to upgrade to (default: the same one)")
     add("--screenshots", type=path, help="a directory in which the browser saves screenshots")
-    add("--record", action="store_true", help="rewrite the recordings of ZooKeeper's packets")
+    add("--record", action="store_true", help="rewrite the recorded packets or data directories")
     add("--seed", type=int, help="the seed of random faults or requests")
     add("--minutes", type=float, help="the duration of a soak test")
     add("--rounds", type=int, help="the rounds of kills, damage, migrations or random requests")

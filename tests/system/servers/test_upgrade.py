@@ -1,17 +1,26 @@
-"""Performs the book's rolling upgrade, and checks that no acknowledged write is lost."""
+"""Tests rolling upgrades and downgrades, and the data directories of each ensemble version."""
 
+import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
+import tarfile
 import threading
 import time
+import tomllib
+from pathlib import Path
 
 import pytest
 from kazoo.exceptions import KazooException
 
-from harness.clients import close, connect
-from harness.process import eventually
+from harness import ROOT
+from harness.clients import close, connect, connected
+from harness.ensemble import SUPERUSER, Ensemble
+from harness.process import eventually, run
+
+VERSIONS = ROOT / "tests/versions"
 
 
 class Writer(threading.Thread):
@@ -21,6 +30,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         self.client = connect(hosts)
         self.client.create("/made")
+        self.client.create("/session", ephemeral=True)
         self.made, self.ends = [], threading.Event()
 
     def run(self):
@@ -35,11 +45,11 @@ class Writer(threading.Thread):
                 pass
 
 
-def replace(ensemble, binary, writer):
-    """Replace each server, the leader last, so that there is only one election."""
+def replace(ensemble, binary, writer, ids=None):
+    """Replace these servers. The default is the book's order: all of them, with the leader last."""
     ensemble.binary = os.path.abspath(binary)
     leader = ensemble.wait_serving()
-    for sid in [sid for sid in ensemble.ids if sid != leader] + [leader]:
+    for sid in ids or sorted(ensemble.ids, key=lambda sid: sid == leader):
         ensemble.stop(sid)
         ensemble.start(sid)
         ensemble.wait_serving()
@@ -49,46 +59,176 @@ def replace(ensemble, binary, writer):
         eventually(lambda: len(writer.made) >= aim, "the writes resume")
 
 
-def watch(ensemble, binary, other):
-    """Replace all servers twice. Returns the load generator's results and the writer."""
+@contextlib.contextmanager
+def checked_load(ensemble):
+    """Run clients during a block. They must lose no acknowledged write, and keep their session."""
     writer = Writer(ensemble.hosts)
     writer.start()
-    # One of the two builds may be too old to have this command.
-    load = [
-        binary,
-        "bench",
-        ensemble.hosts,
-        "--rate",
-        "300",
-        "--reads",
-        "50",
-        "--seconds",
-        "600",
-        "--json",
-    ]
-    load = subprocess.Popen(load, stdout=subprocess.PIPE)
+    settings = "--rate 300 --reads 50 --seconds 600 --json".split()
+    command = [ensemble.binary, "bench", ensemble.hosts, *settings]
+    load = subprocess.Popen(command, stdout=subprocess.PIPE)
     try:
-        for successor in (other, binary):
-            replace(ensemble, successor, writer)
-            print(f"all servers run {successor}")
+        yield writer
     finally:
         writer.ends.set()
         load.send_signal(signal.SIGINT)
         received, _ = load.communicate(timeout=60)
     writer.join(60)
-    return json.loads(received), writer
+    metrics = json.loads(received)
+    missing = set(writer.made) - set(writer.client.get_children("/made"))
+    assert writer.client.exists("/session"), "the session has expired"
+    close(writer.client)
+    assert not missing, f"acknowledged znodes are missing: {sorted(missing)[:10]}"
+    assert len(writer.made) > 100 and metrics["writes"]["count"] > 100, (len(writer.made), metrics)
+    assert metrics["rejected"] == 0, metrics
+    eventually(lambda: len(ensemble.digests()) == 1, "the trees are equal")
+    for sid in ensemble.ids:
+        assert "cannot decode peer messages" not in ensemble.log(sid)
+    print(f"all {len(writer.made)} acknowledged znodes are present")
+    print(f"longest pause: {metrics['longest_pause_ms']} ms; {metrics['lost']} requests lost")
+
+
+def next_sources():
+    """Return the files that the example of a new version changes, with their new content."""
+    files = {}
+    for edit in tomllib.loads((VERSIONS / "next.toml").read_text())["edit"]:
+        text = files.get(edit["file"]) or (ROOT / edit["file"]).read_text()
+        assert text.count(edit["old"]) == 1, f"update tests/versions/next.toml: {edit}"
+        files[edit["file"]] = text.replace(edit["old"], edit["new"])
+    return files
+
+
+@pytest.fixture(scope="session")
+def next_keepright():
+    """The path of a server that is built with the example of a new version."""
+    copy, changed = ROOT / "target/next-version", next_sources()
+    for name in run("git", "ls-files", cwd=ROOT, capture_output=True).stdout.splitlines():
+        if (ROOT / name).is_file():
+            content = changed[name].encode() if name in changed else (ROOT / name).read_bytes()
+            # Cargo builds a file again after any write.
+            if not (copy / name).exists() or (copy / name).read_bytes() != content:
+                (copy / name).parent.mkdir(parents=True, exist_ok=True)
+                (copy / name).write_bytes(content)
+    run("cargo", "build", "--quiet", "-p", "keepright", "--target-dir", "target", cwd=copy)
+    return str(copy / "target/debug/keepright")
+
+
+def as_superuser(ensemble, *command):
+    arguments = [ensemble.binary, *command, ensemble.hosts, "--auth", "-"]
+    return run(*arguments, input="digest super:test", check=False, capture_output=True)
+
+
+def versions(ensemble, kind="ensemble"):
+    done = run(ensemble.binary, "upgrade", "status", ensemble.hosts, "--json", capture_output=True)
+    return {server["versions"][kind] for server in json.loads(done.stdout)}
+
+
+def data(ensemble, sid):
+    return Path(ensemble.home(sid), "version-2")
+
+
+def assert_does_not_start(ensemble, sid, binary, error):
+    """Check that `binary` rejects the directory of a server, and changes nothing in it."""
+
+    def files():
+        return {path: path.read_bytes() for path in data(ensemble, sid).iterdir()}
+
+    ensemble.stop(sid)
+    before = files()
+    command = [binary, "server", "--config", Path(ensemble.home(sid), "zoo.cfg")]
+    done = run(*command, check=False, capture_output=True, timeout=60)
+    assert done.returncode == 1 and error in done.stderr, done.stderr
+    assert files() == before
+    ensemble.start(sid)
+    ensemble.wait_serving()
 
 
 @pytest.mark.ci
 @pytest.mark.timing
 def test_upgrade_and_rollback_under_load(servers, keepright, options):
-    metrics, writer = watch(servers, keepright, options.other or keepright)
-    missing = set(writer.made) - set(writer.client.get_children("/made"))
-    close(writer.client)
-    assert not missing, f"acknowledged znodes are missing: {sorted(missing)[:10]}"
-    assert len(writer.made) > 100 and metrics["writes"]["count"] > 100, (len(writer.made), metrics)
-    assert metrics["rejected"] == 0, metrics
-    pause, lost = metrics["longest_pause_ms"], metrics["lost"]
-    print(
-        f"{len(writer.made)} acknowledged znodes are present; longest client pause: {pause} ms; {lost} requests lost"
-    )
+    with checked_load(servers) as writer:
+        for successor in (options.other or keepright, keepright):
+            replace(servers, successor, writer)
+
+
+@pytest.mark.ci
+def test_example_of_a_new_version_matches_the_source():
+    assert next_sources()
+
+
+@pytest.mark.settings(SUPERUSER, "snapCount=500")
+def test_builds_with_different_formats(next_keepright, keepright, servers):
+    old, new = keepright, next_keepright
+    with checked_load(servers) as writer:
+        # The old build leads during the upgrade, and the new one during the downgrade.
+        replace(servers, new, writer)
+        assert (versions(servers), versions(servers, "latest")) == ({1}, {2})
+        replace(servers, old, writer)
+
+        replace(servers, new, writer, [1, 2])
+        assert "does not support it" in as_superuser(servers, "upgrade", "finalize").stderr
+        replace(servers, new, writer, [3])
+        assert as_superuser(servers, "upgrade", "finalize").stdout == "The ensemble version is 2.\n"
+        eventually(lambda: versions(servers) == {2}, "all servers have the new version")
+
+        # The start of the new build between these two attempts converts the metadata file.
+        assert_does_not_start(servers, 1, old, "has ensemble version 2")
+        assert_does_not_start(servers, 1, old, "has format version 2")
+        servers.stop(2)
+        shutil.rmtree(data(servers, 2))
+        servers.binary = old
+        servers.start(2)
+        error = "server 2 does not support ensemble version 2"
+        eventually(lambda: error in servers.log(2), "the empty server reports its problem")
+        assert servers.mode(2) is None
+        servers.stop(2)
+        servers.binary = new
+        servers.start(2)
+        replace(servers, new, writer)
+
+
+@pytest.mark.ci
+def test_only_the_command_finalizes_a_migration(start_servers):
+    lines = [SUPERUSER, "zookeeperPeers=true"]
+    servers = start_servers(lines)
+    lines.pop()
+    servers.stop(*servers.ids)
+    servers.start_all()
+    servers.wait_serving()
+    assert "is in a migration" in as_superuser(servers, "upgrade", "finalize").stderr
+    with connected(servers.hosts) as client:
+        client.create("/lock", ephemeral=True)
+        done = as_superuser(servers, "migrate", "finalize")
+        assert done.returncode == 0, done.stderr
+        eventually(lambda: versions(servers) == versions(servers, "latest"), "the version rises")
+        assert client.exists("/lock")
+
+
+def record_directories(keepright):
+    """Archive the directories of an ensemble with the latest version, with snapshots and logs."""
+    with Ensemble(keepright, 3, ["snapCount=20"]).running() as servers:
+        with connected(servers.hosts) as client:
+            for number in range(25):
+                client.create(f"/recorded/{number}", str(number).encode(), makepath=True)
+        [version] = versions(servers)
+    with tarfile.open(VERSIONS / f"{version}.tar.gz", "w:gz") as archive:
+        for sid in servers.ids:
+            archive.add(data(servers, sid), data(servers, sid).relative_to(servers.dir))
+
+
+@pytest.mark.ci
+def test_recorded_directories(keepright, options):
+    if options.record:
+        record_directories(keepright)
+    archives = {int(path.name.split(".")[0]): path for path in VERSIONS.glob("*.tar.gz")}
+    assert archives
+    for version, path in archives.items():
+        servers = Ensemble(keepright)
+        run("tar", "-xzf", path, "-C", servers.dir)
+        with servers.running(), connected(servers.hosts) as client:
+            assert versions(servers) == {version}
+            assert versions(servers, "latest") <= set(archives), "record the latest version"
+            for number in range(25):
+                assert client.get(f"/recorded/{number}")[0] == str(number).encode()
+        # Recovery could otherwise hide that it takes an old format for damage.
+        assert not any("recovery warning" in servers.log(sid) for sid in servers.ids)
