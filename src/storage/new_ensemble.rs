@@ -176,6 +176,7 @@ pub(crate) fn install(
     storage: Storage<ZooKeeper>,
 ) -> Result<(), StorageError> {
     dir.store.apply(storage)?;
+    dir.set_migrating(false)?; // A migration belongs to the old ensemble.
     dir.store.flush()?;
     dir.store.finish()
 }
