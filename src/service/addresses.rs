@@ -31,7 +31,9 @@ impl Service {
     /// Calls [`Self::review_addresses`] if an applied transaction has changed the member list.
     pub(crate) fn review_addresses_after(&mut self, env: &mut Env, body: &TxnBody) {
         let is_shown = matches!(body, TxnBody::SetData { path, .. } if path == CONFIG);
-        if is_shown || matches!(body, TxnBody::Reconfigure { .. }) {
+        // The end of a migration lets the leader store ZooKeeper's list.
+        let is_final = self.zookeeper_lists.is_some() && crate::version::is_changed_by(body);
+        if is_shown || is_final || matches!(body, TxnBody::Reconfigure { .. }) {
             self.review_addresses(env);
         }
     }

@@ -21,6 +21,8 @@ use znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 /// The status of the ensemble according to the leader's replication layer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EnsembleStatus {
+    /// The voters and the observers.
+    pub members: ServerSet,
     /// Whether a reconfiguration is in progress.
     pub is_changing: bool,
     /// The leader and the servers that are synchronized with it.

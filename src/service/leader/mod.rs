@@ -207,7 +207,7 @@ impl LeaderState {
         let config = env.config;
         let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);
-        let mut next = self.initialization(config);
+        let mut next = self.initialization(config, ensemble);
         // Skip the items that need no transaction, and the writes that must be dropped.
         while next.is_none() {
             next = match self.next_item(config, zxid, ensemble, moves)? {

@@ -8,7 +8,6 @@ use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::prepare::Requester;
 use crate::sessions::secret::{self, MAX_IMPORTED_SESSIONS};
 use crate::{Config, Env, version};
-use members::Moves;
 use types::ServerId;
 use types::quorum::ServerSet;
 use types::version::EnsembleVersion;
@@ -17,12 +16,18 @@ use znode::{ErrorCode, Txn, TxnBody};
 impl LeaderState {
     /// Returns the transaction that gives a new or imported ensemble its secret and its version. It
     /// precedes all other transactions.
-    pub(super) fn initialization(&mut self, config: &Config) -> Option<Txn> {
+    pub(super) fn initialization(
+        &mut self,
+        config: &Config,
+        ensemble: &dyn Fn() -> EnsembleStatus,
+    ) -> Option<Txn> {
         if !std::mem::take(&mut self.must_initialize) {
             return None;
         }
         let build = config.build();
-        let is_unanimous = self.members_without(config, build.latest).is_empty();
+        let is_unanimous = self
+            .members_without(config, &ensemble().members, build.latest)
+            .is_empty();
         let version = if is_unanimous {
             build.latest
         } else {
@@ -59,10 +64,10 @@ impl LeaderState {
         to: EnsembleVersion,
     ) -> Option<(ErrorCode, String)> {
         let from = version::of_tree(&self.tree);
-        let members = self.members(config);
+        let members = &ensemble.members;
         // A server that is down may return with another build than it has reported.
         let absent = members.difference(&ensemble.synchronized);
-        let outdated = self.members_without(config, to);
+        let outdated = self.members_without(config, members, to);
         let differing = members.intersection(&self.differing.0);
         let sessions = self.tree.sessions().len();
         Some(if to < from {
@@ -103,19 +108,17 @@ impl LeaderState {
     }
 
     /// Returns the members that are not known to support `version`.
-    fn members_without(&self, config: &Config, version: EnsembleVersion) -> ServerSet {
+    fn members_without(
+        &self,
+        config: &Config,
+        members: &ServerSet,
+        version: EnsembleVersion,
+    ) -> ServerSet {
         let lacks = |id: &ServerId| {
             let own = (*id == config.sid).then(|| config.build());
             let build = own.or_else(|| self.builds.get(id).copied());
             build.is_none_or(|it| !it.supports(version))
         };
-        self.members(config).iter().filter(lacks).collect()
-    }
-
-    /// Returns the voters and the observers.
-    fn members(&self, config: &Config) -> ServerSet {
-        let members = reconfig::current(config, &self.tree, &Moves::default());
-        let ids = members.iter().flat_map(|it| it.servers().keys().copied());
-        ids.chain([config.sid]).collect()
+        members.iter().filter(lacks).collect()
     }
 }

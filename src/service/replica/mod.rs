@@ -406,8 +406,10 @@ impl Replication for ZabLayer<'_> {
     }
 
     fn ensemble(&self) -> EnsembleStatus {
+        let config = self.actor.voter_config(self.state);
         EnsembleStatus {
-            is_changing: self.actor.voter_config(self.state).next.is_some(),
+            members: config.voters().union(&config.observers()),
+            is_changing: config.next.is_some(),
             synchronized: self.actor.up_to_date_servers(self.state, self.me),
             catching_up: self.actor.catching_up_servers(self.state, self.me),
         }

@@ -63,6 +63,7 @@ impl crate::replication::Replication for StubReplication {
 
     fn ensemble(&self) -> EnsembleStatus {
         EnsembleStatus {
+            members: Default::default(),
             is_changing: false,
             catching_up: Default::default(),
             synchronized: [1, 2, 3].map(ServerId).into_iter().collect(),

@@ -8,7 +8,6 @@ import pytest
 from mixed import FINAL, KEEPRIGHT, ZOOKEEPER, Mixed
 
 from harness.clients import close, connect
-from harness.ensemble import SUPERUSER
 from harness.process import eventually
 
 
@@ -18,9 +17,6 @@ class Migrated(Mixed):
     def __init__(self, binary):
         super().__init__(binary, "3.9", 3)
         self.kinds = dict.fromkeys(self.ids, KEEPRIGHT)
-
-    def settings(self, sid):
-        return list(dict.fromkeys([*super().settings(sid), SUPERUSER]))
 
     def try_to_finalize(self):
         command = [self.binary, "migrate", "finalize", self.hosts, "--auth", "-"]

@@ -197,6 +197,27 @@ fn finalization_needs_permission_and_equal_trees() {
 }
 
 #[test]
+fn finalization_needs_exactly_the_members_that_zookeeper_has_listed() {
+    let five = format!("{THREE}\n{OBSERVER}\nserver.5=e:1:2:observer;9");
+    for (list, expected) in [(THREE, Ok(())), (&five, Err(ErrorCode::NewConfigNoQuorum))] {
+        let mut ensemble = Ensemble::running([Migrating; 4]);
+        let members = Members::parse(list).unwrap();
+        ensemble
+            .servers
+            .retain(|sid, _| members.servers().contains_key(&ServerId(*sid)));
+        let active = members::VersionedList::new(Zxid::new(Epoch(1), 1), members);
+        let lists = Box::new(members::ZooKeeperLists { active, next: None });
+        (1..=4).for_each(|sid| ensemble.run(sid, Input::Members(lists.clone())));
+        ensemble.advance(700);
+        assert_eq!(ensemble.raise(1, 1), expected);
+        assert_eq!(
+            crate::reconfig::agreed(ensemble.service(1).tree()).is_some(),
+            expected.is_ok()
+        );
+    }
+}
+
+#[test]
 fn fence_holds_exactly_while_the_finalization_is_in_the_log() {
     let mut ensemble = Ensemble::running([Migrating; 4]);
     let leader = ensemble.leader();
