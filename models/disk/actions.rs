@@ -7,7 +7,7 @@ use crate::model::{METADATA_BYTES, Model, RETAINED_SNAPSHOTS, SMALL_LIMITS, file
 use crate::mutants::Bug;
 use crate::payload::{Format, Storage};
 use crate::starts::script;
-use crate::state::{Action, Budget, Expected, Phase, Server, State, Task};
+use crate::state::{Action, Budget, Duty, Expected, Phase, Server, State, Task};
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
 use explore::properties::{self, IndexedProperties};
@@ -230,6 +230,13 @@ impl stateright::Model for Model {
                 state.budget.crashes -= 1;
                 if let Action::PowerLoss(_, files) = action {
                     state.files = files;
+                    // Corruption has destroyed one copy, and this tears an earlier write of the other.
+                    if state.expected.has_no_flushed_copy
+                        && self.valid_copies(&state.files).is_empty()
+                        && let Some(corruption) = &mut Arc::make_mut(&mut state.expected).corruption
+                    {
+                        corruption.duty = Duty::StartAsNew;
+                    }
                     if state.budget.can_corrupt {
                         Arc::make_mut(&mut state.expected).lost_power = true;
                     }
@@ -240,6 +247,8 @@ impl stateright::Model for Model {
                 state.budget.can_corrupt = false;
                 let expected = Arc::make_mut(&mut state.expected);
                 (expected.corruption, expected.recovered) = (Some(corruption.clone()), None);
+                let copies = self.valid_copies(&state.files);
+                expected.has_no_flushed_copy = !copies.iter().any(|it| state.files.is_durable(it));
             }
             (Action::RunZooKeeper, Phase::Down) => {
                 let expected = Arc::make_mut(&mut state.expected);

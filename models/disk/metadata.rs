@@ -2,8 +2,17 @@
 
 use crate::model::Model;
 use std::path::PathBuf;
+use storage::testing::FileSystem;
 
 impl Model {
+    /// Returns the paths of the valid copies.
+    pub(crate) fn valid_copies(&self, files: &FileSystem) -> Vec<PathBuf> {
+        let paths = self.metadata_paths().into_iter();
+        paths
+            .filter(|path| fields(files.read(path)).is_some())
+            .collect()
+    }
+
     /// Returns the paths of the copies: next to the logs, and next to the snapshots.
     pub(crate) fn metadata_paths(&self) -> [PathBuf; 2] {
         [

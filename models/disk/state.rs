@@ -108,6 +108,8 @@ pub struct Expected {
     pub lost_power: bool,
     /// The corruption since the last successful recovery.
     pub corruption: Option<Corruption>,
+    /// Whether that corruption has left no copy of the metadata that is valid and flushed.
+    pub has_no_flushed_copy: bool,
     /// Whether a recovery has rejected these files.
     pub was_rejected: bool,
 }
