@@ -58,6 +58,25 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} takes {{ $value | humanize }} ms for each flush, which delays every write"
           runbook_url: docs/src/operators/alerts.md#keeprightslowdisk
+      - alert: KeeprightDataDamaged
+        expr: scrub_damage == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that it cannot repair"
+          runbook_url: docs/src/operators/alerts.md#keeprightdatadamaged
+      - alert: KeeprightDataRepaired
+        expr: increase(scrub_repair_count[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired a damaged file"
+          runbook_url: docs/src/operators/alerts.md#keeprightdatarepaired
+      - alert: KeeprightSnapshotsFail
+        expr: increase(snapshot_error_count[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has failed to write a snapshot"
+          runbook_url: docs/src/operators/alerts.md#keeprightsnapshotsfail
       - alert: KeeprightFilesRunOut
         expr: open_file_descriptor_count / max_file_descriptor_count > 0.8
         for: 5m

@@ -104,6 +104,9 @@ tests:
       - {series: 'earliest_certificate_expiry{job="keepright", instance="a"}', values: 864060x400}
       - {series: 'peers_in_clear{job="keepright", instance="a"}', values: 1x400}
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 3900000000x400}
+      - {series: 'snapshot_error_count{job="keepright", instance="a"}', values: 0 1x400}
+      - {series: 'scrub_repair_count{job="keepright", instance="a"}', values: 0 1x400}
+      - {series: 'scrub_damage{job="keepright", instance="a"}', values: 1x400}
     alert_rule_test:
       - alertname: KeeprightDigestDiffers
         eval_time: 45s
@@ -154,3 +157,24 @@ tests:
             exp_annotations:
               summary: "a has numbered 3.9G transactions in this epoch, so a new epoch will start soon"
               runbook_url: docs/src/operators/alerts.md#keeprightepochends
+      - alertname: KeeprightDataDamaged
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, severity: critical}
+            exp_annotations:
+              summary: a has damaged data that it cannot repair
+              runbook_url: docs/src/operators/alerts.md#keeprightdatadamaged
+      - alertname: KeeprightDataRepaired
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, severity: warning}
+            exp_annotations:
+              summary: a has repaired a damaged file
+              runbook_url: docs/src/operators/alerts.md#keeprightdatarepaired
+      - alertname: KeeprightSnapshotsFail
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, severity: warning}
+            exp_annotations:
+              summary: a has failed to write a snapshot
+              runbook_url: docs/src/operators/alerts.md#keeprightsnapshotsfail

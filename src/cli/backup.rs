@@ -121,9 +121,16 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
     let file = file.display();
     let Zxid(first) = range.first;
     let Zxid(last) = range.last;
+    let note = if range.is_committed {
+        "which is committed"
+    } else {
+        "which is not known to be committed"
+    };
     match stream {
-        Some(_) => errln!("the backup covers every state from zxid {first:#x} to {last:#x}"),
-        None => outln!("{file} covers every state from zxid {first:#x} to {last:#x}"),
+        Some(_) => {
+            errln!("the backup covers every state from zxid {first:#x} to {last:#x}, {note}")
+        }
+        None => outln!("{file} covers every state from zxid {first:#x} to {last:#x}, {note}"),
     }
     Ok(())
 }

@@ -73,6 +73,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         }
         outln!("{}", ensemble.summary);
         for server in &ensemble.servers {
+            if let Some(repairs) = &server.repairs {
+                outln!("{}: repaired files: {repairs}", server.name());
+            }
             if let Some(note) = &server.note {
                 outln!("{}: {note}", server.name());
             }

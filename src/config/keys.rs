@@ -88,6 +88,13 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// stalled](../operators/faults.md#slow-and-hung-disks). Such a server avoids leadership.
         "diskStallThresholdMs": Number(1, 3_600_000) => config.disk_stall_threshold,
             default "500 ms", zookeeper "no";
+        /// The rate at which the [scrubber](../operators/disks.md#the-scrubber) reads files; 0
+        /// disables it.
+        "scrub.bytesPerSecond": NOT_NEGATIVE => config.scrub_bytes_per_second,
+            default "2,097,152 bytes", zookeeper "no";
+        /// The pause before each pass of the scrubber, in ms.
+        "scrub.intervalMs": POSITIVE => config.scrub_interval,
+            default "ten times the last pass, from 5 s to 1 h", zookeeper "no";
         /// Whether to write and verify digests of the data tree.
         "digest.enabled": Switch => config.service.digests,
             default "`true`", zookeeper "property";

@@ -106,6 +106,10 @@ pub struct Config {
     pub service: service::Config,
     /// The schedule for removing old snapshots and logs (`autopurge.purgeInterval`).
     pub purge: Purge,
+    /// The rate of the scrubber, or 0 to disable it (`scrub.bytesPerSecond`).
+    pub scrub_bytes_per_second: u64,
+    /// The pause before each pass of the scrubber (`scrub.intervalMs`).
+    pub scrub_interval: Option<Duration>,
     /// Whether the server creates missing data directories (`datadir.autocreate`).
     pub create_directories: bool,
     /// Whether the server writes an audit log of changes (`audit.enable`).
@@ -149,6 +153,8 @@ impl Config {
             snap_retain_count: 3,
             service: service::Config::new(my_id, 0, tick_time),
             purge: Purge::WithSnapshots,
+            scrub_bytes_per_second: 2 << 20,
+            scrub_interval: None,
             create_directories: true,
             audit: false,
             slow_fsync_threshold: Duration::from_secs(1),

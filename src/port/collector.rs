@@ -135,6 +135,12 @@ fn add_storage(out: &mut Metrics, status: &Status) {
     out.summary("fsynctime", &status.flushes);
     out.summary("snapshottime", &status.snapshots);
     out.counter("snapshot_error_count", status.snapshot_errors);
+    if let Some(scrub) = &status.scrub {
+        out.counter("scrub_pass_count", scrub.passes);
+        out.counter("scrub_bytes", scrub.bytes);
+        out.counter("scrub_repair_count", scrub.repairs);
+        out.gauge("scrub_damage", scrub.damage.is_some());
+    }
     let loading = status.start.loading;
     // ZooKeeper reports each measurement of the startup as a summary of one sample.
     for (name, sample) in [
@@ -188,10 +194,14 @@ fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.counter("peer_datagrams_refused", status.datagrams.garbage);
     out.counter("peer_messages_dropped", status.datagrams.dropped);
     let per_peer = |value: fn(&Link) -> f64| {
-        let values = links(&status.peers).map(|link| (link.peer, value(&link)));
+        // A link that is down has no measurements.
+        let values = links(&status.peers)
+            .filter(|link| link.is_up)
+            .map(|link| (link.peer, value(&link)));
         Value::PerPeer(values.collect())
     };
-    out.add("peer_link_up", per_peer(|link| link.is_up.into()));
+    let states = links(&status.peers).map(|link| (link.peer, link.is_up.into()));
+    out.add("peer_link_up", Value::PerPeer(states.collect()));
     out.add("peer_rtt_ms", per_peer(|link| link.rtt_ms));
     out.add("peer_loss_percent", per_peer(|link| link.loss_percent));
     out.add("peer_path_mtu", per_peer(|link| link.mtu.into()));

@@ -70,7 +70,7 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
     Some(match word {
         "conf" => conf(port, &status, port.sizes().await),
         // This command shows the server's view of the quorum. ZooKeeper does not have it.
-        "quor" => quor(&status.quorum, &status.peers),
+        "quor" => quor(&status.quorum, &status.peers) + &status.scrub_lines(),
         "isro" => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
             Mode::ReadOnly => "ro".to_owned(),
@@ -105,7 +105,11 @@ impl ClientPort {
         let unsaved = status.unsaved;
         let queues = format!("Queued requests: {waiting}\nPending saves: {unsaved}\n");
         let metrics = collect_metrics(self, status).mntr();
-        quor(&status.quorum, &status.peers) + &queues + &threads() + &metrics
+        quor(&status.quorum, &status.peers)
+            + &status.scrub_lines()
+            + &queues
+            + &threads()
+            + &metrics
     }
 }
 

@@ -164,7 +164,10 @@ impl ClientPort {
             outstanding: Some(stats.outstanding),
             avg_latency_ms: Some(client::status::round_to_tenths(stats.latency.average())),
             max_latency_ms: Some(stats.latency.max),
-            note: note.map(str::to_owned),
+            note: note
+                .map(str::to_owned)
+                .or_else(|| Some(format!("disk: {}", status.damage()?))),
+            repairs: status.repairs(),
             links: links(&status.peers).collect(),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),
             ..ServerStatus::default()

@@ -15,7 +15,7 @@ use service::quorum::{QuorumStatus, ServerRole};
 use service::watches::Watches;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use storage::LoadStats;
+use storage::{LoadStats, ScrubReport};
 use types::persistent::Vector;
 use types::{Epoch, ServerId, Zxid};
 use znode::Tree;
@@ -35,6 +35,8 @@ pub struct Status {
     pub snapshots: Distribution,
     /// The number of snapshots that could not be written.
     pub snapshot_errors: u64,
+    /// The results of the scrubber, if it runs.
+    pub scrub: Option<ScrubReport>,
     /// The duration of startup.
     pub start: StartupTimes,
     /// The expiry of this server's peer certificate, in seconds since the Unix epoch.
@@ -64,6 +66,31 @@ impl Status {
     /// Returns how long the server has served in its current role, in milliseconds.
     pub(super) fn uptime(&self) -> Option<i64> {
         Some(self.protocol.serving_since?.elapsed().as_millis() as i64)
+    }
+
+    /// Describes the damage that the scrubber has not repaired yet.
+    pub(super) fn damage(&self) -> Option<String> {
+        let problem = self.scrub.as_ref()?.damage.as_ref()?;
+        Some(format!("damaged and not repaired yet; {problem}"))
+    }
+
+    /// Describes the repairs of the scrubber, if there were any.
+    pub(super) fn repairs(&self) -> Option<String> {
+        let report = self.scrub.as_ref()?;
+        let last = report.last_repair.as_ref()?;
+        Some(format!(
+            "{} since the start; last finding: {last}",
+            report.repairs
+        ))
+    }
+
+    /// Returns the lines of `quor` that show the scrubber's findings.
+    pub(super) fn scrub_lines(&self) -> String {
+        let damage = self.damage().map(|text| format!("Disk: {text}\n"));
+        let repairs = self
+            .repairs()
+            .map(|text| format!("Repaired files: {text}\n"));
+        damage.into_iter().chain(repairs).collect()
     }
 
     /// Returns the leader, if this server knows one.

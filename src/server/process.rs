@@ -202,6 +202,20 @@ async fn wait_for_corruption(controls: &mpsc::UnboundedSender<Control>) -> Strin
     }
 }
 
+/// Returns the function with which the scrubber's thread gets the tree from the event loop.
+fn current_tree(controls: mpsc::UnboundedSender<Control>) -> storage::CurrentTree {
+    Box::new(move || {
+        let (reply, response) = std::sync::mpsc::channel();
+        let call = Control::Call(Box::new(move |server| {
+            let _ = reply.send(server.state().service().tree().clone());
+            ControlFlow::Continue(())
+        }));
+        controls.send(call).ok()?;
+        // A loop that has ended does not respond, and it waits for the scrubber.
+        response.recv_timeout(CORRUPTION_INTERVAL).ok()
+    })
+}
+
 /// A server whose event loop runs on the current `LocalSet`.
 pub(crate) struct Running {
     port: Arc<ClientPort>,
@@ -240,6 +254,7 @@ pub(crate) async fn start(
     let (client_socket, peer_socket) =
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
+    let current_tree = current_tree(queue.clone());
     let (log_sender, log_events) = mpsc::unbounded_channel();
     let mut zookeeper = None;
     if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
@@ -316,7 +331,12 @@ pub(crate) async fn start(
         tracing::info!(path = %journal.path().display(), "recording journal");
     }
 
-    let log = spawn_log(log_sender)?;
+    let mut log = spawn_log(log_sender)?;
+    log.start_scrubber(
+        config.scrub_bytes_per_second,
+        config.scrub_interval,
+        current_tree,
+    )?;
     let machine = Machine {
         network,
         zookeeper,
@@ -499,6 +519,10 @@ impl Io for Machine {
         if let Some(files) = &mut self.files {
             files.on_iteration(state);
         }
+        // Until a server is synchronized, its disk may have another history than its memory.
+        if state.zab().serving() {
+            self.log.set_committed(state.zab().committed());
+        }
         let has_views = self.has_views;
         let view = || has_views.then(|| state.view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);
@@ -631,6 +655,7 @@ fn status(server: &Server) -> Status {
         flushes: server.app.io.flushes.times.clone(),
         slow_flushes: server.app.io.flushes.slow,
         snapshot_errors: server.app.io.log.snapshot_errors(),
+        scrub: server.app.io.log.scrub_report(),
         start: server.app.io.start,
         valid_until: transport.identity.valid_until,
         snapshots: server.app.io.log.snapshot_times(),

@@ -14,11 +14,38 @@ const MAX_KEPT_FILES: usize = 8;
 /// Renames a file to `damaged.N.NAME`, and removes the oldest such files beyond the limit. All data
 /// that the server needs from the file must be durable elsewhere.
 pub(crate) fn set_aside(disk: &Disk, path: &Path) -> Result<(), StorageError> {
+    keep(disk, path, &|aside| disk.rename(path, aside))
+}
+
+/// Like [`set_aside`], but makes a copy, so that a new file can replace the original atomically. A
+/// file that is unreadable or does not fit is not kept, because its repair matters more.
+pub(crate) fn copy_aside(disk: &Disk, path: &Path) {
+    let copy = |aside: &Path| {
+        // Recovery removes a file with this name.
+        let staged = path.with_file_name("keepright.damaged.tmp");
+        disk.write_file(&staged, |file| {
+            std::io::copy(&mut files::reader(path)?, file).map(drop)
+        })?;
+        disk.rename(&staged, aside)
+    };
+    if files::exists(path)
+        && let Err(error) = keep(disk, path, &copy)
+    {
+        tracing::warn!(%error, "cannot keep a copy of a damaged file");
+    }
+}
+
+/// Passes the next free name to `store`, and then removes the oldest files.
+fn keep(
+    disk: &Disk,
+    path: &Path,
+    store: &dyn Fn(&Path) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
     disk.check_pinned(path)?;
     let kept = list(path.parent().unwrap_or(path))?;
     let number = kept.last().map_or(0, |(number, _)| u64::from(*number)) + 1;
     let aside = path.with_file_name(format!("damaged.{number}.{}", file_name(path)));
-    disk.rename(path, &aside)?;
+    store(&aside)?;
     tracing::warn!(path = %aside.display(), "kept damaged file aside");
     let mut oldest = kept.iter().rev().skip(MAX_KEPT_FILES - 1);
     oldest.try_for_each(|(_, path)| disk.remove(path))

@@ -145,6 +145,8 @@ pub struct ZxidRange {
     pub first: Zxid,
     /// The zxid of the last transaction.
     pub last: Zxid,
+    /// Whether that transaction is known to be committed.
+    pub is_committed: bool,
 }
 
 /// The verified data that an archive must contain.
@@ -281,7 +283,7 @@ impl Files {
 pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
     must_be_new(file)?;
     with_retries(layout, |files, outline| {
-        let (range, contents) = verify(layout, outline, &load(layout)?)?;
+        let (range, contents) = verify(layout, outline, &load(layout)?, false)?;
         write_private(file, |out| files.write(layout, &contents, out)).map(|()| range)
     })
 }
@@ -308,18 +310,37 @@ fn verify<'a>(
     layout: &Layout,
     outline: &'a Storage<Outline>,
     found: &Recovered<ZooKeeper>,
+    is_download: bool,
 ) -> Result<(ZxidRange, Contents<'a>), BackupError> {
     if new_ensemble::is_empty(&found.storage.history) {
         return Err(BackupError::NoData(layout.data_dir.clone()));
     }
     let first = oldest_state(layout, outline)?;
-    let last = found.storage.history.last_zxid();
+    let end = match Manifest::read(&layout.snapshots())?.filter(|_| is_download) {
+        Some(sent) => sent,
+        None => Manifest::choose(layout, &found.storage.history)?,
+    };
+    let Manifest {
+        zxid: last,
+        is_committed,
+        ..
+    } = end;
     let contents = Contents {
         outline,
-        manifest: Manifest::of(found, last),
+        manifest: Manifest {
+            is_committed,
+            ..Manifest::of(found, last)
+        },
         snapshot: found.base.max(outline.history.snapshot().zxid),
     };
-    Ok((ZxidRange { first, last }, contents))
+    Ok((
+        ZxidRange {
+            first,
+            last,
+            is_committed,
+        },
+        contents,
+    ))
 }
 
 /// Returns whether a directory has snapshots of ZooKeeper but no log. Its logs are then probably in
@@ -355,7 +376,7 @@ fn write_private(
 /// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
 pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRange, BackupError> {
     with_retries(layout, |files, outline| {
-        let (range, contents) = verify(layout, outline, &load(layout)?)?;
+        let (range, contents) = verify(layout, outline, &load(layout)?, false)?;
         files
             .write(layout, &contents, out)
             .map_err(BackupError::Stream)?;
@@ -372,10 +393,7 @@ pub fn send(layout: &Layout, out: &mut dyn Write) -> Result<(), BackupError> {
     with_retries(layout, |files, outline| {
         let contents = Contents {
             outline,
-            manifest: Manifest {
-                zxid: outline.history.last_zxid(),
-                digest: None,
-            },
+            manifest: Manifest::choose(layout, &outline.history)?,
             snapshot: outline.history.snapshot().zxid,
         };
         files
@@ -406,7 +424,7 @@ pub fn receive(
     fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
     unpack(archive, &copy.snapshots()).map_err(file_error(source))?;
     let outline = outline(&copy)?;
-    let (range, contents) = match verify(&copy, &outline, &load_archive(&copy)?) {
+    let (range, contents) = match verify(&copy, &outline, &load_archive(&copy)?, true) {
         Err(BackupError::NoData(_)) => return Err(BackupError::NoData(source.to_owned())),
         verified => verified?,
     };
@@ -492,7 +510,7 @@ impl Drop for Scratch {
 /// The options of a restore.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RestorePoint {
-    /// The last transaction to restore. The default is the last one in the backup.
+    /// The last transaction to restore. The default is the one in the manifest.
     pub to: Option<Zxid>,
     /// The first epoch of the restored ensemble. The default is the backup's epoch plus 100,000.
     pub epoch: Option<Epoch>,
@@ -587,7 +605,9 @@ fn restored_state(
         return Err(BackupError::NotABackup(file.to_owned()));
     }
     let end = found.history.last_zxid();
-    let to = to.unwrap_or(end);
+    // The logs may continue beyond the manifest, with transactions that were never committed.
+    let recorded = Manifest::read(&copy.snapshots())?.map(|it| it.zxid);
+    let to = to.or(recorded).unwrap_or(end);
     if to > end {
         return Err(BackupError::AfterEnd(end));
     }

@@ -120,6 +120,17 @@ pub(crate) fn is_media_error(error: &io::Error) -> bool {
     }
 }
 
+/// Drops the clean pages of a file from the page cache, so that the next read reaches the device.
+/// This works only on Linux, and a failure only makes that read less thorough.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub(crate) fn evict(path: &Path) {
+    in_memory!(|_| ());
+    #[cfg(target_os = "linux")]
+    if let Ok(file) = File::open(path) {
+        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    }
+}
+
 /// Returns whether a file exists.
 pub(crate) fn exists(path: &Path) -> bool {
     in_memory!(|memory| memory.read(path).is_ok());

@@ -86,6 +86,7 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     let mut next = Metadata {
         accepted: storage.accepted_epoch,
         current: storage.current_epoch,
+        committed: Zxid::ZERO,
         logs: pairing::log_path(layout),
         ..found.metadata.clone()
     };

@@ -69,7 +69,17 @@ pub(crate) fn verify<P: Payload>(
     zxid: Zxid,
     path: &Path,
 ) -> Result<(), StorageError> {
-    let file = files::reader(path).map_err(StorageError::io("read", path))?;
+    let mut file = files::reader(path).map_err(StorageError::io("read", path))?;
+    verify_content(codec, zxid, path, &mut file)
+}
+
+/// Like [`verify`], for a file that is already open.
+pub(crate) fn verify_content<P: Payload>(
+    codec: &impl Codec<P>,
+    zxid: Zxid,
+    path: &Path,
+    file: &mut dyn io::Read,
+) -> Result<(), StorageError> {
     let verified = compress::read(file, |input| codec.verify_snapshot(zxid, input));
     verified.map_err(|error| StorageError::Unreadable {
         file: path.to_owned(),
@@ -180,6 +190,8 @@ type Pending<S> = Mutex<Option<Snapshot<S>>>;
 enum Job {
     /// Writes the pending snapshot.
     Write,
+    /// Runs a function while no snapshot is written and no purge runs.
+    Run(Box<dyn FnOnce() + Send>),
     /// Signals when all earlier jobs are done.
     Wait(Sender<()>),
 }
@@ -213,6 +225,11 @@ impl<S: Send + 'static> SnapshotWriter<S> {
             Some(skipped) => self.drop_in_background(skipped),
             None => self.worker.send(Job::Write),
         }
+    }
+
+    /// Queues a function that changes snapshots or closed logs.
+    pub(crate) fn run(&self, function: Box<dyn FnOnce() + Send>) {
+        self.worker.send(Job::Run(function));
     }
 
     /// Drops a large value on another thread, so that the caller does not wait for it.
@@ -265,6 +282,7 @@ fn work<P: Payload, C: Codec<P>>(
                     status.record(write_and_purge(layout, codec, disk, &snapshot));
                 }
             }
+            Ok(Job::Run(function)) => function(),
             // The receiver may have been dropped.
             Ok(Job::Wait(done)) => drop(done.send(())),
             Err(RecvTimeoutError::Timeout) => {

@@ -45,6 +45,8 @@ use crate::replacement::{finish_replacement, stage_log};
 use crate::save::Save;
 use crate::segment::Segment;
 use crate::snapshots;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use types::Zxid;
 use zab::{DiskState, Entry, History, Payload, Snapshot, Storage};
 
@@ -57,6 +59,8 @@ pub(crate) struct Store<P: Payload, C> {
     /// The state after the last save that was applied.
     saved: Storage<P>,
     pub(crate) metadata: MetadataFile,
+    /// The value of [`LogWriter::set_committed`](crate::LogWriter::set_committed).
+    pub(crate) committed: Arc<AtomicU64>,
     /// The names of the corrupt files that recovery has found. A repair keeps them aside.
     pub(crate) damaged: Vec<String>,
     /// The zxid of the last transaction that was appended.
@@ -97,6 +101,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             end,
             saved,
             damaged: Vec::new(),
+            committed: Arc::default(),
             log: None,
             buffer: Vec::new(),
             snapshot_due: None,
@@ -276,20 +281,33 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Flushes the durable end in one copy of the metadata.
     pub(crate) fn sync_end(&mut self) -> Result<(), StorageError> {
-        self.metadata.sync_end(&self.disk)
+        self.metadata
+            .sync_committed(&self.disk, self.known_committed())
     }
 
     /// Flushes the durable end in both copies of the metadata.
     pub(crate) fn commit_end(&mut self) -> Result<(), StorageError> {
-        let next = self.metadata.content().clone();
+        let next = Metadata {
+            committed: self.known_committed(),
+            ..self.metadata.content().clone()
+        };
         self.metadata.commit(&self.disk, next)
+    }
+
+    /// Returns the zxid up to which the flushed history is known to be committed.
+    pub(crate) fn known_committed(&self) -> Zxid {
+        Zxid(self.committed.load(Ordering::Relaxed)).min(self.end)
     }
 
     /// Records a clean shutdown.
     pub(crate) fn finish(&mut self) -> Result<(), StorageError> {
         // Recovery has not removed the interrupted writes from a damaged log.
         let is_damaged = self.saved.damage.is_some();
-        self.record(&|metadata| metadata.is_open &= is_damaged)
+        let committed = self.known_committed();
+        self.record(&|metadata| {
+            metadata.is_open &= is_damaged;
+            metadata.committed = committed;
+        })
     }
 
     /// Returns the new snapshot to write, if one is due and is not deferred. After each new
@@ -310,6 +328,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         }
         self.logged_bytes = 0;
         Ok(Some(due))
+    }
+
+    /// Makes the next transaction start a new log file. Call it after a flush.
+    pub(crate) fn close_log(&mut self) {
+        self.log = None;
     }
 
     fn write_buffer(&mut self) -> Result<(), StorageError> {

@@ -17,6 +17,7 @@ use crate::layout::Layout;
 use crate::metadata::Metadata;
 use crate::recovery::OnDamage;
 use crate::save::Save;
+use crate::scrub::{self, Repair, ScrubReport};
 use crate::snapshots::write_and_purge;
 use crate::store::Store;
 use crate::writer::write_group;
@@ -152,6 +153,23 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
     /// Does the work that a busy log writer does once per second. As there, a failure is not fatal.
     pub fn sync_end(&mut self) {
         let _ = self.store.sync_end();
+    }
+
+    /// Runs one pass of the scrubber over the files, including its repairs. Returns only the repairs
+    /// and the damage of this pass.
+    pub fn scrub(&mut self) -> ScrubReport {
+        let shared = scrub::Shared::default();
+        match scrub::survey(&self.store.layout, &self.store.codec, &mut |_| true) {
+            Ok(found) if found.is_empty() || self.failed => {}
+            Ok(found) => {
+                if let Some(repair) = Repair::begin(&mut self.store, found, &shared) {
+                    self.write_snapshot(); // The snapshot thread runs its jobs in order.
+                    repair.run(&shared);
+                }
+            }
+            Err(error) => shared.report().damage = Some(error.to_string()),
+        }
+        shared.report().clone()
     }
 
     /// Shuts the log down cleanly. A failure is ignored, because the log is still complete.

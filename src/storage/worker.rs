@@ -18,6 +18,11 @@ impl<Job: Send + 'static> Worker<Job> {
         Ok(Self(Some((queue, thread.spawn(move || work(jobs))?))))
     }
 
+    /// Returns another handle of the queue. It must be dropped before this worker.
+    pub(crate) fn sender(&self) -> Option<Sender<Job>> {
+        self.0.as_ref().map(|(queue, _)| queue.clone())
+    }
+
     /// Queues a job without blocking. The job is dropped if the thread has exited.
     pub(crate) fn send(&self, job: Job) {
         if let Some((queue, _)) = &self.0 {

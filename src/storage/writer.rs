@@ -10,15 +10,18 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::purge::free_space;
 use crate::save::Save;
+use crate::scrub::{self, CurrentTree, Repair, ScrubReport, Scrubber, Survey};
 use crate::snapshots::{SnapshotWriter, Status};
 use crate::store::Store;
 use crate::worker::Worker;
 use metrics::Distribution;
 use std::fs::File;
-use std::sync::atomic::Ordering;
+use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use types::Zxid;
 use zab::{Payload, Snapshot, Storage};
 
 /// The writer adds no further saves to a group commit of this size. Without a limit, sustained load
@@ -39,6 +42,12 @@ pub enum LogEvent {
 
 /// The handle of a server's log writer thread. Dropping it flushes all queued saves.
 pub struct LogWriter<P: Payload> {
+    /// The scrubber's thread. It is declared first, because it keeps the worker's queue open.
+    scrubber: Option<Worker<()>>,
+    /// The check of the files, until the scrubber takes it.
+    survey: Option<Survey>,
+    scrub: Arc<scrub::Shared>,
+    committed: Arc<AtomicU64>,
     worker: Worker<Vec<Save<P>>>,
     snapshots: Arc<Status>,
     /// The directory locks. They are declared after the worker, so they are held until everything
@@ -67,9 +76,18 @@ where
             snapshots.write(snapshot);
         }
         let status = Arc::clone(&snapshots.status);
-        let run = move |saves| write_log(&mut store, &saves, &snapshots, report);
+        let layout = store.layout.clone();
+        let codec = store.codec.clone();
+        let scrub = Arc::default();
+        let shared = Arc::clone(&scrub);
+        let committed = Arc::clone(&store.committed);
+        let run = move |saves| write_log(&mut store, &saves, &snapshots, &shared, report);
         Ok(Self {
             worker: Worker::spawn("log", run)?,
+            scrubber: None,
+            survey: Some(Box::new(move |pace| scrub::survey(&layout, &codec, pace))),
+            scrub,
+            committed,
             snapshots: status,
             _locks: dir.locks,
         })
@@ -103,9 +121,56 @@ where
         };
         Ok(Self {
             worker: Worker::spawn("log", run)?,
+            scrubber: None,
+            survey: None,
+            scrub: Arc::default(),
+            committed: Arc::default(),
             snapshots: Arc::default(),
             _locks: Vec::new(),
         })
+    }
+
+    /// Starts the scrubber, unless the rate is 0 or the server has no files. `interval` is the pause
+    /// before each pass, which by default depends on the amount of data.
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot create a thread.
+    pub fn start_scrubber(
+        &mut self,
+        bytes_per_second: u64,
+        interval: Option<Duration>,
+        tree: CurrentTree,
+    ) -> std::io::Result<()> {
+        let (Some(bytes_per_second), Some(survey), Some(queue)) = (
+            NonZeroU64::new(bytes_per_second),
+            self.survey.take(),
+            self.worker.sender(),
+        ) else {
+            return Ok(());
+        };
+        let scrubber = Scrubber {
+            bytes_per_second,
+            interval,
+            survey,
+            tree,
+            wake_writer: Box::new(move || drop(queue.send(Vec::new()))),
+        };
+        let shared = Arc::clone(&self.scrub);
+        self.scrubber = Some(Worker::spawn("scrub", move |stop| {
+            scrubber.run(&shared, &stop)
+        })?);
+        Ok(())
+    }
+
+    /// Returns the results of the scrubber, if it runs.
+    pub fn scrub_report(&self) -> Option<ScrubReport> {
+        self.scrubber.as_ref().map(|_| self.scrub.report().clone())
+    }
+
+    /// States that the history on disk is committed up to `zxid`. The metadata records this within about
+    /// a second, for backups.
+    pub fn set_committed(&self, zxid: Zxid) {
+        self.committed.store(zxid.0, Ordering::Relaxed);
     }
 
     /// Returns the durations of the snapshot writes so far, in milliseconds.
@@ -119,9 +184,12 @@ where
         self.snapshots.errors.load(Ordering::Relaxed)
     }
 
-    /// Describes the corruption of this server's memory, if writing a snapshot has shown one.
+    /// Describes the corruption of this server's memory, if a snapshot or the scrubber has shown one.
     pub fn corruption(&self) -> Option<&String> {
-        self.snapshots.corruption.get()
+        self.snapshots
+            .corruption
+            .get()
+            .or(self.scrub.corruption.get())
     }
 
     /// Queues a save without blocking.
@@ -142,12 +210,18 @@ fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
 ) -> Option<Vec<Save<P>>> {
-    match saves.recv_timeout(IDLE_INTERVAL) {
-        Ok(save) => return Some(save),
-        Err(RecvTimeoutError::Disconnected) => return None,
-        Err(RecvTimeoutError::Timeout) => log_end_failure(store.commit_end()),
+    loop {
+        match saves.recv_timeout(IDLE_INTERVAL) {
+            Ok(save) => return Some(save),
+            Err(RecvTimeoutError::Disconnected) => return None,
+            Err(RecvTimeoutError::Timeout) => log_end_failure(store.commit_end()),
+        }
+        // The last transactions may still become committed.
+        let metadata = store.metadata.content();
+        if metadata.committed >= metadata.end {
+            return saves.recv().ok();
+        }
     }
-    saves.recv().ok()
 }
 
 /// Logs a failure to record the durable end. It is not fatal, because the log itself is complete.
@@ -163,6 +237,7 @@ fn write_log<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
     snapshots: &SnapshotWriter<P::Snapshot>,
+    scrub: &Arc<scrub::Shared>,
     mut report: impl FnMut(LogEvent),
 ) where
     P::Txn: Send + Sync,
@@ -175,7 +250,12 @@ fn write_log<P: Payload, C: Codec<P>>(
         {
             batch.extend(more);
         }
-        let saved = |count| report(LogEvent::Saved(count));
+        // The scrubber wakes this thread with an empty batch.
+        let saved = |count| {
+            if count > 0 {
+                report(LogEvent::Saved(count));
+            }
+        };
         let due = match write_group(store, batch.into_iter(), || snapshots.wait(), saved) {
             Ok(due) => due,
             Err(error) => {
@@ -186,7 +266,10 @@ fn write_log<P: Payload, C: Codec<P>>(
                 return report(LogEvent::Failed(error));
             }
         };
-        if recorded.elapsed() >= IDLE_INTERVAL {
+        // A backup waits for a commit only if this process has recorded one.
+        let is_first_commit = store.metadata.content().committed == Zxid::ZERO
+            && store.known_committed() > Zxid::ZERO;
+        if recorded.elapsed() >= IDLE_INTERVAL || is_first_commit {
             log_end_failure(store.sync_end());
             recorded = Instant::now();
         }
@@ -196,6 +279,11 @@ fn write_log<P: Payload, C: Codec<P>>(
         }
         if let Some(snapshot) = due {
             snapshots.write(snapshot);
+        }
+        let suspicions = scrub.suspicions().take();
+        if let Some(repair) = suspicions.and_then(|it| Repair::begin(store, it, scrub)) {
+            let scrub = Arc::clone(scrub);
+            snapshots.run(Box::new(move || repair.run(&scrub)));
         }
     }
     log_end_failure(store.finish());
@@ -231,7 +319,13 @@ mod tests {
         queue.send(vec![saves[2].clone().into()]).unwrap();
         drop(queue);
         let snapshots = SnapshotWriter::spawn(layout.clone(), Plain, store.disk.clone());
-        write_log(&mut store, &queued, &snapshots.unwrap(), drop);
+        write_log(
+            &mut store,
+            &queued,
+            &snapshots.unwrap(),
+            &Arc::default(),
+            drop,
+        );
         assert!(store.outdated.is_none());
         let metadata = crate::metadata::read(&layout).unwrap().unwrap();
         assert_eq!((metadata.end.counter(), metadata.is_open), (3, false));
@@ -248,7 +342,7 @@ mod tests {
         drop(queue);
         let snapshots = SnapshotWriter::spawn(layout(&dir), Plain, store.disk.clone()).unwrap();
         let mut reported = Vec::new();
-        write_log(&mut store, &queued, &snapshots, |event| {
+        write_log(&mut store, &queued, &snapshots, &Arc::default(), |event| {
             reported.push(event)
         });
         assert!(matches!(

@@ -145,13 +145,30 @@ fn a_backup_of_snapshots_without_logs_needs_the_log_directory() {
 #[cfg(target_os = "linux")]
 #[test]
 fn a_server_with_corrupt_memory_restarts_from_its_files() {
+    let mut server = Server::start("snapCount=20\ntickTime=2000\nscrub.bytesPerSecond=0\n");
+    let is_correct = corrupt_memory(&mut server);
+    let mut client = server.client();
+    assert!(!is_correct(&mut client));
+    // The responses are not read, because the restart closes the connection.
+    (0..20).for_each(|number| client.send(&create(&format!("/{number}"), b"")));
+    server.wait_until(|server| server.log().matches("starting server").count() == 2);
+    assert!(is_correct(&mut server.client()));
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn the_scrubber_finds_corrupt_memory_on_an_idle_server() {
+    let mut server = Server::start("tickTime=2000\n");
+    let is_correct = corrupt_memory(&mut server);
+    server.wait_until(|server| server.log().matches("starting server").count() == 2);
+    assert!(is_correct(&mut server.client()));
+}
+
+/// Creates a znode and changes it in the server's memory. Returns a check of its value.
+#[cfg(target_os = "linux")]
+fn corrupt_memory(server: &mut Server) -> impl Fn(&mut Client) -> bool + use<> {
     use std::os::unix::fs::FileExt;
     let value = [b"1000 is the balance".as_slice(), &[b'.'; 2000]].concat();
-    let is_correct = |client: &mut Client| match client.ask(&get("/balance")).result {
-        Ok(Response::Data(data, _)) => data[..] == value[..],
-        other => panic!("{other:?}"),
-    };
-    let mut server = Server::start("snapCount=20\ntickTime=2000\n");
     let mut client = server.client();
     assert!(client.ask(&create("/balance", &value)).result.is_ok());
     let process = format!("/proc/{}", server.process.id());
@@ -176,16 +193,15 @@ fn a_server_with_corrupt_memory_restarts_from_its_files() {
                 .step_by(BLOCK.len())
                 .zip(bytes[..length].chunks(BLOCK.len()));
             for (address, _) in blocks.filter(|(_, block)| *block == BLOCK) {
-                memory.write_all_at(b"/", address).unwrap();
+                // The server may already have restarted.
+                let _ = memory.write_all_at(b"/", address);
             }
         }
     }
-    let mut client = server.client();
-    assert!(!is_correct(&mut client));
-    // The responses are not read, because the restart closes the connection.
-    (0..20).for_each(|number| client.send(&create(&format!("/{number}"), b"")));
-    server.wait_until(|server| server.log().matches("starting server").count() == 2);
-    assert!(is_correct(&mut server.client()));
+    move |client| match client.ask(&get("/balance")).result {
+        Ok(Response::Data(data, _)) => data[..] == value[..],
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]

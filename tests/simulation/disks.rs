@@ -16,6 +16,7 @@ impl World {
         let members = self.members();
         let last = self.oracle.last();
         for sid in members.servers().keys().map(|id| id.0 as u8) {
+            self.scrub(sid);
             self.stop(sid);
             let machine = &self.machines[&sid];
             let examined = machine.examine(last);
@@ -39,7 +40,9 @@ impl Machine {
                 (FileState::Valid(_) | FileState::Repairable(_), None) => true,
                 (FileState::Repairable(_) | FileState::Corrupt { .. }, _) => false,
             };
-            if !is_valid && !self.was_damaged {
+            // The scrubber leaves a torn end if other files have its transactions.
+            let is_torn = self.was_damaged && !matches!(finding.state, FileState::Corrupt { .. });
+            if !is_valid && !is_torn {
                 return Err(format!("{finding:?}"));
             }
         }

@@ -267,7 +267,7 @@ pub struct Process {
     pub process_id: u64,
     pub event_loop: ServerLoop<Around>,
     pub port: Port,
-    log: Log,
+    pub(super) log: Log,
     /// The saves that are not durable yet, oldest first.
     queue: VecDeque<Save<ZooKeeper>>,
     /// The number of queued saves that the log writer is writing.

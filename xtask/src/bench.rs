@@ -46,6 +46,8 @@ pub enum Benchmark {
     Failover(Forwarded),
     /// Measure the time until a test ensemble is ready.
     Startup(Forwarded),
+    /// Measure the cost of verification and scrubbing for the write rate. Takes 3 minutes.
+    Verification(Forwarded),
     /// Compare the instruction count of 5,000 writes with benches/instructions.txt.
     Instructions {
         /// Record the count for this compiler and architecture.
@@ -86,6 +88,7 @@ pub fn run(sh: &Shell, benchmark: Benchmark) -> Result<()> {
         Benchmark::Peers { other, requests } => peers(sh, other, requests.options),
         Benchmark::Failover(rest) => script(sh, "failover/failover", rest),
         Benchmark::Startup(rest) => script(sh, "startup", rest),
+        Benchmark::Verification(rest) => script(sh, "verification", rest),
         Benchmark::Instructions { record } => instructions(sh, record),
         Benchmark::Checker(rest) => script(sh, "checker", rest),
         Benchmark::Processes(rest) => script(sh, "processes", rest),

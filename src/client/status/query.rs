@@ -63,6 +63,10 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
                 let quor = four_letter_command(address, "quor", options).await;
                 let quor = quor.unwrap_or_default();
                 server.note = parse_problem(&quor);
+                let repairs = quor
+                    .lines()
+                    .find_map(|line| line.strip_prefix("Repaired files: "));
+                server.repairs = repairs.map(str::to_owned);
                 server.epoch = parse_epoch(&quor).or(server.epoch);
                 server.links = quor.lines().filter_map(Link::parse).collect();
             }

@@ -35,6 +35,7 @@ impl Metadata {
         let fields = [
             ("sequence", self.sequence.to_string()),
             ("file", self.end_file.clone()),
+            ("committed", format!("{:x}", self.committed.0)),
             ("accepted", self.accepted.to_string()),
             ("current", self.current.to_string()),
             ("snapshot", format!("{:x}", self.snapshot.0)),
@@ -100,6 +101,7 @@ fn parse(fields: &str) -> Option<Metadata> {
         sequence: field("sequence")?.parse().ok()?,
         end: Zxid(hexadecimal("end")?),
         end_file: field("file")?.to_owned(),
+        committed: Zxid(hexadecimal("committed").unwrap_or(0)),
         accepted: Epoch(field("accepted")?.parse().ok()?),
         current: Epoch(field("current")?.parse().ok()?),
         disk_state,

@@ -43,6 +43,9 @@ pub(crate) struct Metadata {
     pub(crate) end: Zxid,
     /// The name of the file that contains the durable end.
     pub(crate) end_file: String,
+    /// A zxid up to which the last process knew that the history is committed, or zero. Only
+    /// backups use it.
+    pub(crate) committed: Zxid,
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
     pub(crate) disk_state: DiskState,
@@ -118,6 +121,7 @@ impl Metadata {
         Self {
             sequence: 0,
             end: Zxid::ZERO,
+            committed: Zxid::ZERO,
             end_file: String::new(),
             snapshot: Zxid::ZERO,
             is_open: false,
@@ -172,7 +176,7 @@ impl Copies {
     /// Returns the newest valid copy.
     pub(crate) fn newest(&self) -> Option<&Metadata> {
         let valid = self.0.iter().filter_map(CopyState::valid);
-        valid.max_by_key(|metadata| (metadata.sequence, metadata.end))
+        valid.max_by_key(|metadata| (metadata.sequence, metadata.end, metadata.committed))
     }
 
     /// Returns the metadata from which recovery starts, or `None` if keepright has never used the

@@ -3,7 +3,7 @@
 use super::encoding::encode_head;
 use super::{Copies, Metadata};
 use crate::disk::Disk;
-use crate::epochs::epoch_file;
+use crate::epochs::{epoch_file, epoch_files};
 use crate::error::StorageError;
 use crate::files::OpenFile;
 use crate::layout::Layout;
@@ -25,7 +25,7 @@ pub(crate) struct MetadataFile {
     /// The open copies. An update needs no new descriptor unless a file was replaced.
     files: [OpenFile; 2],
     /// Whether both copies are durable and equal to `content`.
-    is_committed: bool,
+    are_copies_equal: bool,
     /// The copy whose last write has failed. It may be torn, so it must be written before the
     /// other.
     failed: Option<usize>,
@@ -79,7 +79,7 @@ impl MetadataFile {
             body: content.encode_body(),
             content,
             files: Default::default(),
-            is_committed: true,
+            are_copies_equal: true,
             failed: None,
         };
         file.write_copy(disk, first, &[])?;
@@ -94,7 +94,7 @@ impl MetadataFile {
     /// Returns the values that determine the future behavior, for the model checker.
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) fn variables(&self) -> impl std::hash::Hash + Eq {
-        (&self.content, self.is_committed, self.failed)
+        (&self.content, self.are_copies_equal, self.failed)
     }
 
     /// Makes `next` durable in both copies.
@@ -127,16 +127,16 @@ impl MetadataFile {
         others: &[(PathBuf, Vec<u8>)],
     ) -> Result<(), StorageError> {
         self.retry_failed(disk)?;
-        if self.is_committed && next == self.content {
+        if self.are_copies_equal && next == self.content {
             return Ok(());
         }
         next.sequence = self.content.sequence + 1;
         self.body = next.encode_body();
         self.content = next;
-        self.is_committed = false;
+        self.are_copies_equal = false;
         self.write_copy(disk, WITH_LOGS, &[])?;
         self.write_copy(disk, WITH_SNAPSHOTS, others)?;
-        self.is_committed = true;
+        self.are_copies_equal = true;
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl MetadataFile {
         }
         self.retry_failed(disk)?;
         self.content.end = end;
-        self.is_committed = false;
+        self.are_copies_equal = false;
         let head = encode_head(end, &self.body);
         disk.write_at(
             &self.files[WITH_LOGS],
@@ -158,13 +158,36 @@ impl MetadataFile {
     }
 
     /// Makes the last [`Self::advance`] durable in one copy.
-    pub(crate) fn sync_end(&mut self, disk: &Disk) -> Result<(), StorageError> {
+    fn sync_end(&mut self, disk: &Disk) -> Result<(), StorageError> {
         self.retry_failed(disk)?;
-        if self.is_committed {
+        if self.are_copies_equal {
             return Ok(());
         }
         disk.sync(&self.files[WITH_LOGS], &self.paths[WITH_LOGS])
             .inspect_err(|_| self.failed = Some(WITH_LOGS))
+    }
+
+    /// Writes both copies and both epoch files again, after damage to any of them.
+    pub(crate) fn rewrite(&mut self, layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+        self.retry_failed(disk)?;
+        self.write_copy(disk, WITH_LOGS, &[])?;
+        self.write_copy(disk, WITH_SNAPSHOTS, &epoch_files(layout, &self.content))
+    }
+
+    /// Like [`Self::sync_end`], but also records that the history is committed up to `committed`.
+    pub(crate) fn sync_committed(
+        &mut self,
+        disk: &Disk,
+        committed: Zxid,
+    ) -> Result<(), StorageError> {
+        if committed == self.content.committed {
+            return self.sync_end(disk);
+        }
+        self.retry_failed(disk)?;
+        self.content.committed = committed;
+        self.body = self.content.encode_body();
+        self.are_copies_equal = false;
+        self.write_copy(disk, WITH_LOGS, &[])
     }
 
     fn retry_failed(&mut self, disk: &Disk) -> Result<(), StorageError> {

@@ -190,3 +190,27 @@ fn with_last_log(archive: &[u8], records: &[Vec<u8>]) -> Vec<u8> {
     copy.append_dir_all(".", &dir).unwrap();
     copy.into_inner().unwrap().finish().unwrap()
 }
+
+#[test]
+fn only_a_running_server_omits_transactions_that_are_not_known_to_be_committed() {
+    for (is_running, committed, last) in [(true, 8, 8), (true, 9, 9), (false, 8, 9), (true, 0, 9)] {
+        let (dir, layout) = busy_server();
+        edit(&layout, |it| it.committed = Zxid(committed));
+        let _locks = is_running.then(|| layout.lock().unwrap());
+        let mut sent = Vec::new();
+        backup::send(&layout, &mut sent).unwrap();
+        let download = scratch();
+        let received = backup::receive(&mut &sent[..], dir.path(), download.path()).unwrap();
+        assert_eq!(received.range.is_committed, committed == last);
+        let mut archive = Vec::new();
+        received.write(&mut archive).unwrap();
+        let target = dir.path().join("restored");
+        let restored = backup::restore(
+            &mut &archive[..],
+            dir.path(),
+            &Layout::new(&target, &target),
+            RestorePoint::default(),
+        );
+        assert_eq!(restored.unwrap().last, Zxid(last));
+    }
+}

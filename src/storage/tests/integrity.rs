@@ -63,7 +63,7 @@ fn recovery_purges_a_full_disk_unless_purging_is_disabled() {
             let written = five_snapshots(&layout);
             Memory::fill(0);
             let found = open(&layout).ok().map(|dir| all(&dir.storage().history));
-            assert_eq!(found, (purge != Purge::Never).then_some(written));
+            assert_eq!(found, Some(written));
             assert_eq!(layout.list_snapshots().unwrap().len(), snapshots);
         });
     }

@@ -73,6 +73,52 @@ impl World {
         !victims.is_empty()
     }
 
+    /// Runs one pass of a server's scrubber. It must repair all damage, and find none in intact files.
+    pub(super) fn scrub(&mut self, sid: u8) {
+        crate::run_log::set_moment(self.now - self.began, sid);
+        let machine = self.machine(sid);
+        let Some(process) = &mut machine.process else {
+            return;
+        };
+        let report = process.log.scrub();
+        let is_wrong = report.damage.is_some() || report.repairs > 0 && !machine.was_damaged;
+        if is_wrong && !machine.disk.is_hit() {
+            self.fail(format!("the scrubber of server {sid} reports {report:?}"));
+        }
+    }
+
+    /// Damages files of all running servers, even the last copies of a transaction. After one pass of
+    /// the scrubbers, every server must restart without the help of a peer.
+    pub(super) fn damage_running_servers(&mut self) {
+        for sid in self.sids() {
+            let mut stored = self.machines[&sid].stored();
+            let mut index = stored.len() - 1; // All servers lose a recent record.
+            for _ in 0..3 {
+                let Some(target) = stored.get(index).cloned() else {
+                    break;
+                };
+                let kind = KINDS[self.rng.below(KINDS.len() as u64) as usize];
+                let offset =
+                    target.bytes.start + self.rng.below(target.bytes.len() as u64) as usize;
+                target.damage(kind, offset, self.rng.below(8));
+                stored.retain(|it| it.file != target.file);
+                let is_snapshot = self.rng.one_in(2);
+                index = stored
+                    .iter()
+                    .rposition(|it| it.is_snapshot == is_snapshot)
+                    .unwrap_or(0);
+            }
+            self.machine(sid).was_damaged = true;
+            self.scrub(sid);
+        }
+        self.advance(Duration::from_millis(50));
+        self.sids().into_iter().for_each(|sid| self.kill(sid));
+        self.sids().into_iter().for_each(|sid| self.start(sid));
+        if self.machines.values().any(Machine::is_repairing) {
+            self.fail("a history is still damaged after a pass of the scrubber".to_owned());
+        }
+    }
+
     /// Stops or kills a server, without an interrupted write.
     fn end_between_writes(&mut self, sid: u8) {
         if self.rng.one_in(2) {

@@ -51,6 +51,10 @@ const SNAPSHOTS: Settings = Settings {
     snap_count: 1000,
     ..SHORT_TICKS
 };
+const FREQUENT_SNAPSHOTS: Settings = Settings {
+    snap_count: 50,
+    ..SHORT_TICKS
+};
 /// Frequent snapshots and small limits on memory.
 const SMALL_LOG: Settings = Settings {
     snap_count: 200,
@@ -102,6 +106,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("log-missing", SHORT_TICKS, directories::log_missing),
     scenario("snapshots-missing", SHORT_TICKS, directories::snapshots_missing),
     scenario("other-log-directory", LOGS_APART, directories::other_log_directory),
+    scenario("scrubbed", LOGS_APART, World::damage_running_servers),
+    scenario("scrubbed-with-snapshots", FREQUENT_SNAPSHOTS, World::damage_running_servers),
     scenario("follower-restarted", USUAL_TICKS, catching_up::follower_restarted),
     scenario("follower-far-behind", USUAL_TICKS, catching_up::follower_far_behind),
     scenario("snapshots-during-sync", SNAPSHOTS, catching_up::snapshots_during_sync),

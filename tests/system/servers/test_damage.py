@@ -73,6 +73,29 @@ def test_one_flipped_bit_on_each_server(servers):
         assert tool(servers, "fsck", servers.home(sid))[0] == 0
 
 
+@pytest.mark.settings("scrub.intervalMs=200")
+def test_the_scrubber_repairs_the_same_record_on_all_running_servers(servers, tmp_path):
+    fill(servers, 30)
+    for sid in servers.ids:
+        log = files(servers, sid, "log")[0]
+        eventually(lambda: value(29) in log.read_bytes(), "the server has logged all values")
+        log.with_name("keepright.meta").unlink()
+        with open(log, "r+b") as file:
+            file.seek(file.read().index(value(7)))
+            file.write(b"?")
+    for sid in servers.ids:
+        eventually(lambda: value(7) in files(servers, sid, "log")[0].read_bytes(), "it is repaired")
+        eventually(Path(servers.home(sid), "version-2/keepright.meta").exists, "the copy is back")
+        eventually(lambda: servers.metrics(sid)["zk_scrub_damage"] == "0", "the repair has ended")
+        assert int(servers.metrics(sid)["zk_scrub_repair_count"]) >= 1
+        assert "scrubber found damage" in servers.log(sid)
+    assert tool(servers, "status", servers.hosts)[1].count("repaired files: ") == 3
+    assert "which is committed" in tool(servers, "backup", servers.home(1), tmp_path / "copy")[1]
+    servers.kill(*servers.ids)
+    servers.start_all()
+    assert_all_show(servers, 30)
+
+
 @pytest.mark.settings("snapCount=20")
 def test_any_one_corrupt_file_on_one_server(servers):
     fill(servers, 50)

@@ -1,0 +1,176 @@
+//! Writes damaged files again from the history in memory.
+//!
+//! That history consists of a snapshot and all later transactions, so a repair needs no peer. Each
+//! step replaces a file atomically, or removes one that an intact snapshot covers. A crash during a
+//! repair therefore loses no intact record.
+
+use super::Shared;
+use super::survey::{Findings, metadata_problems, survey_history, verify_snapshot};
+use crate::aside::{copy_aside, set_aside};
+use crate::disk::Disk;
+use crate::error::StorageError;
+use crate::format::{Codec, HEADER, append_record};
+use crate::layout::Layout;
+use crate::metadata::Metadata;
+use crate::replay::Replay;
+use crate::snapshots;
+use crate::store::Store;
+use std::path::Path;
+use types::Zxid;
+use zab::{History, Payload};
+
+/// The repair of snapshots and logs. No purge or truncation may run at the same time.
+pub(crate) struct Repair<P: Payload, C> {
+    layout: Layout,
+    codec: C,
+    disk: Disk,
+    /// The durable state when the log writer closed its file.
+    metadata: Metadata,
+    history: History<P>,
+    suspicions: Findings,
+}
+
+impl<P: Payload, C: Codec<P>> Repair<P, C> {
+    /// Does the log writer's part, and returns the rest. Call it after a flush.
+    pub(crate) fn begin(
+        store: &mut Store<P, C>,
+        suspicions: Findings,
+        shared: &Shared,
+    ) -> Option<Self> {
+        // Until the peers have repaired the history, the files have records that memory lacks.
+        if store.saved().damage.is_some() {
+            return None;
+        }
+        let metadata = store.metadata.content().clone();
+        match metadata_problems(&store.layout, &metadata) {
+            Ok(problems) => shared.repair(&problems, &mut || {
+                store.metadata.rewrite(&store.layout, &store.disk)
+            }),
+            Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
+        }
+        if suspicions.problems().is_empty() {
+            return None;
+        }
+        store.close_log();
+        Some(Self {
+            layout: store.layout.clone(),
+            codec: store.codec.clone(),
+            disk: store.disk.clone(),
+            metadata,
+            history: store.saved().history.clone(),
+            suspicions,
+        })
+    }
+
+    /// Confirms the suspicions, and repairs the damage.
+    pub(crate) fn run(&self, shared: &Shared) {
+        match self.survey() {
+            Ok(found) => shared.repair(&found.problems(), &mut || self.repair(&found)),
+            Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
+        }
+    }
+
+    fn survey(&self) -> Result<Findings, StorageError> {
+        let also = |path: &Path| self.suspicions.is_corrupt(path);
+        survey_history(
+            &self.layout,
+            &self.codec,
+            &self.metadata,
+            &also,
+            &mut |_| true,
+        )
+    }
+
+    fn repair(&self, found: &Findings) -> Result<(), StorageError> {
+        self.verify_history()?;
+        self.repair_snapshots(found)?;
+        for (first, path) in self.layout.list_logs()? {
+            if found.is_corrupt(&path) {
+                self.write_log(first, &path)?;
+            }
+        }
+        let mut left = self.survey()?;
+        if left.corrupt.is_empty() && !left.gaps.is_empty() {
+            for gap in &left.gaps {
+                // These files have lost all of their records.
+                for (first, path) in self.layout.list_logs()? {
+                    if gap.contains(&first) {
+                        set_aside(&self.disk, &path)?;
+                    }
+                }
+                self.write_log(gap.start, &self.layout.log(gap.start))?;
+            }
+            left = self.survey()?;
+        }
+        left.problems().pop().map_or(Ok(()), |problem| {
+            let file = self.layout.data_dir.clone();
+            Err(StorageError::Unreadable { file, problem })
+        })
+    }
+
+    /// Fails unless the transactions in memory produce their digests. They have no checksums of their
+    /// own, and a corrupt one must not get a valid checksum in a new log.
+    fn verify_history(&self) -> Result<(), StorageError> {
+        let Some(apply) = self.codec.applier().filter(|_| self.codec.checks_digests()) else {
+            return Ok(());
+        };
+        let mut replay = Replay::<P>::new(self.history.snapshot().clone());
+        let first = self.history.after(replay.end.zxid).next().map(|it| it.zxid);
+        for entry in self.history.after(replay.end.zxid) {
+            replay.step(apply, entry);
+        }
+        let state = &replay.end.state;
+        let mismatch = replay
+            .mismatch
+            .filter(|it| !self.codec.explains(state, it, Some(it.zxid) == first));
+        mismatch.map_or(Ok(()), |mismatch| {
+            Err(StorageError::CorruptHistory(mismatch.zxid.0))
+        })
+    }
+
+    /// Makes sure that an intact file covers the snapshot in memory, and sets the corrupt ones aside.
+    fn repair_snapshots(&self, found: &Findings) -> Result<(), StorageError> {
+        let snapshot = self.history.snapshot();
+        let mut corrupt = self.layout.list_snapshots()?;
+        corrupt.retain(|(_, path)| found.is_corrupt(path));
+        if found.base < Some(snapshot.zxid) {
+            let path = self.layout.snapshot(snapshot.zxid);
+            copy_aside(&self.disk, &path);
+            snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &path)?;
+            verify_snapshot(&self.codec, snapshot.zxid, &path, &mut |_| true)?;
+            corrupt.retain(|(_, other)| *other != path);
+        }
+        corrupt
+            .iter()
+            .try_for_each(|(_, path)| set_aside(&self.disk, path))
+    }
+
+    /// Replaces the log at `path` with the transactions from `first` up to the next log. Omits those
+    /// that the snapshot covers.
+    fn write_log(&self, first: Zxid, path: &Path) -> Result<(), StorageError> {
+        let mut names = self.layout.list_logs()?.into_iter().map(|(name, _)| name);
+        let next = names.find(|name| *name > first).unwrap_or(Zxid(u64::MAX));
+        let entries = self.history.after(self.history.snapshot().zxid);
+        let mut entries = entries
+            .filter(|it| (first..next).contains(&it.zxid))
+            .peekable();
+        let Some(name) = entries.peek().map(|entry| self.layout.log(entry.zxid)) else {
+            return set_aside(&self.disk, path);
+        };
+        copy_aside(&self.disk, path);
+        self.disk.write_file(path, |file| {
+            file.write_all(&HEADER)?;
+            let mut record = Vec::new();
+            entries.try_for_each(|entry| {
+                record.clear();
+                append_record(&mut record, |bytes| self.codec.encode_entry(entry, bytes));
+                file.write_all(&record)
+            })
+        })?;
+        // The name changes last, because the old and the new file must never exist together.
+        if name != path {
+            self.disk.rename(path, &name)?;
+        }
+        Ok(())
+    }
+}
