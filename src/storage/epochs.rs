@@ -81,12 +81,10 @@ impl EpochFiles {
     }
 
     /// Returns the accepted and the current epoch. `last` is the epoch of the last transaction.
-    /// `has_one_copy` is true if only one copy of the metadata is valid.
     pub(crate) fn recover(
         &self,
         layout: &Layout,
         metadata: Option<&Metadata>,
-        has_one_copy: bool,
         last: Epoch,
         warnings: &mut Vec<String>,
     ) -> Result<(Epoch, Epoch), StorageError> {
@@ -111,7 +109,7 @@ impl EpochFiles {
         }
         // Without metadata, a missing epoch is that of the last transaction, as in ZooKeeper.
         let current = metadata.map_or(self.current.epoch().unwrap_or(last), |metadata| {
-            self.current(metadata, has_one_copy, last)
+            self.current(metadata, last)
         });
         let recorded = metadata.map_or(Epoch(0), |metadata| metadata.accepted);
         let promised = self.accepted.epoch().unwrap_or(current);
@@ -127,10 +125,10 @@ impl EpochFiles {
     }
 
     /// Returns the current epoch of a directory that has metadata.
-    fn current(&self, metadata: &Metadata, has_one_copy: bool, last: Epoch) -> Epoch {
+    fn current(&self, metadata: &Metadata, last: Epoch) -> Epoch {
         let found = match self.current {
-            // The file may belong to an unfinished update, whose lineage was in the damaged copy.
-            EpochFile::Checksummed(_) if has_one_copy => Epoch(0),
+            // The file may belong to an unfinished update, whose lineage was in a damaged copy.
+            EpochFile::Checksummed(epoch) if last < epoch && epoch <= metadata.accepted => Epoch(0),
             // After the loss of the metadata, nothing proves that the history is complete.
             EpochFile::Checksummed(_) if metadata.disk_state == DiskState::Wiped => Epoch(0),
             EpochFile::Checksummed(epoch) | EpochFile::Plain(epoch) => epoch,

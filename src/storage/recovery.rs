@@ -239,14 +239,8 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         flaws.push(lost_end(layout, &metadata));
         end = metadata.end;
     }
-    let has_one_copy = copies.0.iter().filter_map(|it| it.valid()).count() == 1;
-    let (accepted_epoch, current_epoch) = epochs.recover(
-        layout,
-        known.as_ref(),
-        has_one_copy,
-        end.epoch(),
-        &mut warnings,
-    )?;
+    let (accepted_epoch, current_epoch) =
+        epochs.recover(layout, known.as_ref(), end.epoch(), &mut warnings)?;
     let mut storage = Storage {
         accepted_epoch,
         current_epoch,

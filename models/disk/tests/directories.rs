@@ -308,7 +308,6 @@ fn add_small_files(
             }
             _ => {
                 dir.metadata = Some(it);
-                dir.valid_copies += 1;
                 pairs[index] = Some(pair);
             }
         }

@@ -20,7 +20,6 @@ pub struct Directory {
     pub has_corrupt_epoch: bool,
     /// The content of the newest valid copy of the metadata.
     pub metadata: Option<Metadata>,
-    pub valid_copies: usize,
     pub has_corrupt_copy: bool,
     /// Whether the directories do not belong together (S9).
     pub is_invalid: bool,
@@ -68,7 +67,8 @@ impl Directory {
         let last = history.last_zxid();
         let is_foreign = matches!(self.epochs[0], Some((epoch, false)) if epoch > known.accepted);
         let current = match self.epochs[1] {
-            Some((_, true)) if self.valid_copies == 1 || disk_state == DiskState::Wiped => Epoch(0),
+            Some((epoch, true)) if last.epoch() < epoch && epoch <= known.accepted => Epoch(0),
+            Some((_, true)) if disk_state == DiskState::Wiped => Epoch(0),
             Some((epoch, _)) => epoch,
             None if is_imported || is_foreign && disk_state == DiskState::Intact => last.epoch(),
             None => Epoch(0),
