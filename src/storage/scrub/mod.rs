@@ -125,9 +125,9 @@ impl Scrubber {
     pub(crate) fn run(&self, shared: &Shared, stop: &Receiver<()>) {
         let sleep = |time| stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
         let mut pause = MIN_PAUSE;
+        let mut burst = 0;
         while sleep(self.interval.unwrap_or(pause)) {
             let mut duration = Duration::ZERO;
-            let mut burst = 0;
             self.pass(shared, &mut |bytes| {
                 burst += bytes as u64;
                 if burst >= BURST_BYTES {
