@@ -21,11 +21,13 @@ PATHS = [f"/jobs/{number}" for number in range(300)]
 
 
 @contextlib.contextmanager
-def led_by_zookeeper(keepright, version, *lines):
-    """Run keepright as the servers 1 and 2, and ZooKeeper as server 3."""
+def led_by_zookeeper(keepright, version, *lines, data=None):
+    """Run keepright as the servers 1 and 2 with copies of `data`, and ZooKeeper as server 3."""
     servers = Mixed(keepright, version, 3)
     servers.kinds |= {1: KEEPRIGHT, 2: KEEPRIGHT}
     servers.lines = lambda sid: [*servers.settings(sid), "preAllocSize=64", *lines]
+    for sid in [1, 2] if data else []:
+        shutil.copytree(data, files(servers, sid))
     try:
         servers.start_all()
         servers.wait_safe()
@@ -194,6 +196,10 @@ def test_subtrees_are_recreated_during_snapshots(keepright, version, digests):
         shutil.copytree(originals, files(alone, 1), ignore=shutil.ignore_patterns("snapshot.*"))
         if is_fuzzy(keepright, Path(shutil.copy(snapshot, files(alone, 1)))):
             fuzzy += 1
+            if digests == "false":
+                # An empty ZooKeeper server must not receive this snapshot as it is.
+                with led_by_zookeeper(keepright, version, data=files(alone, 1)) as servers:
+                    assert read_jobs(servers.host(3)) == expected, snapshot
             with alone.running():
                 assert read_jobs(alone.hosts) == expected, snapshot
         shutil.rmtree(alone.dir)
