@@ -134,9 +134,21 @@ pub fn check(random: &mut Random) -> Verdict {
     let digests = Vec::from_iter(replayed.iter().filter_map(agrees));
     let is_verified = codec.digests && digests.last() != Some(&false);
     let is_ignored = !codec.digests || is_foreign && base.0 == 0 && !digests.contains(&true);
+    // Without a secret, a ZooKeeper leader may also have predicted the last digests of a log wrongly.
+    let last_right = replayed.iter().rposition(|it| agrees(it) == Some(true));
+    let first_wrong =
+        last_right.and_then(|at| replayed[at..].iter().find(|it| agrees(it) == Some(false)));
+    let is_explained = first_wrong.zip(steps.last()).is_some_and(|(wrong, last)| {
+        let log = format!("log.{:x}", wrong.tree.zxid.0);
+        let starts_log = model
+            .dirs
+            .iter()
+            .any(|dir| files.read(&dir.join(&log)).is_some());
+        !starts_log && secret::Secret::of(&last.tree.state).is_none()
+    });
     let (found, _) = Memory::run(files, None, || DataDir::open(model.layout, codec));
     require!(
-        found.is_ok() == (is_verified || is_ignored),
+        found.is_ok() == (is_verified || is_ignored || is_explained),
         "recovery misjudges the digests {digests:?}: {:?}",
         found.as_ref().err()
     );
