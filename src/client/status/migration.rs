@@ -159,6 +159,13 @@ impl MigrationStatus {
             obstacles.extend(status.compare_membership(server, own));
         }
         obstacles.extend(status.broken_links());
+        for id in status.membership.iter().flat_map(|it| it.voters.iter()) {
+            if all().all(|(server, _)| server.id != Some(id.0)) {
+                obstacles.push(format!(
+                    "server {id} votes but was not found; add its address"
+                ));
+            }
+        }
         for (id, errors) in hosts {
             let describe = |error| format!("keepright would not start as server {id}: {error}");
             obstacles.extend(errors.iter().map(describe));
@@ -225,7 +232,7 @@ impl MigrationStatus {
         add(
             "the quorum rule",
             "allow the commands conf and quor",
-            &|_, own| own.membership().is_none(),
+            &|it, own| it.status.role.serves() && own.membership().is_none(),
         );
         add(
             "the tree",
@@ -252,12 +259,11 @@ impl MigrationStatus {
         }
     }
 
-    /// Returns an obstacle if the other servers that serve clients are not a quorum.
+    /// Returns an obstacle if the other voters are not a quorum, even when all of them are healthy.
     fn quorum_without(&self, server: &ServerStatus) -> Option<String> {
-        let serving = self.servers.iter().filter(|it| it.status.role.serves());
-        let mut others = ServerSet::from_iter(serving.filter_map(|it| it.status.id.map(ServerId)));
-        let is_serving = others.remove(ServerId(server.id?));
-        (is_serving && !self.membership.as_ref()?.is_quorum(&others)).then(|| {
+        let membership = self.membership.as_ref()?;
+        let own = ServerSet::of(ServerId(server.id?));
+        (!membership.is_quorum(&membership.voters.difference(&own))).then(|| {
             format!(
                 "there is no quorum without {}, so its replacement would interrupt the service; \
                  add voters, or select another server with --server",
@@ -530,6 +536,7 @@ mod tests {
             (it.next_step.is_some(), it.obstacles.len())
         };
         assert_eq!(check("", Some(Vec::new())), (true, 0));
+        assert_eq!(check("\nserver.4=d:1:2", Some(Vec::new())), (false, 1));
         assert_eq!(check("", None), (false, 0));
         assert_eq!(check(":unreadable", Some(Vec::new())), (false, 0));
         assert_eq!(check("", Some(vec!["SASL".to_owned()])), (false, 1));
