@@ -148,7 +148,7 @@ fn has_ascii_paths(body: &TxnBody) -> bool {
     }
 }
 
-/// Receives a leader's tree on a second connection to its quorum port, as an empty observer.
+/// Receives a leader's tree on a second connection to its quorum port, as an observer.
 ///
 /// That observer is no member and acknowledges no transaction, so it cannot affect a quorum.
 #[derive(Debug)]
@@ -187,7 +187,9 @@ impl Download {
             (None, Packet::LeaderInfo(epoch)) if epoch == self.epoch => {
                 return Progress::Send(Packet::AckEpoch {
                     current_epoch: None,
-                    last_zxid: Zxid::ZERO,
+                    // The start of a later epoch always gets a snapshot. For zxid 0, a leader that
+                    // was an observer before can send a DIFF that lacks the older transactions.
+                    last_zxid: Zxid::new(Epoch(epoch.0.saturating_add(1)), 0),
                 });
             }
             (None, Packet::Snap(snapshot)) => self.tree = Some(Arc::unwrap_or_clone(snapshot)),
