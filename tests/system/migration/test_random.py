@@ -32,7 +32,7 @@ SETTINGS = [
     "snapCount=200",
     "4lw.commands.whitelist=*",
 ]
-# About half of the faults last longer than syncLimit.
+# Some faults last longer than syncLimit.
 MAX_FAULT_S = 8
 MIN_VOTERS = 3
 
@@ -77,7 +77,8 @@ class Migration:
         # ZooKeeper leads after all steps but the last.
         reconfigure_at = self.rng.randrange(len(self.servers.ids) - 1)
         for step in range(len(self.servers.ids)):
-            sid = eventually(lambda: self.next_server(kind), "a step is safe", LIMIT_S, 1)
+            order = self.shuffled(self.servers.ids)
+            sid = eventually(lambda: self.next_server(order, kind), "a step is safe", LIMIT_S, 1)
             self.note(f"replace {sid}")
             self.servers.replace(sid, kind)
             if step == reconfigure_at:
@@ -89,8 +90,8 @@ class Migration:
             self.inject([next(faults) for _ in range(self.rng.choice([1, 1, 2]))])
             self.settle()
 
-    def next_server(self, kind):
-        for sid in self.shuffled(self.servers.ids):
+    def next_server(self, order, kind):
+        for sid in order:
             is_due = self.servers.kinds[sid] != kind
             if is_due and self.servers.migration_status(f"--server={sid}")["next_step"]:
                 return sid
