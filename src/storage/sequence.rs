@@ -191,7 +191,13 @@ impl<'a, P: Payload> Sequence<'a, P> {
         let continues_snapshot = last <= Some(base)
             && match self.base {
                 Some(base) => entry.zxid <= base || self.is_next(base, entry.zxid),
-                None => FIRST_ZXIDS.contains(&entry.zxid),
+                None => {
+                    let Logs {
+                        lineage, snapshots, ..
+                    } = self.logs;
+                    FIRST_ZXIDS.contains(&entry.zxid)
+                        && follows(base, entry.zxid, lineage, snapshots)
+                }
             };
         let is_after_hole = !is_next && !continues_snapshot;
         if is_after_hole && self.is_interrupted && self.is_beyond_its_epoch(entry.zxid) {

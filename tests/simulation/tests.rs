@@ -132,6 +132,7 @@ fn servers_with_random_damage_repair_each_other() {
     for seed in 0..8 {
         let act = |world: &mut World| {
             world.advance(Duration::from_secs(3));
+            world.machines.values_mut().for_each(Machine::update_data);
             world.damage_at_random();
             world.recover();
         };

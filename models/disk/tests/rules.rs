@@ -157,7 +157,9 @@ impl Directory {
                     continue;
                 }
                 if zxid <= last {
-                    let is_repeat = run.contains(entry) || zxid < run[0].zxid && zxid <= base;
+                    // Recovery has only the last two covered transactions in memory.
+                    let oldest = run.partition_point(|it| it.zxid <= base).saturating_sub(2);
+                    let is_repeat = run.contains(entry) || zxid < run[oldest].zxid && zxid <= base;
                     require!(is_repeat && last > previous_file, "R3 (repeat)");
                     continue;
                 }

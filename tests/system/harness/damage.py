@@ -12,7 +12,9 @@ RECORDS = range(4)
 def files(servers, sid, kind):
     """Return the logs or the snapshots of a server, oldest first."""
     found = Path(servers.home(sid), "version-2").glob(f"{kind}.*")
-    return sorted((it for it in found if it.suffix != ".tmp"), key=lambda it: int(it.suffix[1:], 16))
+    return sorted(
+        (it for it in found if it.suffix != ".tmp"), key=lambda it: int(it.suffix[1:], 16)
+    )
 
 
 def flip(path, needle=b""):

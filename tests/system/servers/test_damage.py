@@ -163,7 +163,9 @@ def test_a_server_restarts_after_its_disk_was_full(keepright, settings):
     servers = Ensemble(keepright, 1, settings)
     home = servers.home(1)
     os.makedirs(f"{home}/version-2")
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=12m", "data", f"{home}/version-2"], check=True)
+    subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", "size=12m", "data", f"{home}/version-2"], check=True
+    )
     ballast = Path(home, "version-2", "ballast")
     ballast.write_bytes(bytes(0 if settings else 500_000))
     servers.start(1)
