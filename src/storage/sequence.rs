@@ -180,7 +180,8 @@ impl<'a, P: Payload> Sequence<'a, P> {
     fn on_lost_record(&mut self, name: Zxid, is_open_ended: bool) {
         let last = self.last_read().max(self.base.filter(|_| is_open_ended));
         let in_file = last.filter(|last| *last >= name);
-        self.found.end = in_file.map_or(name, |last| self.successor(last));
+        let lost = in_file.map_or(name, |last| self.successor(last));
+        self.found.end = self.found.end.max(lost);
     }
 
     /// Adds a transaction that is later than all previous ones.
@@ -191,19 +192,21 @@ impl<'a, P: Payload> Sequence<'a, P> {
         let continues_snapshot = last <= Some(base)
             && match self.base {
                 Some(base) => entry.zxid <= base || self.is_next(base, entry.zxid),
-                None => {
-                    let Logs {
-                        lineage, snapshots, ..
-                    } = self.logs;
-                    FIRST_ZXIDS.contains(&entry.zxid)
-                        && follows(base, entry.zxid, lineage, snapshots)
-                }
+                None if self.is_interrupted => false,
+                None => FIRST_ZXIDS.contains(&entry.zxid) && self.is_next(base, entry.zxid),
             };
         let is_after_hole = !is_next && !continues_snapshot;
         if is_after_hole && self.is_interrupted && self.is_beyond_its_epoch(entry.zxid) {
             return; // This is a client's value inside the last record of the epoch.
         }
         self.found.end = entry.zxid;
+        let mut epochs = self.logs.lineage.records().iter().map(|it| it.epoch);
+        if self.is_interrupted
+            && codec.changes_nothing(&entry.txn)
+            && !epochs.any(|it| it == entry.zxid.epoch())
+        {
+            return; // ZooKeeper may have logged this failure with the zxid of the corrupt record.
+        }
         self.found.transactions += usize::from(entry.zxid > base);
         if is_after_hole {
             self.start_run(entry, last.unwrap_or(base).max(base), path);
@@ -269,10 +272,11 @@ impl<'a, P: Payload> Sequence<'a, P> {
         }
     }
 
-    /// Like [`follows`], but after a corrupt record it needs proof that an epoch has ended.
+    /// Like [`follows`], but a corrupt record needs a zxid of its own, which must be known to precede
+    /// `next`. Otherwise `next` could be a repeat of that record, or its epoch could have had more.
     fn is_next(&self, previous: Zxid, next: Zxid) -> bool {
         follows(previous, next, self.logs.lineage, self.logs.snapshots)
-            && (!self.is_interrupted || self.predecessor(next).is_some())
+            && (!self.is_interrupted || self.predecessor(next) > self.last_read())
     }
 
     /// Returns the zxid before `zxid`, unless it starts an epoch that the lineage does not have.

@@ -1,11 +1,11 @@
 //! Finds the intact records that follow a corrupt part of a log.
 //!
-//! The format has no delimiter that a client cannot write, so a value inside a damaged record can
+//! The format has no delimiter that a client cannot write, so a value inside a corrupt record can
 //! look like a valid record. A *run* of adjacent records is therefore trusted only if it fits:
 //!
 //! * The corrupt bytes before and after it each need a zxid of their own. A forged run fails this
-//!   test if it lies in one or two damaged records, whatever zxids it claims.
-//! * It ends at the end of the file, or at something that can be a damaged header. The rest of an
+//!   test if it lies in one or two corrupt records, whatever zxids it claims.
+//! * It ends at the end of the file, or at something that can be a corrupt header. The rest of an
 //!   enclosing record rarely looks like that.
 //!
 //! The digests are verified once more before a repaired history is written.
@@ -19,11 +19,13 @@ use crate::format::{HEADER, RECORD_HEADER_BYTES};
 use std::ops::Range;
 use types::Zxid;
 
-/// Adjacent valid records whose zxids can be consecutive.
+/// Adjacent valid records.
 struct Run {
     bytes: Range<usize>,
     first: Zxid,
     last: Zxid,
+    /// Whether the zxids can be consecutive. Otherwise an original cannot be told from a repeat.
+    is_ordered: bool,
 }
 
 /// Returns the byte ranges of the trusted runs after the corruption at `from`, starting with the
@@ -42,8 +44,8 @@ pub(super) fn trusted_runs(
     let mut next = bounds.next_log;
     let mut trusted = Vec::new();
     for run in runs(file, from..content, zxid_in).into_iter().rev() {
-        let fits_before = run.bytes.start == from || has_room(previous, run.first);
-        // A run that starts where the damaged record claims to end is outside of that record.
+        let fits_before = run.bytes.start == from || has_gap(previous, run.first);
+        // A run that starts where the corrupt record claims to end is outside of that record.
         let is_outside = run.bytes.start == from || Some(run.bytes.start) == stated_end;
         let fits_after = if run.bytes.end == content {
             next.is_none_or(|next| run.last < next)
@@ -51,9 +53,9 @@ pub(super) fn trusted_runs(
             // An interrupted write or a change in the preallocated zeros may follow.
             next.map_or(run.first <= bounds.durable, |next| run.last < next)
         } else {
-            next.map_or(run.last < bounds.durable, |next| has_room(run.last, next))
+            next.map_or(run.last < bounds.durable, |next| has_gap(run.last, next))
         };
-        if fits_before && fits_after && can_be_header(file, run.bytes.end) {
+        if run.is_ordered && fits_before && fits_after && can_be_header(file, run.bytes.end) {
             next = Some(run.first);
             trusted.push(run.bytes);
         }
@@ -61,7 +63,7 @@ pub(super) fn trusted_runs(
     trusted
 }
 
-/// Returns all runs in `range`, including those that lie inside a damaged record.
+/// Returns all runs in `range`, including those that lie inside a corrupt record.
 fn runs(
     file: &mut Window,
     mut range: Range<usize>,
@@ -76,7 +78,8 @@ fn runs(
         };
         range.start = body.end + 1;
         match runs.last_mut() {
-            Some(run) if run.bytes.end == start && can_follow(run.last, zxid) => {
+            Some(run) if run.bytes.end == start => {
+                run.is_ordered &= can_follow(run.last, zxid);
                 run.bytes.end = range.start;
                 run.last = zxid;
             }
@@ -84,6 +87,7 @@ fn runs(
                 bytes: start..range.start,
                 first: zxid,
                 last: zxid,
+                is_ordered: true,
             }),
         }
     }
@@ -91,11 +95,11 @@ fn runs(
 }
 
 fn can_follow(previous: Zxid, next: Zxid) -> bool {
-    next > previous && (next.counter() == 1 || !has_room(previous, next))
+    next > previous && (next.counter() == 1 || !has_gap(previous, next))
 }
 
 /// Returns whether another zxid lies between the two.
-fn has_room(previous: Zxid, next: Zxid) -> bool {
+fn has_gap(previous: Zxid, next: Zxid) -> bool {
     next.0.saturating_sub(previous.0) > 1
 }
 
