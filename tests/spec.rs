@@ -129,7 +129,7 @@ fn every_deviation_is_documented_and_marked_in_its_source_file() {
 fn deviation_references_match_the_list() {
     let is_id = |word: &&str| {
         // D800 is a code unit, not a deviation.
-        (word.len() == 3 || word.len() == 4 && word.starts_with("D1"))
+        (word.len() == 3 || word.len() == 4 && *word != "D800")
             && word.starts_with('D')
             && word[1..].bytes().all(|b| b.is_ascii_digit())
     };

@@ -17,7 +17,7 @@
 //! Here the four phases never see a gap. The repair also counts no quorum, so it works even if the
 //! unreadable part contains the membership.
 //!
-//! Spec: `spec/extensions/repair.md`. Departs from ZooKeeper: D230 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/repair.md`. Departs from ZooKeeper: D281 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::history::lineage::HistoryId;
