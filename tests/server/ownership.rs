@@ -54,8 +54,8 @@ fn a_start_that_cannot_bind_a_port_changes_nothing() {
     for (port, key) in [
         (server.port, "reconfigEnabled=true"),
         (server.port, "dataDir=new"),
-        (peer, "zookeeperPeers=true"),
-        (election, "zookeeperPeers=true"),
+        (peer, "zookeeperPeers=true -DdataDir=new"),
+        (election, "zookeeperPeers=true -DdataDir=new"),
     ] {
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
         check(port, key);
