@@ -17,7 +17,7 @@ import time
 
 import pytest
 from hosts import Hosts, cheap_zookeeper
-from kazoo.exceptions import ConnectionLoss, NewConfigNoQuorumError, ReconfigInProcessError
+from kazoo import exceptions
 from mixed import KEEPRIGHT, VERSIONS, ZOOKEEPER
 from test_migration import LIMIT_S, Load
 
@@ -35,6 +35,13 @@ SETTINGS = [
 # Some faults last longer than syncLimit.
 MAX_FAULT_S = 8
 MIN_VOTERS = 3
+TEMPORARY_ERRORS = [
+    exceptions.ConnectionLoss,
+    exceptions.NewConfigNoQuorumError,
+    exceptions.ReconfigInProcessError,
+    # After the removal of the leader, keepright can lead until it has handed over to ZooKeeper.
+    exceptions.ReconfigDisabledError,
+]
 
 
 def pytest_generate_tests(metafunc):
@@ -147,9 +154,7 @@ class Migration:
 
     def request(self, via, joining, leaving):
         def is_done():
-            with contextlib.suppress(
-                ConnectionLoss, NewConfigNoQuorumError, ReconfigInProcessError
-            ):
+            with contextlib.suppress(*TEMPORARY_ERRORS):
                 with connected(self.servers.host(via)) as session:
                     return session.reconfig_async(joining, leaving, None, -1).get(LIMIT_S)
 
