@@ -1,0 +1,139 @@
+"""Reconfigurations and failed elections in a mixed ensemble."""
+
+import signal
+import time
+from pathlib import Path
+
+import pytest
+from hosts import Hosts, cheap_zookeeper
+from mixed import KEEPRIGHT, ZOOKEEPER
+
+from harness.clients import connected
+from harness.process import eventually, run
+
+pytestmark = pytest.mark.namespaces
+SETTINGS = ["zookeeperPeers=true", "4lw.commands.whitelist=*"]
+DYNAMIC = [*SETTINGS, "reconfigEnabled=true", "skipACL=yes", "standaloneEnabled=false"]
+
+
+@pytest.fixture
+def zookeeper():
+    return cheap_zookeeper("3.9")
+
+
+def drop(rule=None):
+    """Make the router drop the packets that match this rule of nftables, or none."""
+    chain = "type filter hook forward priority 0;" + (f" {rule} drop;" if rule else "")
+    run("nft", "-f", "-", input=f"flush ruleset\ntable ip test {{ chain loss {{ {chain} }}; }}\n")
+
+
+def reconfigure(servers, sid, voters, observers=()):
+    """Send a new list to the server `sid`, and wait until each running member has stored it."""
+    lines = [servers.member(it, it in voters) for it in [*voters, *observers]]
+    expected = sorted(line.split(";")[0] for line in lines)
+
+    def stored(sid):
+        path = servers.config(sid).read_text().split("dynamicConfigFile=")[1].split()[0]
+        return sorted(line.split(";")[0] for line in Path(path).read_text().split())
+
+    running = {*voters, *observers} & set(servers.processes)
+    with connected(servers.host(sid)) as session:
+        # A change of the leader can close the connection before the response.
+        session.reconfig_async(None, None, ",".join(lines), -1)
+        eventually(lambda: all(stored(it) == expected for it in running), "the list is stored", 60)
+
+
+def write(servers, sid, path):
+    with connected(servers.host(sid)) as session:
+        session.create(path)
+
+
+def check_written(servers, *paths):
+    for sid in servers.processes:
+        with connected(servers.host(sid)) as session:
+            session.sync("/")
+            assert all(map(session.exists, paths)), f"server {sid} lacks one of {paths}"
+
+
+def test_two_of_five_voters_do_not_serve_after_a_reconfiguration(keepright, zookeeper):
+    servers = Hosts(keepright, zookeeper, "KKZKK", DYNAMIC)
+    for sid in [1, 2, 3]:
+        lines = servers.config(sid).read_text().splitlines(keepends=True)
+        kept = [it for it in lines if not it.startswith(("server.4", "server.5"))]
+        servers.config(sid).write_text("".join(kept))
+    original = {sid: servers.config(sid).read_text() for sid in [1, 2]}
+    for sid in [3, 1, 2]:
+        servers.start(sid)
+    servers.wait_serving()
+    reconfigure(servers, 1, servers.ids)
+    write(servers, 2, "/before")
+
+    def check_no_quorum():
+        eventually(lambda: not any(map(servers.mode, [1, 2])), "they stop serving", 60)
+        for _ in range(10):
+            time.sleep(0.5)
+            assert not any(map(servers.mode, [1, 2])), "two of five voters serve"
+
+    servers.kill(3)
+    check_no_quorum()
+    # The log has the list even if a script generates the old files at each start.
+    servers.kill(1, 2)
+    for sid, text in original.items():
+        servers.config(sid).write_text(text)
+        servers.start(sid)
+    check_no_quorum()
+    servers.started()
+    write(servers, 5, "/after")
+    check_written(servers, "/before", "/after")
+
+
+def test_rollback_after_the_leader_was_removed(keepright, zookeeper):
+    servers = Hosts(keepright, zookeeper, "KKZK", DYNAMIC, observers=[4]).started()
+    reconfigure(servers, 4, [1, 2, 4])
+    eventually(lambda: servers.leader() in (1, 2, 4), "keepright leads", 60)
+    servers.kill(3)
+    servers.wait_serving()
+    write(servers, 4, "/before")
+    # The servers 1 and 4 are a quorum only of the new list.
+    servers.stop(2)
+    servers.replace(1, ZOOKEEPER)
+    assert servers.wait_serving() == 1
+    servers.start(2)
+    servers.wait_serving()
+    reconfigure(servers, 1, [1, 4], observers=[2])
+    eventually(lambda: servers.mode(2) == "observer", "server 2 observes", 60)
+    servers.replace(1, KEEPRIGHT)
+    servers.wait_serving()
+    write(servers, 2, "/after")
+    check_written(servers, "/before", "/after")
+
+
+def test_majority_serves_beside_a_zookeeper_that_cannot_lead(keepright, zookeeper):
+    servers = Hosts(keepright, zookeeper, "KKK", SETTINGS).started()
+    drop(f"ip daddr {servers.network.address(1)} tcp dport 2888")
+    servers.replace(1, ZOOKEEPER)
+    warning = "has failed to take over"
+    eventually(lambda: warning in servers.log(2) + servers.log(3), "it is suspended", 180)
+    eventually(lambda: all(map(servers.mode, [2, 3])), "the others serve", 60)
+    write(servers, 2, "/during")
+    drop()
+    assert servers.wait_serving(120) == 1
+    check_written(servers, "/during")
+
+
+def test_paused_leader_wakes_during_the_election(keepright, zookeeper):
+    lines = [*SETTINGS, "tickTime=3000", "syncLimit=2"]
+    servers = Hosts(keepright, zookeeper, "KZZ", lines).started()
+    for _ in range(3):
+        old = servers.wait_serving()
+        (new,) = {2, 3} - {old}
+        accepted = Path(servers.home(new), "version-2/acceptedEpoch")
+        before = accepted.read_text()
+        # This lets keepright connect to the winner, and delays the proposal of the new epoch.
+        drop(f"ip saddr {servers.network.address(new)} tcp sport 2888 meta length > 70")
+        servers.processes[old].send_signal(signal.SIGSTOP)
+        eventually(lambda: accepted.read_text() != before, "the winner accepts an epoch", 60)
+        servers.processes[old].send_signal(signal.SIGCONT)
+        time.sleep(3)
+        drop()
+    servers.wait_serving()
