@@ -303,7 +303,9 @@ impl Election {
             recipients.remove(host.id());
         }
         for id in recipients.iter() {
-            if self.suspended.contains(id) {
+            // A server that this leader would reject would otherwise connect again and again.
+            let is_rejected = own.state == PeerState::Leading && !self.is_candidate(id);
+            if is_rejected || self.suspended.contains(id) {
                 self.sent.remove(&id);
             } else if self.sent.insert(id, own) != Some(own) {
                 host.emit(Output::Notify(id, own));

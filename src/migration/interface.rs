@@ -58,6 +58,12 @@ pub trait Host<P: Payload> {
         false
     }
 
+    /// Returns whether this server and `other` are a quorum.
+    fn is_quorum_with(&self, other: ServerId) -> bool {
+        self.voter_config()
+            .is_quorum(&[self.id(), other].into_iter().collect())
+    }
+
     /// Returns the memberships of which a decision needs a quorum.
     fn voter_config(&self) -> VoterConfig<'_> {
         self.zab().voter_config(self.state())

@@ -41,11 +41,13 @@ enum Purpose {
 
 impl Translator {
     /// Appends the packets for `message` to `bytes`, and returns the response for the service if
-    /// there is one. `tree` provides the timeouts of sessions.
+    /// there is one. `tree` provides the timeouts of sessions. `is_quorum` is whether this server and
+    /// the leader are a quorum.
     pub fn translate(
         &mut self,
         message: PeerMsg,
         tree: &Tree,
+        is_quorum: bool,
         bytes: &mut Vec<u8>,
     ) -> Option<PeerMsg> {
         match message {
@@ -60,12 +62,12 @@ impl Translator {
             PeerMsg::Touch(touch) => {
                 let with_timeout = |it: &SessionId| Some((*it, *tree.sessions().get(it)?));
                 bytes.extend(wire::touch(touch.sessions.iter().filter_map(with_timeout)));
-                self.sync(Purpose::Renewal(touch), bytes);
+                self.sync(Purpose::Renewal(touch), is_quorum, bytes);
             }
             PeerMsg::ReadIndex(round, RoundStep::Confirm(_))
                 if !self.syncs.contains(&Purpose::ReadIndex(round)) =>
             {
-                self.sync(Purpose::ReadIndex(round), bytes);
+                self.sync(Purpose::ReadIndex(round), is_quorum, bytes);
             }
             _ => {} // ZooKeeper has no counterpart.
         }
@@ -80,7 +82,13 @@ impl Translator {
         })
     }
 
-    fn sync(&mut self, purpose: Purpose, bytes: &mut Vec<u8>) {
+    fn sync(&mut self, purpose: Purpose, is_quorum: bool, bytes: &mut Vec<u8>) {
+        // A ZooKeeper leader also responds after the others have replaced it, but it first commits the
+        // earlier writes. An empty one therefore shows that it still has a quorum.
+        if !is_quorum {
+            let empty = encode(0, &Request::Multi(Vec::new()));
+            bytes.extend(wire::request(SessionId::default(), &empty, None));
+        }
         self.syncs.push_back(purpose);
         let path = Some("/".to_owned());
         let sync = encode(0, &Request::Sync { path });

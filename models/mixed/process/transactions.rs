@@ -64,6 +64,15 @@ impl Transactions {
         Entry { zxid, txn }
     }
 
+    /// Returns the transactions of the history that ends at `last`, each with its index.
+    pub fn up_to(&self, last: Zxid) -> Vec<(usize, Entry<Arc<Txn>>)> {
+        self.log(last)
+            .into_iter()
+            .map(|it| self.entry(it))
+            .enumerate()
+            .collect()
+    }
+
     /// Returns the zxids of the history that ends at `last`.
     fn log(&self, last: Zxid) -> Vec<Zxid> {
         let zxids = std::iter::successors(Some(last), |it| Some(self.0.get(it)?.previous));

@@ -90,7 +90,7 @@ impl Server<'_> {
         else {
             return;
         };
-        if !self.is_quorum(promises.iter().chain([self.me])) {
+        if !has_promises && !self.is_quorum(promises.iter().chain([self.me])) {
             return;
         }
         if !has_promises {

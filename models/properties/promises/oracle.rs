@@ -209,12 +209,13 @@ impl Oracle {
         leadership.map_err(|what| Promise::OneEnsemble.violation(what))
     }
 
-    /// Checks the commits of a ZooKeeper server that leads `epoch`. Each has its index in the history.
+    /// Checks commits of the leader of `epoch` that no log of a replica shows.
+    /// Each has its index in the history.
     ///
     /// # Errors
     ///
     /// Fails if they contradict the committed history, or if another server has led that epoch.
-    pub fn observe_zookeeper(
+    pub fn observe_commits(
         &mut self,
         sid: u64,
         epoch: Epoch,
@@ -512,6 +513,11 @@ impl Oracle {
             };
         }
         if (entry.txn.session, entry.txn.cxid) != (session, reply.xid) {
+            if matches!(request, Request::Reconfig(_))
+                && reply.result == Err(ErrorCode::ReconfigDisabled)
+            {
+                return Ok(()); // During a migration, a server can reject it without a transaction.
+            }
             return wrong(&format!("that transaction is {entry:?}"));
         }
         if zxid <= floor {

@@ -124,7 +124,10 @@ impl<S: Io> Server<'_, S> {
     fn forward(&mut self, leader: ServerId, message: PeerMsg) {
         let tree = self.app.state().service().tree();
         let mut bytes = Vec::new();
-        let response = self.translator.translate(message, tree, &mut bytes);
+        let is_quorum = self.is_quorum_with(leader);
+        let response = self
+            .translator
+            .translate(message, tree, is_quorum, &mut bytes);
         self.app.io.act_on_zookeeper(Action::Forward(leader, bytes));
         if let Some(response) = response {
             self.app.step(Input::Peer(leader, response), self.context);

@@ -202,7 +202,7 @@ impl World<'_> {
             });
         }
         if !commits.is_empty() {
-            let observed = self.oracle.observe_zookeeper(id.0, current, &commits);
+            let observed = self.oracle.observe_commits(id.0, current, &commits);
             self.check(observed);
             self.check_sessions();
         }
@@ -378,12 +378,14 @@ impl Server<'_, '_> {
     }
 
     fn forward(&mut self, leader: ServerId, message: PeerMsg) {
+        let is_quorum = self.is_quorum_with(leader);
         let process = self.process_mut();
         let state = process.state.as_ref().expect("the process has started");
         let mut bytes = Vec::new();
-        let response = process
-            .translator
-            .translate(message, state.service().tree(), &mut bytes);
+        let response =
+            process
+                .translator
+                .translate(message, state.service().tree(), is_quorum, &mut bytes);
         if !bytes.is_empty() {
             self.world
                 .send_on(self.index, Link::Leader(leader), Data::Forwarded(bytes));

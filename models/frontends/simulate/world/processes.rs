@@ -215,11 +215,21 @@ impl World<'_> {
                 .check(zab, received, state.zab(), &saves, &sent)
                 .err()
         });
-        if self.setup.is_mixed() && state.zab().is_leading() {
-            self.transactions.record(&state.zab().storage().history);
-        }
         let last = self.oracle.last();
-        let observed = self.oracle.observe(machine.id.0, state);
+        let mut observed = Ok(());
+        if self.setup.is_mixed() && state.zab().is_leading() {
+            let disk = state.zab().storage();
+            self.transactions.record(&disk.history);
+            // A snapshot from ZooKeeper can include transactions that only this leader commits.
+            let snapshot = disk.history.snapshot().zxid;
+            if last < snapshot && state.zab().serving() {
+                let commits = self.transactions.up_to(snapshot);
+                observed = self
+                    .oracle
+                    .observe_commits(machine.id.0, disk.current_epoch, &commits);
+            }
+        }
+        let observed = observed.and(self.oracle.observe(machine.id.0, state));
         let health = process
             .disk_monitor
             .update(instant, state.zab().pending_saves() > 0);
