@@ -26,18 +26,12 @@ impl<P: Replay> Gateway<P> {
     }
 }
 
-/// Handles an event after the finalization, or during a repair.
+/// Handles an event after the finalization.
 pub(crate) fn on_event<P: Replay>(host: &mut impl Host<P>, event: Event<P>) {
     match event {
         Event::Peer(peer, message) => resync::on_message(host, peer, message),
-        Event::Notified(peer, ..) if host.is_final() => {
-            host.emit(Output::Warn(Problem::Fenced(peer)))
-        }
+        Event::Notified(peer, ..) => host.emit(Output::Warn(Problem::Fenced(peer))),
         Event::Received(link, _) | Event::Closed(link) => host.emit(Output::Close(link)),
-        Event::Notified(..)
-        | Event::Activated(_)
-        | Event::Connected(_)
-        | Event::Disconnected(_)
-        | Event::Poll => {}
+        Event::Activated(_) | Event::Connected(_) | Event::Disconnected(_) | Event::Poll => {}
     }
 }

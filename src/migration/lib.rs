@@ -105,10 +105,6 @@ impl<P: Replay> Gateway<P> {
 
     /// Handles an event. Call [`Self::review`] after one or several events.
     pub fn handle(&mut self, host: &mut impl Host<P>, event: Event<P>) {
-        // A damaged server does not know its last zxid, so it must not vote or follow.
-        if host.state().repair().is_some() {
-            return fence::on_event(host, event);
-        }
         if host.is_final() {
             self.fence(host);
             return fence::on_event(host, event);
@@ -159,9 +155,6 @@ impl<P: Replay> Gateway<P> {
     /// Takes the steps that Zab's current state allows. Call this whenever Zab has handled inputs,
     /// before their effects leave the server.
     pub fn review(&mut self, host: &mut impl Host<P>) {
-        if host.state().repair().is_some() {
-            return;
-        }
         if host.is_final() {
             return self.fence(host);
         }

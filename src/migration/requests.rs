@@ -172,6 +172,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn sync_follows_a_write_unless_the_two_servers_are_a_quorum() {
+        let [direct, confirmed] = [true, false].map(|is_quorum| {
+            let mut bytes = Vec::new();
+            let round = RoundId {
+                origin: types::ServerId(1),
+                incarnation: 1,
+                number: 1,
+            };
+            Translator::default().sync(Purpose::ReadIndex(round), is_quorum, &mut bytes);
+            bytes
+        });
+        let write = encode(0, &Request::Multi(Vec::new()));
+        assert_eq!(
+            confirmed,
+            [wire::request(SessionId::default(), &write, None), direct].concat()
+        );
+    }
+
+    #[test]
     fn each_create_mode_is_forwarded_with_its_opcode() {
         for (mode, opcode, flags) in [
             (CreateMode::Ephemeral, opcode::CREATE, 1),
