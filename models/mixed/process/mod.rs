@@ -22,6 +22,10 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, Settings, Storage};
 use znode::Txn;
 
+/// The value of `fastleader.maxNotificationInterval`. With the default, a ZooKeeper server can stay out
+/// for a minute after a long partition.
+const MAX_NOTIFICATION_INTERVAL: Duration = Duration::from_secs(13);
+
 /// The state of a process.
 pub struct Process {
     config: service::Config,
@@ -238,7 +242,8 @@ impl Process {
                     let time = match timer {
                         Timer::Ping => self.settings.tick / 2,
                         Timer::Limit if time.start == INIT_LIMIT => init_limit,
-                        Timer::Limit | Timer::Silence => time.start,
+                        Timer::Limit => time.start,
+                        Timer::Silence => time.start.min(MAX_NOTIFICATION_INTERVAL),
                     };
                     self.timers.insert(timer, context.now + time);
                 }

@@ -301,17 +301,9 @@ impl Oracle {
             }
             let snapshot = history.snapshot();
             after = history.start().max(snapshot.zxid);
-            if after.counter() == 0 {
-                // ZooKeeper can name a snapshot after the start of an epoch.
-                after = self
-                    .indices
-                    .range(..after)
-                    .next_back()
-                    .map_or(Zxid::ZERO, |it| *it.0);
-            }
-            self.compare(sid, after, &snapshot.state)?;
+            self.compare(sid, self.last_transaction(after), &snapshot.state)?;
         }
-        let first = match after {
+        let first = match self.last_transaction(after) {
             Zxid::ZERO => 0,
             after => {
                 1 + self.index(after).ok_or_else(|| {
@@ -351,6 +343,16 @@ impl Oracle {
     /// Returns whether the latest membership is active, so that no joint configuration remains.
     pub fn is_membership_active(&self) -> bool {
         !self.changes_members
+    }
+
+    /// Returns `zxid`, or the transaction before it if it is the start of an epoch. ZooKeeper can give a
+    /// snapshot such a zxid.
+    fn last_transaction(&self, zxid: Zxid) -> Zxid {
+        if zxid.counter() > 0 {
+            return zxid;
+        }
+        let earlier = self.indices.range(..zxid).next_back();
+        earlier.map_or(Zxid::ZERO, |it| *it.0)
     }
 
     fn index(&self, zxid: Zxid) -> Option<usize> {

@@ -16,9 +16,9 @@ SETTINGS = ["zookeeperPeers=true", "4lw.commands.whitelist=*"]
 DYNAMIC = [*SETTINGS, "reconfigEnabled=true", "skipACL=yes", "standaloneEnabled=false"]
 
 
-@pytest.fixture
-def zookeeper():
-    return cheap_zookeeper("3.9")
+@pytest.fixture(params=["3.5", "3.9"])
+def zookeeper(request):
+    return cheap_zookeeper(request.param)
 
 
 def drop(rule=None):
