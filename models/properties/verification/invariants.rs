@@ -78,7 +78,9 @@ pub enum Group {
     MultiWrite,
     /// Invariants that one batch of two transactions can exercise.
     Batch,
-    /// Invariants that state one rule of the protocol each. The unbounded model omits them.
+    /// Invariants that state one rule of the protocol each. A wrong rule violates them long before
+    /// it loses a transaction. They assume intact disks, whole histories and the record of the
+    /// bounded models, so the unbounded model omits them.
     Rule,
     /// Invariants about quorums and histories, which a run can exercise although only leaders deliver.
     Quorum,
@@ -101,6 +103,11 @@ pub enum Group {
 }
 
 impl Group {
+    /// Returns whether the invariant `id` is in this group.
+    pub fn contains(self, id: &str) -> bool {
+        Self::ids(&[self]).contains(&id)
+    }
+
     /// Returns the ids of the invariants that are in any of `groups`.
     pub fn ids(groups: &[Self]) -> Vec<&'static str> {
         let mut all = all::<Writes>();
@@ -504,25 +511,15 @@ fn refinement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     violation.map_or(Ok(()), |text| Err(Violation(text.to_owned())))
 }
 
-/// The invariants that state one rule of the protocol each. A wrong rule violates them long before
-/// it loses a transaction. They assume intact disks, whole histories and the record of the bounded
-/// models.
-pub const RULES: [&str; 4] = [
-    "membership_follows_history",
-    "promised_by_quorum",
-    "promise_kept",
-    "commit_never_decreases",
-];
-
-/// Returns the invariants that apply to any run. It omits the [`RULES`], and those that assume that
-/// all servers began with empty disks, which excludes imported or foreign data.
+/// Returns the invariants that apply to any run. It omits [`Group::Rule`], and those that assume
+/// that all servers began with empty disks, which excludes imported or foreign data.
 pub fn general<P: Recorded>() -> Vec<Invariant<P>> {
     let mut all = all();
     all.retain(|invariant| !REDUCTION_INVARIANTS.contains(&invariant.id));
     all.retain(|invariant| {
         !["one_ensemble_serves", "member_never_rejected"].contains(&invariant.id)
     });
-    all.retain(|invariant| !RULES.contains(&invariant.id));
+    all.retain(|invariant| !invariant.groups.contains(&Group::Rule));
     all
 }
 

@@ -9,7 +9,7 @@ use crate::liveness::convergence;
 use crate::unbounded::bounds::Bounds;
 use explore::registry;
 use verification::Mutant;
-use verification::invariants::RULES;
+use verification::invariants::Group;
 
 /// The case of a mutant or a reproduced bug in the unbounded model.
 type Case = registry::Case<Mutant, Bounds>;
@@ -40,7 +40,7 @@ pub(crate) const OF_REDUCTIONS: &[Case] = &[
 pub(crate) fn counterparts() -> impl Iterator<Item = Case> {
     let safe = cases::all().filter(|case| !convergence::IDS.contains(&case.invariant));
     // The unbounded model does not check the rules.
-    let safe = safe.filter(|case| !RULES.contains(&case.invariant));
+    let safe = safe.filter(|case| !Group::Rule.contains(case.invariant));
     safe.filter_map(|case| {
         let like = Bounds::like(case.bounds, case.bounds.writes.max(1));
         let bounds = match (case.model, case.mutant) {
@@ -98,7 +98,8 @@ mod tests {
         }
         let bounded_only = cases::all().filter(|bounded| model.case(bounded.name).is_err());
         let safety = bounded_only.filter(|case| !convergence::IDS.contains(&case.invariant));
-        let safety = safety.filter(|it| it.model != "reconfig" && !RULES.contains(&it.invariant));
+        let safety =
+            safety.filter(|it| it.model != "reconfig" && !Group::Rule.contains(it.invariant));
         let names: Vec<_> = safety.map(|case| case.name).collect();
         assert_eq!(
             names,

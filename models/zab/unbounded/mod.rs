@@ -77,7 +77,7 @@ pub fn unmodified(bounds: Bounds) -> Unbounded {
 /// Returns the ids of the invariants that apply within `bounds`.
 pub fn invariants(bounds: Bounds) -> Vec<&'static str> {
     let mut ids = model::spec(bounds).invariants();
-    ids.retain(|id| !verification::invariants::RULES.contains(id));
+    ids.retain(|id| !Group::Rule.contains(id));
     ids.retain(|id| bounds.shared.reconfigure.is_some() || !RECONFIG_INVARIANTS.contains(id));
     if bounds.epochs.is_some_and(|epochs| epochs < 3) {
         let vacuous = Group::ids(&[Group::ThreeEpoch]);
