@@ -34,7 +34,7 @@ pub const ALL: &[Case<Bug, Bounds>] = &[
         mutant: Bug::OmitSync("log."),
     },
     Case {
-        name: "staged_snapshot_not_flushed",
+        name: "staged_file_not_flushed",
         invariant: "restart_succeeds",
         bounds: Bounds::new(Start::Member, 1, 1, 1),
         mutant: Bug::OmitSync("keepright.incoming"),

@@ -216,9 +216,12 @@ fn actor_learns_its_links_when_all_voters_are_up_or_had_time_to_connect() {
     let mut state = State::<ZooKeeper>::restored(Storage::default(), role);
     let report = |net: &mut Net, voters, state: &State<_>| {
         let zab = Zab::new(zab::Config::new(Membership::majority(voters)));
-        match net.host(1).next_event(&zab, state) {
-            Some(Event::Links(links)) => Some(links),
-            _ => None,
+        loop {
+            match net.host(1).next_event(&zab, state)? {
+                Event::Build(..) => {}
+                Event::Links(links) => return Some(links),
+                _ => return None,
+            }
         }
     };
     let mut net = Net::empty().connect();

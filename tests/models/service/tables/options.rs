@@ -9,7 +9,7 @@ use service::sessions::secret::{self, Secret};
 use service::{ClientInput, ClientOutput, Effect, Env, PeerMsg, Service};
 use service_models::oracle::{BelievedRole, LEARNERS, Oracle};
 use service_models::script::{MembershipChange, Op};
-use types::{Epoch, ServerId};
+use types::{Epoch, ServerId, version::Build};
 use zab::{History, Snapshot};
 use znode::{ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 
@@ -56,7 +56,17 @@ pub fn check_migration(mut alone: Alone) -> Verdict {
         ensure!(is_rejected, "does not reject {op:?} during a migration");
     }
 
-    // A ZooKeeper leader can still accept a write of a session that has moved.
+    let mut follower = alone.clone();
+    follower.outputs.clear();
+    follower.copy.role = FOLLOWING;
+    follower.run(&|_, _| {});
+    ensure!(
+        follower.outputs == [ClientOutput::Close],
+        "holds a connection that ZooKeeper cannot reattach"
+    );
+
+    // During a migration, a write of a session that has moved may still be accepted.
+    alone.run(&|service, env| service.on_build(env, ServerId(9), Build::CURRENT));
     alone.copy.role = FOLLOWING;
     alone.run(&|_, _| {});
     alone.send(2, &Op::Set("/", -1).request(0));
