@@ -55,7 +55,8 @@ pub enum Timer {
     Abandon,
     /// Fires [`Config::finalize_wait`] after the server has won an election.
     Overdue,
-    /// Fires every [`Config::disk_timeout`] while a leader's disk is stalled.
+    /// Fires every [`Config::disk_timeout`] while a leader's disk is stalled, and once if it is
+    /// slow at a counter rollover.
     Disk,
     /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
     Commit,

@@ -102,6 +102,7 @@ impl<P: Payload> Step<'_, '_, P> {
             // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
             // election.
             self.set_timer(Timer::Establish);
+            self.watch_disk_during_rollover();
             self.propose_epoch(self.state.storage.accepted_epoch);
         }
     }

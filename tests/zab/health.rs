@@ -125,6 +125,24 @@ fn established_leader_with_a_stalled_disk_steps_down_once_the_others_commit_with
 }
 
 #[test]
+fn leader_with_a_slow_disk_steps_down_if_a_rollover_waits_for_it() {
+    for is_saved in [false, true] {
+        let mut config = config(3, 0);
+        config.max_counter = 1;
+        let mut cluster = Sim::established(config, 1).cluster;
+        cluster.input(s(3), Msg::Disk(DiskHealth::Slow));
+        let last = cluster.input(s(3), Msg::Propose(vec![1]));
+        assert!(starts(&last, Timer::Disk));
+        if is_saved {
+            let pending = cluster.state(s(3)).pending_saves();
+            cluster.flush(s(3), pending);
+        }
+        cluster.fire(s(3), Timer::Disk);
+        assert_eq!(cluster.state(s(3)).is_leading(), is_saved);
+    }
+}
+
+#[test]
 fn leader_with_a_stalled_disk_steps_down_if_its_follower_may_reach_another_voter() {
     let mut cluster = established();
     cluster.input(s(3), Msg::Links(set(&[2])));

@@ -6,7 +6,8 @@
 //! 1. A candidate with a healthy disk beats any candidate with a slow disk.
 //! 2. A server with a stalled disk is not a candidate, and it steps down if it is a prospective
 //!    leader that still has to save its epoch. A server with a slow disk is not a candidate until it
-//!    has saved the epoch of the previous attempt.
+//!    has saved the epoch of the previous attempt, and it steps down if a counter rollover waits
+//!    for that disk.
 //! 3. After discovery, a leader with a stalled disk steps down if the others could commit without
 //!    it.
 //! 4. An established leader steps down if it commits nothing for
@@ -77,6 +78,14 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
+    /// Leader: limits the time for which a counter rollover waits for its slow disk. The followers
+    /// can commit without that disk, but they cannot start an epoch without it.
+    pub(crate) fn watch_disk_during_rollover(&mut self) {
+        if self.state.disk_health == DiskHealth::Slow {
+            self.set_timer(Timer::Disk);
+        }
+    }
+
     /// Leader: steps down if its disk is still stalled, and a quorum has saved what it has not. A
     /// voter without a link counts too, because it may be able to continue with the followers.
     ///
@@ -85,6 +94,10 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_disk_timeout(&mut self) -> StepOutcome {
         if !self.state.is_leading() {
             return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        let is_rolling_over = self.state.serving() && self.state.broadcast().is_none();
+        if is_rolling_over && self.zab.declines_for_disk(self.me, self.state) {
+            return self.step_down(ElectionReason::DiskStalled);
         }
         if self.state.disk_health == DiskHealth::Stalled
             && let Some(broadcast) = self.state.broadcast()
