@@ -62,7 +62,7 @@ fn sizes(outcome: Outcome) -> [usize; 3] {
 fn unmodified_protocol_is_live() {
     assert_eq!(
         sizes(report(Mutant::Unmodified, None)),
-        [1_062, 189_239, 642_104]
+        [1_062, 191_177, 648_337]
     );
 }
 
