@@ -51,6 +51,9 @@ pub fn damage_copies(seed: u64, combination: u64) -> Result<bool, Failure> {
         world.sids().into_iter().for_each(|sid| world.start(sid));
         if lost.is_empty() {
             world.await_records(RECORDS);
+            // The repaired ensemble must also commit a write in its new epoch.
+            world.ask(0, create(format!("/{RECORDS}"), Vec::new()));
+            world.await_records(RECORDS + 1);
             world.examine_disks();
         } else {
             world.await_report(&zxids, &lost);
