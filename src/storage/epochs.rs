@@ -60,6 +60,12 @@ impl EpochFiles {
         })
     }
 
+    /// Returns whether neither file exists.
+    pub(crate) fn are_missing(&self) -> bool {
+        let files = [&self.accepted, &self.current];
+        files.iter().all(|it| matches!(it, EpochFile::Missing))
+    }
+
     /// Returns whether keepright was the last program that used the directory.
     pub(crate) fn are_from_keepright(&self) -> bool {
         let files = [&self.accepted, &self.current];

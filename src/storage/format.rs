@@ -56,6 +56,12 @@ pub trait Codec<P: Payload>: Clone + Send + 'static {
         None
     }
 
+    /// Returns whether only keepright can have written this history. A directory that has it, but
+    /// no metadata and no epoch files, has lost those files and is not an import.
+    fn implies_metadata(&self, _: &zab::History<P>) -> bool {
+        false
+    }
+
     /// Returns whether recovery applies all transactions in order to compare their digests.
     fn checks_digests(&self) -> bool {
         false

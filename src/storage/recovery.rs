@@ -188,7 +188,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     let mut warnings = Vec::new();
     let copies = Copies::read(layout)?;
     let epochs = EpochFiles::read(layout)?;
-    let known = copies.recovered(layout, &epochs, &mut warnings)?;
+    let mut known = copies.recovered(layout, &epochs, &mut warnings)?;
     let mut metadata = known.clone().unwrap_or_default();
     let mut bounds = metadata.log_bounds();
     if epochs.are_foreign(&metadata) {
@@ -227,6 +227,10 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         transactions: log.transactions,
     };
     warnings.extend(log.warnings);
+    if known.is_none() && epochs.are_missing() && codec.implies_metadata(&history) {
+        metadata = Metadata::lost(layout, &mut warnings);
+        known = Some(metadata.clone());
+    }
 
     let mut flaws = Vec::new();
     let mut end = log.end.max(history.last_zxid());

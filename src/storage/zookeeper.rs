@@ -9,7 +9,7 @@ use service::ZooKeeper;
 use service::sessions::secret::Secret;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
-use types::Zxid;
+use types::{Zxid, version::EnsembleVersion};
 use zab::{Entry, History, Snapshot};
 use znode::{Tree, Txn, TxnBody};
 
@@ -55,6 +55,10 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
 
     fn applier(&self) -> Option<Apply<ZooKeeper>> {
         Some(apply)
+    }
+
+    fn implies_metadata(&self, history: &History<ZooKeeper>) -> bool {
+        service::version::of_history(history) > EnsembleVersion::ZOOKEEPER
     }
 
     fn checks_digests(&self) -> bool {

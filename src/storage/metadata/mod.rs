@@ -80,6 +80,18 @@ impl Metadata {
         }
     }
 
+    /// Returns the metadata of a directory that has lost both copies, and adds a warning.
+    pub(crate) fn lost(layout: &Layout, warnings: &mut Vec<String>) -> Self {
+        let paths = layout.metadata();
+        warnings.push(format!(
+            "{} and {} are both missing or corrupt; this server may have lost promises, so its \
+             disk counts as wiped",
+            paths[0].display(),
+            paths[1].display()
+        ));
+        Self::wiped()
+    }
+
     /// Takes the disk state, the disk id and the lineage from `storage`.
     pub(crate) fn set_lineage<P: Payload>(&mut self, storage: &Storage<P>) {
         self.disk_state = storage.disk_state;
@@ -203,13 +215,7 @@ impl Copies {
                 return Ok(unversioned);
             }
         }
-        warnings.push(format!(
-            "{} and {} are both missing or corrupt; this server may have lost promises, so its \
-             disk counts as wiped",
-            paths[0].display(),
-            paths[1].display()
-        ));
-        Ok(Some(Metadata::wiped()))
+        Ok(Some(Metadata::lost(layout, warnings)))
     }
 }
 

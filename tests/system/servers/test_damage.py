@@ -131,6 +131,29 @@ def test_a_lost_block_and_a_lagging_server_wait_for_the_last_copy(servers):
     assert_all_show(servers, 60)
 
 
+def test_servers_without_metadata_and_epochs_do_not_start_a_new_ensemble(servers):
+    fill(servers, 40)
+    assert_all_show(servers, 40)
+    servers.stop(*servers.ids)
+    for sid in (1, 2):
+        log = files(servers, sid, "log")[0]
+        log.write_bytes(log.read_bytes().partition(value(25))[0])
+        for path in [*log.parent.glob("*meta"), *log.parent.glob("*Epoch")]:
+            path.unlink()
+    for sid in servers.ids:
+        servers.start(sid)
+    for sid in (1, 2):
+        eventually(lambda: "does not count" in disk(servers, sid), "the disk counts as wiped")
+    assert not any(map(servers.mode, servers.ids))
+    servers.stop(*servers.ids)
+    config = f"{servers.home(3)}/zoo.cfg"
+    assert tool(servers, "force-new-cluster", "--config", config, "--yes")[0] == 0
+    for sid in (1, 2):
+        assert tool(servers, "reset-data", servers.home(sid))[0] == 0
+    servers.start_all()
+    assert_all_show(servers, 40)
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
     servers = Ensemble(keepright, count)
