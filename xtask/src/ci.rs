@@ -141,7 +141,7 @@ fn searches(sh: &Shell, options: &Options) -> Result<()> {
             "diff --ignore-matching-lines=^# spec/checked.txt {record}"
         ),
         cmd!(sh, "nice -n 19 {check} simulate --runs 1000"),
-cmd!(sh, "nice -n 19 {check} simulate --mixed --runs 128"),
+        cmd!(sh, "nice -n 19 {check} simulate --mixed --runs 128"),
         // The quick suite has fewer searches, so it can lack a witness that the full suite has.
         cmd!(sh, "nice -n 19 {check}"),
     ];

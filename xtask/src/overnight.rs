@@ -21,8 +21,10 @@ const STEPS: &[Step] = &[
     Step::new("mutants", |sh, options| check(sh, options, "mutants")),
     Step::new("liveness", |sh, options| check(sh, options, "live")),
     Step::new("walks", |sh, options| check(sh, options, "simulate")),
-    Step::new("mixed", |sh, options| Ok(checker(sh, options).args(["simulate", "--mixed"]).run()?)),
-Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
+    Step::new("mixed", |sh, options| {
+        Ok(checker(sh, options).args(["simulate", "--mixed"]).run()?)
+    }),
+    Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
     Step::new("damage", |sh, options| {
         simulate(sh, "--seed 1 --damaged-copies")?;
         pytest(sh, options, "servers/test_damage.py --rounds=200")
