@@ -58,18 +58,18 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} takes {{ $value | humanize }} ms for each flush, which delays every write"
           runbook_url: docs/src/operators/alerts.md#keeprightslowdisk
-      - alert: KeeprightDataDamaged
-        expr: scrub_damage == 1
+      - alert: KeeprightDataCorrupt
+        expr: scrub_corruption == 1
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has damaged data that it cannot repair"
-          runbook_url: docs/src/operators/alerts.md#keeprightdatadamaged
+          summary: "{{ $labels.instance }} has corrupt data that it cannot repair"
+          runbook_url: docs/src/operators/alerts.md#keeprightdatacorrupt
       - alert: KeeprightDataRepaired
         expr: increase(scrub_repair_count[1h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has repaired a damaged file"
+          summary: "{{ $labels.instance }} has repaired a corrupt file"
           runbook_url: docs/src/operators/alerts.md#keeprightdatarepaired
       - alert: KeeprightSnapshotsFail
         expr: increase(snapshot_error_count[1h]) > 0

@@ -106,7 +106,7 @@ tests:
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 3900000000x400}
       - {series: 'snapshot_error_count{job="keepright", instance="a"}', values: 0 1x400}
       - {series: 'scrub_repair_count{job="keepright", instance="a"}', values: 0 1x400}
-      - {series: 'scrub_damage{job="keepright", instance="a"}', values: 1x400}
+      - {series: 'scrub_corruption{job="keepright", instance="a"}', values: 1x400}
     alert_rule_test:
       - alertname: KeeprightDigestDiffers
         eval_time: 45s
@@ -157,19 +157,19 @@ tests:
             exp_annotations:
               summary: "a has numbered 3.9G transactions in this epoch, so a new epoch will start soon"
               runbook_url: docs/src/operators/alerts.md#keeprightepochends
-      - alertname: KeeprightDataDamaged
+      - alertname: KeeprightDataCorrupt
         eval_time: 11m
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: critical}
             exp_annotations:
-              summary: a has damaged data that it cannot repair
-              runbook_url: docs/src/operators/alerts.md#keeprightdatadamaged
+              summary: a has corrupt data that it cannot repair
+              runbook_url: docs/src/operators/alerts.md#keeprightdatacorrupt
       - alertname: KeeprightDataRepaired
         eval_time: 5m
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, severity: warning}
             exp_annotations:
-              summary: a has repaired a damaged file
+              summary: a has repaired a corrupt file
               runbook_url: docs/src/operators/alerts.md#keeprightdatarepaired
       - alertname: KeeprightSnapshotsFail
         eval_time: 5m

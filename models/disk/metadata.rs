@@ -28,7 +28,7 @@ pub(crate) fn seal(fields: &str) -> Vec<u8> {
     format!("{:08x}{text}", crc32fast::hash(text.as_bytes())).into()
 }
 
-/// Returns the lines of a copy, or `None` if it is missing or damaged.
+/// Returns the lines of a copy, or `None` if it is missing or corrupt.
 pub(crate) fn fields(copy: Option<Vec<u8>>) -> Option<String> {
     let text = String::from_utf8(copy?).ok()?;
     let text = text.trim_end_matches('\0');

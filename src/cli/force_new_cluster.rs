@@ -99,10 +99,10 @@ fn describe(config: &Config, forced: &ForcedEnsemble) {
         summary.last.0,
         forced.old().current_epoch
     );
-    if let Some(damage) = &forced.old().damage {
-        let intact: usize = damage.runs.iter().map(|run| run.entries.len()).sum();
+    if let Some(corruption) = &forced.old().corruption {
+        let intact: usize = corruption.runs.iter().map(|run| run.entries.len()).sum();
         outln!(
-            "Its files are damaged, and lack zxid {}. The {intact} intact transactions after the \
+            "Its files are corrupt, and lack zxid {}. The {intact} intact transactions after the \
              first gap are discarded too. If other servers may have a copy, start them instead.",
             Vec::from_iter(forced.old().gaps().iter().map(ToString::to_string)).join(", ")
         );

@@ -139,7 +139,7 @@ fn add_storage(out: &mut Metrics, status: &Status) {
         out.counter("scrub_pass_count", scrub.passes);
         out.counter("scrub_bytes", scrub.bytes);
         out.counter("scrub_repair_count", scrub.repairs);
-        out.gauge("scrub_damage", scrub.damage.is_some());
+        out.gauge("scrub_corruption", scrub.corruption.is_some());
     }
     let loading = status.start.loading;
     // ZooKeeper reports each measurement of the startup as a summary of one sample.

@@ -166,7 +166,7 @@ impl ClientPort {
             max_latency_ms: Some(stats.latency.max),
             note: note
                 .map(str::to_owned)
-                .or_else(|| Some(format!("disk: {}", status.damage()?))),
+                .or_else(|| Some(format!("disk: {}", status.corruption()?))),
             repairs: status.repairs(),
             links: links(&status.peers).collect(),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),

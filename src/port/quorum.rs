@@ -78,13 +78,13 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         let lost = Gap::list(&quorum.lost);
         line(
             "Disk",
-            &format!("damaged; no server has an intact copy of zxid {lost}"),
+            &format!("corrupt; no server has an intact copy of zxid {lost}"),
         );
     } else if !quorum.missing.is_empty() {
         let missing = Gap::list(&quorum.missing);
         line(
             "Disk",
-            &format!("damaged; waits for a copy of zxid {missing}"),
+            &format!("corrupt; waits for a copy of zxid {missing}"),
         );
     }
     if quorum.disk_health == DiskHealth::Stalled {

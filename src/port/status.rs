@@ -68,10 +68,10 @@ impl Status {
         Some(self.protocol.serving_since?.elapsed().as_millis() as i64)
     }
 
-    /// Describes the damage that the scrubber has not repaired yet.
-    pub(super) fn damage(&self) -> Option<String> {
-        let problem = self.scrub.as_ref()?.damage.as_ref()?;
-        Some(format!("damaged and not repaired yet; {problem}"))
+    /// Describes the corruption that the scrubber has not repaired yet.
+    pub(super) fn corruption(&self) -> Option<String> {
+        let problem = self.scrub.as_ref()?.corruption.as_ref()?;
+        Some(format!("corrupt and not repaired yet; {problem}"))
     }
 
     /// Describes the repairs of the scrubber, if there were any.
@@ -86,11 +86,11 @@ impl Status {
 
     /// Returns the lines of `quor` that show the scrubber's findings.
     pub(super) fn scrub_lines(&self) -> String {
-        let damage = self.damage().map(|text| format!("Disk: {text}\n"));
+        let corruption = self.corruption().map(|text| format!("Disk: {text}\n"));
         let repairs = self
             .repairs()
             .map(|text| format!("Repaired files: {text}\n"));
-        damage.into_iter().chain(repairs).collect()
+        corruption.into_iter().chain(repairs).collect()
     }
 
     /// Returns the leader, if this server knows one.

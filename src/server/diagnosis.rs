@@ -155,7 +155,7 @@ impl Obstacle {
     /// Returns the first cause that applies. Any sign that the ensemble lives elsewhere comes first,
     /// because `force-new-cluster` would then be harmful advice.
     fn find<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>, links: &Links) -> Self {
-        Self::of_damage(me, zab, state)
+        Self::of_corruption(me, zab, state)
             .or_else(|| Self::of_this_server(state, links))
             .or_else(|| Self::of_existing_leader(me, zab, state, links))
             .or_else(|| Self::of_membership(me, zab, state))
@@ -169,7 +169,7 @@ impl Obstacle {
             })
     }
 
-    fn of_damage<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>) -> Option<Self> {
+    fn of_corruption<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>) -> Option<Self> {
         let gaps = Some(state.repair()?.gaps()).filter(|gaps| !gaps.is_empty())?;
         Some(match zab.lost(me, state) {
             Some(lost) => Self::new(
@@ -177,16 +177,16 @@ impl Obstacle {
                     "transactions are lost: no server has an intact copy of zxid {}",
                     Gap::list(&lost)
                 ),
-                "restore a damaged file from a backup; or, to accept the loss, stop all servers \
+                "restore a corrupt file from a backup; or, to accept the loss, stop all servers \
                  and run `keepright force-new-cluster --config zoo.cfg` on the one whose first \
                  missing zxid in `keepright fsck` is the highest",
             ),
             None => Self::new(
                 format!(
-                    "the history of this server is damaged, and lacks zxid {}",
+                    "the history of this server is corrupt, and lacks zxid {}",
                     Gap::list(&gaps)
                 ),
-                "start all other servers, even damaged ones, and do not remove any of their files",
+                "start all other servers, even corrupt ones, and do not remove any of their files",
             ),
         })
     }
@@ -325,11 +325,11 @@ impl Obstacle {
         if !config.is_quorum(&usable) {
             return Some(Self::diverged(&diverged));
         }
-        let damaged = state.damaged_peers().intersection(&usable);
-        usable = usable.difference(&damaged);
+        let corrupt = state.corrupt_peers().intersection(&usable);
+        usable = usable.difference(&corrupt);
         if !config.is_quorum(&usable) {
             return Some(Self::new(
-                format!("the histories of servers {} are damaged", list(&damaged)),
+                format!("the histories of servers {} are corrupt", list(&corrupt)),
                 "start all other servers; `keepright status` shows the missing transactions",
             ));
         }

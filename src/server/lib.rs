@@ -26,6 +26,6 @@ pub mod version;
 mod zookeeper;
 
 pub use process::{RunError, run};
-pub use recovery::on_damage;
+pub use recovery::on_corruption;
 pub use zookeeper::Action;
 pub use zookeeper::secure::try_handshake;

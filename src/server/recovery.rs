@@ -11,7 +11,9 @@ use service::ZooKeeper;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
-use storage::{ExaminedDir, Layout, LoadStats, LogWriter, OnDamage, StorageError, ZooKeeperCodec};
+use storage::{
+    ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
+};
 use tokio::sync::mpsc::UnboundedSender;
 use zab::{DiskState, History, Snapshot, Storage};
 use znode::Tree;
@@ -68,15 +70,15 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
 
 /// Returns whether a server with this configuration can fetch missing transactions from its peers.
 /// ZooKeeper servers do not respond to such requests.
-pub fn on_damage(config: &Config) -> OnDamage {
+pub fn on_corruption(config: &Config) -> OnCorruption {
     let has_peers = config
         .members
         .as_ref()
         .is_some_and(|it| it.servers().len() > 1 || config.service.reconfig);
     if has_peers && !config.service.is_migrating {
-        OnDamage::Repair
+        OnCorruption::Repair
     } else {
-        OnDamage::Fail
+        OnCorruption::Fail
     }
 }
 
@@ -86,11 +88,11 @@ impl Examined {
         drop(self.history);
         let begin = Instant::now();
         let (mut dir, reading) = match self.source {
-            Source::Directory(dir, reading) => (dir.open_with(on_damage(config))?, reading),
+            Source::Directory(dir, reading) => (dir.open_with(on_corruption(config))?, reading),
             Source::Memory(memory) => return Ok(memory.recover(config)),
         };
         let opened = reading + begin.elapsed();
-        if let (Some(files), None) = (&self.files, &dir.storage().damage) {
+        if let (Some(files), None) = (&self.files, &dir.storage().corruption) {
             files.write_record(&dir.storage().history);
         }
         for note in dir.warnings() {

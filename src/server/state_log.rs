@@ -26,7 +26,7 @@ pub struct StateLogger {
     mismatch: Option<Mismatch>,
     read_only: bool,
     disk_is_stalled: bool,
-    is_damaged: bool,
+    is_corrupt: bool,
 }
 
 /// The part of the protocol state whose changes are logged.
@@ -190,12 +190,12 @@ impl StateLogger {
     fn log_repair(&mut self, state: &State) {
         let repair = state.zab().repair();
         match (
-            std::mem::replace(&mut self.is_damaged, repair.is_some()),
+            std::mem::replace(&mut self.is_corrupt, repair.is_some()),
             repair,
         ) {
             (false, Some(repair)) => tracing::warn!(
                 missing = Gap::list(&repair.gaps()),
-                "history is damaged; fetching the missing transactions from peers"
+                "history is corrupt; fetching the missing transactions from peers"
             ),
             (true, None) => tracing::info!(
                 hint = "check the disk of this server",

@@ -38,7 +38,7 @@ pub struct QuorumStatus {
     pub diverged: VecMap<ServerId, Divergence>,
     /// Whether this server's disk is intact. If not, the server does not count toward a quorum yet.
     pub disk_state: DiskState,
-    /// The transactions that this server must fetch from its peers, because its files are damaged.
+    /// The transactions that this server must fetch from its peers, because its files are corrupt.
     pub missing: Vec<Gap>,
     /// The missing transactions of which no server has a copy.
     pub lost: Vec<Gap>,

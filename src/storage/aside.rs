@@ -1,4 +1,4 @@
-//! Keeps damaged files for an investigation, under names that no server reads.
+//! Keeps corrupt files for an investigation, under names that no server reads.
 //!
 //! Spec: `spec/server/server.md`, R8.
 
@@ -8,10 +8,10 @@ use crate::files;
 use crate::layout::file_name;
 use std::path::{Path, PathBuf};
 
-/// The number of damaged files that a directory keeps, so that a failing disk does not fill up.
+/// The number of corrupt files that a directory keeps, so that a failing disk does not fill up.
 const MAX_KEPT_FILES: usize = 8;
 
-/// Renames a file to `damaged.N.NAME`, and removes the oldest such files beyond the limit. All data
+/// Renames a file to `corrupt.N.NAME`, and removes the oldest such files beyond the limit. All data
 /// that the server needs from the file must be durable elsewhere.
 pub(crate) fn set_aside(disk: &Disk, path: &Path) -> Result<(), StorageError> {
     keep(disk, path, &|aside| disk.rename(path, aside))
@@ -22,7 +22,7 @@ pub(crate) fn set_aside(disk: &Disk, path: &Path) -> Result<(), StorageError> {
 pub(crate) fn copy_aside(disk: &Disk, path: &Path) {
     let copy = |aside: &Path| {
         // Recovery removes a file with this name.
-        let staged = path.with_file_name("keepright.damaged.tmp");
+        let staged = path.with_file_name("keepright.corrupt.tmp");
         disk.write_file(&staged, |file| {
             std::io::copy(&mut files::reader(path)?, file).map(drop)
         })?;
@@ -31,7 +31,7 @@ pub(crate) fn copy_aside(disk: &Disk, path: &Path) {
     if files::exists(path)
         && let Err(error) = keep(disk, path, &copy)
     {
-        tracing::warn!(%error, "cannot keep a copy of a damaged file");
+        tracing::warn!(%error, "cannot keep a copy of a corrupt file");
     }
 }
 
@@ -44,9 +44,9 @@ fn keep(
     disk.check_pinned(path)?;
     let kept = list(path.parent().unwrap_or(path))?;
     let number = kept.last().map_or(0, |(number, _)| u64::from(*number)) + 1;
-    let aside = path.with_file_name(format!("damaged.{number}.{}", file_name(path)));
+    let aside = path.with_file_name(format!("corrupt.{number}.{}", file_name(path)));
     store(&aside)?;
-    tracing::warn!(path = %aside.display(), "kept damaged file aside");
+    tracing::warn!(path = %aside.display(), "kept corrupt file aside");
     let mut oldest = kept.iter().rev().skip(MAX_KEPT_FILES - 1);
     oldest.try_for_each(|(_, path)| disk.remove(path))
 }
@@ -55,7 +55,7 @@ fn keep(
 fn list(dir: &Path) -> Result<Vec<(u32, PathBuf)>, StorageError> {
     let with_number = |path: PathBuf| {
         let name = file_name(&path);
-        let (number, _) = name.strip_prefix("damaged.")?.split_once('.')?;
+        let (number, _) = name.strip_prefix("corrupt.")?.split_once('.')?;
         Some((number.parse().ok()?, path))
     };
     let mut kept = Vec::from_iter(files::list(dir)?.into_iter().filter_map(with_number));

@@ -52,7 +52,7 @@ pub(crate) fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageErro
 /// is empty, which is never a valid content.
 pub(crate) fn read_redundant(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     match read_if_exists(path) {
-        Err(error) if error.is_damage() => Ok(Some(Vec::new())),
+        Err(error) if error.is_corruption() => Ok(Some(Vec::new())),
         result => result,
     }
 }

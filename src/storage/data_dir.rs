@@ -5,7 +5,7 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::metadata::{Metadata, MetadataFile};
-use crate::recovery::{self, LoadStats, OnDamage, Recovered};
+use crate::recovery::{self, LoadStats, OnCorruption, Recovered};
 use crate::store::Store;
 use crate::{files, pairing, purge};
 use std::fs::{self, File};
@@ -37,7 +37,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     }
 
     pub(crate) fn open_on(layout: Layout, codec: C, disk: Disk) -> Result<Self, StorageError> {
-        Self::open_with(layout, codec, disk, None, OnDamage::Fail)
+        Self::open_with(layout, codec, disk, None, OnCorruption::Fail)
     }
 
     /// Opens the directories. `examined` is their content, if it has already been read.
@@ -46,7 +46,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         codec: C,
         mut disk: Disk,
         examined: Option<Recovered<P>>,
-        on_damage: OnDamage,
+        on_corruption: OnCorruption,
     ) -> Result<Self, StorageError> {
         for dir in layout.dirs() {
             disk.create_dir(&dir)?;
@@ -55,7 +55,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         disk.pin_dirs(&layout.dirs())?;
         let recover = |examined| {
             pairing::examine(&layout)?;
-            recovery::recover(&layout, &codec, &disk, examined, on_damage)
+            recovery::recover(&layout, &codec, &disk, examined, on_corruption)
         };
         let (recovered, metadata) = match recover(examined) {
             Err(error) if error.is_disk_full() => {
@@ -69,11 +69,11 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
             purge::free_space(&layout, &codec, &disk);
         }
         let snapshot = recovered.storage.history.snapshot();
-        let is_rebuilt = snapshot.zxid > recovered.base && recovered.storage.damage.is_none();
+        let is_rebuilt = snapshot.zxid > recovered.base && recovered.storage.corruption.is_none();
         let rebuilt = is_rebuilt.then(|| snapshot.clone());
-        let damaged = recovered.corrupt_files();
+        let corrupt = recovered.corrupt_files();
         let mut store = Store::new(layout, codec, disk, recovered.storage, metadata);
-        store.damaged = damaged;
+        store.corrupt = corrupt;
         Ok(Self {
             rebuilt,
             store,
@@ -187,7 +187,7 @@ impl Layout {
                     || entry
                         .file_name()
                         .as_encoded_bytes()
-                        .starts_with(b"damaged.");
+                        .starts_with(b"corrupt.");
                 if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
                     let copied = fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all());
                     copied.map_err(StorageError::io("copy", &from))?;

@@ -70,7 +70,7 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
             match dump_log(file, bounds.of_log(&logs, index), selection, &mut show) {
                 // A running server may purge old logs during the dump.
                 Err(DumpError::Storage(_)) if !file.exists() => {}
-                Err(DumpError::Storage(error)) if error.is_damage() => {
+                Err(DumpError::Storage(error)) if error.is_corruption() => {
                     unreadable.get_or_insert(error);
                 }
                 shown => shown?,

@@ -22,7 +22,7 @@ pub(crate) enum EpochFile {
     /// An epoch that another program has written.
     Plain(Epoch),
     /// Any other text.
-    Damaged(String),
+    Corrupt(String),
 }
 
 impl EpochFile {
@@ -35,13 +35,13 @@ impl EpochFile {
             LineFile::Plain(line) => line.parse().ok().map(Epoch).map(Self::Plain),
             LineFile::Corrupt => None,
         };
-        Ok(parsed.unwrap_or_else(|| Self::Damaged(String::from_utf8_lossy(&bytes).trim().into())))
+        Ok(parsed.unwrap_or_else(|| Self::Corrupt(String::from_utf8_lossy(&bytes).trim().into())))
     }
 
     pub(crate) fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Checksummed(epoch) | Self::Plain(epoch) => Some(*epoch),
-            Self::Missing | Self::Damaged(_) => None,
+            Self::Missing | Self::Corrupt(_) => None,
         }
     }
 }
@@ -99,14 +99,14 @@ impl EpochFiles {
             (layout.accepted_epoch(), &self.accepted),
         ] {
             match (content, metadata) {
-                (EpochFile::Damaged(text), None) => {
+                (EpochFile::Corrupt(text), None) => {
                     return Err(StorageError::Epoch {
                         file,
                         text: text.clone(),
                         problem: "is not an epoch".to_owned(),
                     });
                 }
-                (EpochFile::Damaged(_), Some(_)) => warnings.push(format!(
+                (EpochFile::Corrupt(_), Some(_)) => warnings.push(format!(
                     "{} is corrupt; restoring it from the metadata",
                     file.display()
                 )),
@@ -133,7 +133,7 @@ impl EpochFiles {
     /// Returns the current epoch of a directory that has metadata.
     fn current(&self, metadata: &Metadata, last: Epoch) -> Epoch {
         let found = match self.current {
-            // The file may belong to an unfinished update, whose lineage was in a damaged copy.
+            // The file may belong to an unfinished update, whose lineage was in a corrupt copy.
             EpochFile::Checksummed(epoch) if last < epoch && epoch <= metadata.accepted => Epoch(0),
             // After the loss of the metadata, nothing proves that the history is complete.
             EpochFile::Checksummed(_) if metadata.disk_state == DiskState::Wiped => Epoch(0),

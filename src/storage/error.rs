@@ -56,7 +56,7 @@ pub enum StorageError {
         data_dir: PathBuf,
         /// The missing transactions.
         gaps: Vec<Gap>,
-        /// The damage that recovery has found.
+        /// The corruption that recovery has found.
         causes: Vec<Flaw>,
     },
     /// The snapshot of an unfinished replacement is unreadable.
@@ -215,16 +215,16 @@ pub enum StorageError {
     },
 }
 
-/// A sign of damage in a data directory.
+/// A sign of corruption in a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flaw {
-    /// The file that shows the damage.
+    /// The file that shows the corruption.
     pub file: PathBuf,
-    /// Whether that file is damaged itself. Otherwise it proves the loss of other data.
+    /// Whether that file is corrupt itself. Otherwise it proves the loss of other data.
     pub is_corrupt: bool,
     /// The offset of the first invalid byte, if it is known.
     pub offset: Option<u64>,
-    /// A description of the damage.
+    /// A description of the corruption.
     pub problem: String,
 }
 
@@ -288,7 +288,7 @@ impl StorageError {
 
     /// Returns whether the content of a file is corrupt or unreadable. Other errors, such as a lack
     /// of permissions or descriptors, prove nothing about the file.
-    pub(crate) fn is_damage(&self) -> bool {
+    pub(crate) fn is_corruption(&self) -> bool {
         match self {
             Self::Io { source, .. } => crate::files::is_media_error(source),
             other => matches!(other, Self::Corrupt { .. } | Self::Unreadable { .. }),

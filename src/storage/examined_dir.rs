@@ -11,7 +11,7 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
-use crate::recovery::{OnDamage, Recovered, examine};
+use crate::recovery::{OnCorruption, Recovered, examine};
 use crate::{files, pairing, snapshots};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -79,14 +79,14 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// # Errors
     /// Fails if another process has used them since they were read, and like [`DataDir::open`].
     pub fn open(self) -> Result<DataDir<P, C>, StorageError> {
-        self.open_with(OnDamage::Fail)
+        self.open_with(OnCorruption::Fail)
     }
 
-    /// Like [`Self::open`], but `on_damage` decides whether transactions may be missing.
+    /// Like [`Self::open`], but `on_corruption` decides whether transactions may be missing.
     ///
     /// # Errors
     /// Fails like [`Self::open`].
-    pub fn open_with(self, on_damage: OnDamage) -> Result<DataDir<P, C>, StorageError> {
+    pub fn open_with(self, on_corruption: OnCorruption) -> Result<DataDir<P, C>, StorageError> {
         drop(self.history);
         self.layout.ensure_unused()?;
         // A server may have written and stopped in the meantime. The repairs would undo its writes.
@@ -99,7 +99,7 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
             self.codec,
             Disk::default(),
             self.content,
-            on_damage,
+            on_corruption,
         )
     }
 }

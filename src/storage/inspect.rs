@@ -206,7 +206,7 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
                 FileState::Repairable("is missing; the server restores it".to_owned())
             }
             CopyState::Missing => continue,
-            CopyState::Damaged => corrupt(None, "its checksum does not match", hint),
+            CopyState::Corrupt => corrupt(None, "its checksum does not match", hint),
         };
         found(file, state, None);
     }
@@ -218,7 +218,7 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
             Ok(EpochFile::Missing) => {
                 FileState::Repairable("is missing; the server restores it".to_owned())
             }
-            Ok(EpochFile::Damaged(_)) => corrupt(
+            Ok(EpochFile::Corrupt(_)) => corrupt(
                 None,
                 "it is not an epoch, or its checksum does not match",
                 hint,

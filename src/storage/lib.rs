@@ -82,7 +82,7 @@ pub use examined_dir::ExaminedDir;
 pub use format::{Apply, Codec, Mismatch};
 pub use layout::Layout;
 pub use other_processes::ZooKeeperProcess;
-pub use recovery::{LoadStats, OnDamage};
+pub use recovery::{LoadStats, OnCorruption};
 pub use save::{Save, Saves};
 pub use scrub::{CurrentTree, ScrubReport};
 pub use types::storage::{Compression, Purge};

@@ -19,7 +19,7 @@ use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::examined_dir::ExaminedDir;
 use crate::layout::Layout;
-use crate::recovery::OnDamage;
+use crate::recovery::OnCorruption;
 use crate::zookeeper::{ZooKeeperCodec, replay};
 use service::ZooKeeper;
 use service::sessions::secret;
@@ -212,7 +212,7 @@ impl ForcedEnsemble {
             return Err(BackupError::NoData(layout.data_dir));
         }
         Self::of(
-            ExaminedDir::read(layout, codec)?.open_with(OnDamage::Repair)?,
+            ExaminedDir::read(layout, codec)?.open_with(OnCorruption::Repair)?,
             me,
             epoch,
         )
@@ -225,7 +225,7 @@ impl ForcedEnsemble {
     ) -> Result<Self, BackupError> {
         let old = dir.storage();
         let data_dir = &dir.store.layout.data_dir;
-        if is_empty(&old.history) && old.damage.is_none() {
+        if is_empty(&old.history) && old.corruption.is_none() {
             return Err(BackupError::NoData(data_dir.clone()));
         }
         let failed = |error: getrandom::Error| {

@@ -26,14 +26,14 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use types::{Epoch, Zxid};
-use zab::{Damage, DiskState, Lineage, Payload, Snapshot, Storage};
+use zab::{Corruption, DiskState, Lineage, Payload, Snapshot, Storage};
 
 /// The response to a history that lacks transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnDamage {
+pub enum OnCorruption {
     /// Opening fails with [`StorageError::Incomplete`], and changes nothing.
     Fail,
-    /// The recovered storage has [`Damage`]. The first save must have a complete history.
+    /// The recovered storage has [`Corruption`]. The first save must have a complete history.
     Repair,
 }
 
@@ -57,13 +57,13 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     codec: &C,
     disk: &Disk,
     examined: Option<Recovered<P>>,
-    on_damage: OnDamage,
+    on_corruption: OnCorruption,
 ) -> Result<(Recovered<P>, MetadataFile), StorageError> {
     for dir in layout.dirs() {
         disk.sync_dir(&dir)?;
     }
     let mut found = examined.map_or_else(|| examine(layout, codec), Ok)?;
-    found.check(layout, on_damage)?;
+    found.check(layout, on_corruption)?;
     let file = MetadataFile::open(layout, disk, &found.copies)?;
     finish_replacement(layout, disk, &found.metadata)?;
     for path in temporary_files(layout)? {
@@ -92,8 +92,8 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     };
     next.set_lineage(storage);
     next.end_replacement();
-    // Until a repair is durable, the next start must find the same damage.
-    if storage.damage.is_none() {
+    // Until a repair is durable, the next start must find the same corruption.
+    if storage.corruption.is_none() {
         next.snapshot = storage.history.snapshot().zxid;
         next.is_open = true;
         next.set_end(layout, storage.history.last_zxid())?;
@@ -126,7 +126,7 @@ pub(crate) struct Recovered<P: Payload> {
     /// recovery has rebuilt it from the log.
     pub(crate) base: Zxid,
     pub(crate) repairs: Vec<Repair>,
-    /// The damage that was found, even if no transaction is missing because of it.
+    /// The corruption that was found, even if no transaction is missing because of it.
     pub(crate) flaws: Vec<Flaw>,
     pub(crate) warnings: Vec<String>,
     pub(crate) loading: LoadStats,
@@ -135,9 +135,13 @@ pub(crate) struct Recovered<P: Payload> {
 }
 
 impl<P: Payload> Recovered<P> {
-    /// Fails if transactions are missing and `on_damage` does not allow that.
-    pub(crate) fn check(&self, layout: &Layout, on_damage: OnDamage) -> Result<(), StorageError> {
-        if self.storage.damage.is_none() || on_damage == OnDamage::Repair {
+    /// Fails if transactions are missing and `on_corruption` does not allow that.
+    pub(crate) fn check(
+        &self,
+        layout: &Layout,
+        on_corruption: OnCorruption,
+    ) -> Result<(), StorageError> {
+        if self.storage.corruption.is_none() || on_corruption == OnCorruption::Repair {
             return Ok(());
         }
         Err(StorageError::Incomplete {
@@ -175,12 +179,12 @@ pub(crate) fn examine_complete<P: Payload, C: Codec<P>>(
     codec: &C,
 ) -> Result<Recovered<P>, StorageError> {
     let found = examine(layout, codec)?;
-    found.check(layout, OnDamage::Fail)?;
+    found.check(layout, OnCorruption::Fail)?;
     Ok(found)
 }
 
 /// Reads a directory without changing it. A pending replacement counts as completed. If
-/// transactions are missing, the storage in the result has [`Damage`].
+/// transactions are missing, the storage in the result has [`Corruption`].
 pub(crate) fn examine<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
@@ -253,7 +257,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         disk_state: metadata.disk_state,
         disk_id: metadata.disk_id,
         incarnation: 0,
-        damage: None,
+        corruption: None,
     };
     if let Some(record) = storage.incomplete_epoch().filter(|it| end < it.after) {
         end = record.after;
@@ -263,7 +267,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         );
         flaws.push(Flaw::gap(&layout.metadata()[1], problem));
     }
-    storage.set_damage(Damage {
+    storage.set_corruption(Corruption {
         runs: log.runs,
         end,
     });
@@ -284,7 +288,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     found
         .warnings
         .extend(found.flaws.iter().map(Flaw::to_string));
-    if found.storage.damage.is_some() {
+    if found.storage.corruption.is_some() {
         if log.has_corrupt_end && bounds.durable == Zxid::ZERO {
             // Nothing shows how many transactions this server has acknowledged.
             found.storage.disk_state = DiskState::Wiped;

@@ -76,7 +76,7 @@ pub(crate) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>
 /// Stages the transactions after the snapshot of a repaired history. Returns the future name of
 /// their log, which is empty if there are none.
 ///
-/// The transactions come from several damaged files, so this fails unless their digests match.
+/// The transactions come from several corrupt files, so this fails unless their digests match.
 pub(crate) fn stage_log<P: Payload>(
     layout: &Layout,
     codec: &impl Codec<P>,
@@ -131,7 +131,7 @@ pub(crate) fn finish_replacement(
     };
     let snapshot = replacement.snapshot;
     let log = replacement.log.map(|first| layout.log(first));
-    let is_damaged = |path: &Path| metadata.damaged.contains(&file_name(path));
+    let is_corrupt = |path: &Path| metadata.corrupt.contains(&file_name(path));
     let moves = [
         (layout.incoming(), Some(&snapshot)),
         (layout.incoming_log(), log.as_ref()),
@@ -139,7 +139,7 @@ pub(crate) fn finish_replacement(
     for (staged, target) in moves {
         // A file with the final name belongs to the old history as long as the staged one exists.
         if let Some(target) = target.filter(|_| files::exists(&staged)) {
-            if is_damaged(target) && files::exists(target) {
+            if is_corrupt(target) && files::exists(target) {
                 set_aside(disk, target)?;
             }
             disk.rename(&staged, target)?;
@@ -155,7 +155,7 @@ pub(crate) fn finish_replacement(
         if path == snapshot || Some(&path) == log.as_ref() {
             continue;
         }
-        if is_damaged(&path) {
+        if is_corrupt(&path) {
             set_aside(disk, &path)?;
         } else {
             disk.remove(&path)?;

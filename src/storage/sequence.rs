@@ -70,7 +70,7 @@ pub(crate) struct Sequence<'a, P: Payload> {
 impl<'a, P: Payload> Sequence<'a, P> {
     /// Reads the logs that follow `snapshot`.
     ///
-    /// Fails if valid records contradict each other, which no damage to a disk explains.
+    /// Fails if valid records contradict each other, which no corruption of a disk explains.
     pub(crate) fn read(
         codec: &impl Codec<P>,
         snapshot: Option<Snapshot<P::Snapshot>>,

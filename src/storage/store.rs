@@ -22,7 +22,7 @@
 //!    records the completion. Recovery first completes a recorded replacement, so no old log tail
 //!    survives.
 //!
-//! The first save after recovery has found damage is also such a [replacement](crate::replacement).
+//! The first save after recovery has found corruption is also such a [replacement](crate::replacement).
 //!
 //! Steps 4 and 5 of a save share one update of the metadata if no transaction lies between them.
 //!
@@ -62,7 +62,7 @@ pub(crate) struct Store<P: Payload, C> {
     /// The value of [`LogWriter::set_committed`](crate::LogWriter::set_committed).
     pub(crate) committed: Arc<AtomicU64>,
     /// The names of the corrupt files that recovery has found. A repair keeps them aside.
-    pub(crate) damaged: Vec<String>,
+    pub(crate) corrupt: Vec<String>,
     /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
@@ -100,7 +100,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             metadata,
             end,
             saved,
-            damaged: Vec::new(),
+            corrupt: Vec::new(),
             committed: Arc::default(),
             log: None,
             buffer: Vec::new(),
@@ -153,7 +153,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                 }
                 Save::Whole(storage) => {
                     let change = diff(&self.saved.history, &storage.history);
-                    if !matches!(change, LogChange::Append(_)) || self.saved.damage.is_some() {
+                    if !matches!(change, LogChange::Append(_)) || self.saved.corruption.is_some() {
                         wait_for_snapshots();
                     }
                     self.apply(*storage)?;
@@ -207,8 +207,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Applies a full save. It is durable after the next [`Self::flush`].
     pub(crate) fn apply(&mut self, next: Storage<P>) -> Result<(), StorageError> {
-        assert!(next.damage.is_none(), "a save must have a complete history");
-        if self.saved.damage.is_some() {
+        assert!(
+            next.corruption.is_none(),
+            "a save must have a complete history"
+        );
+        if self.saved.corruption.is_some() {
             return self.repair(next);
         }
         self.record(&|metadata| metadata.accepted = next.accepted_epoch)?;
@@ -301,11 +304,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Records a clean shutdown.
     pub(crate) fn finish(&mut self) -> Result<(), StorageError> {
-        // Recovery has not removed the interrupted writes from a damaged log.
-        let is_damaged = self.saved.damage.is_some();
+        // Recovery has not removed the interrupted writes from a corrupt log.
+        let is_corrupt = self.saved.corruption.is_some();
         let committed = self.known_committed();
         self.record(&|metadata| {
-            metadata.is_open &= is_damaged;
+            metadata.is_open &= is_corrupt;
             metadata.committed = committed;
         })
     }
@@ -388,13 +391,13 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Replaces a damaged state with `next` in one atomic step.
+    /// Replaces a corrupt state with `next` in one atomic step.
     fn repair(&mut self, next: Storage<P>) -> Result<(), StorageError> {
         let snapshot = next.history.snapshot();
-        let damaged = std::mem::take(&mut self.damaged);
+        let corrupt = std::mem::take(&mut self.corrupt);
         // An intact snapshot is reused, so that most repairs need space only for a log.
         let path = self.layout.snapshot(snapshot.zxid);
-        if damaged.contains(&file_name(&path))
+        if corrupt.contains(&file_name(&path))
             || snapshots::verify(&self.codec, snapshot.zxid, &path).is_err()
         {
             self.stage_snapshot(snapshot)?;
@@ -404,7 +407,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             metadata.accepted = next.accepted_epoch;
             metadata.current = next.current_epoch;
             metadata.repaired_log.clone_from(&log);
-            metadata.damaged.clone_from(&damaged);
+            metadata.corrupt.clone_from(&corrupt);
             metadata.is_open = true;
         })?;
         self.saved = next;

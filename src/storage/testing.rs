@@ -15,7 +15,7 @@ use crate::error::StorageError;
 use crate::format::{Codec, HEADER, append_record};
 use crate::layout::Layout;
 use crate::metadata::Metadata;
-use crate::recovery::OnDamage;
+use crate::recovery::OnCorruption;
 use crate::save::Save;
 use crate::scrub::{self, Repair, ScrubReport};
 use crate::snapshots::write_and_purge;
@@ -38,11 +38,17 @@ pub fn open(
     layout: Layout,
     digests: bool,
     faults: &Arc<Faults>,
-    on_damage: OnDamage,
+    on_corruption: OnCorruption,
 ) -> Result<DataDir<ZooKeeper, ZooKeeperCodec>, StorageError> {
     let mut disk = Disk::default();
     disk.faults = Some(Arc::clone(faults));
-    DataDir::open_with(layout, ZooKeeperCodec { digests }, disk, None, on_damage)
+    DataDir::open_with(
+        layout,
+        ZooKeeperCodec { digests },
+        disk,
+        None,
+        on_corruption,
+    )
 }
 
 /// Returns the zxids in the names of the oldest snapshot and the oldest log.
@@ -156,7 +162,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
     }
 
     /// Runs one pass of the scrubber over the files, including its repairs. Returns only the repairs
-    /// and the damage of this pass.
+    /// and the corruption of this pass.
     pub fn scrub(&mut self) -> ScrubReport {
         let shared = scrub::Shared::default();
         match scrub::survey(&self.store.layout, &self.store.codec, &mut |_| true) {
@@ -167,7 +173,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
                     repair.run(&shared);
                 }
             }
-            Err(error) => shared.report().damage = Some(error.to_string()),
+            Err(error) => shared.report().corruption = Some(error.to_string()),
         }
         shared.report().clone()
     }

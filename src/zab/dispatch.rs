@@ -72,7 +72,7 @@ impl<P: Payload> Zab<P> {
             Msg::Saved(count) => step.on_saved(count),
             Msg::Propose(txns) => step.on_propose(txns),
             Msg::Snapshot(_) | Msg::Elected(_) if step.state.repair.is_some() => {
-                StepOutcome::Ignored(Ignored::Damaged)
+                StepOutcome::Ignored(Ignored::Corrupt)
             }
             Msg::Snapshot(snapshot) => step.on_snapshot(snapshot),
             Msg::Elected(leader) => step.on_elected(leader),
@@ -128,10 +128,10 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
         self.notify_stray_learner(peer, &message);
         match message {
-            // Extension: a damaged server takes part only in repairs.
+            // Extension: a corrupt server takes part only in repairs.
             Message::RepairRequest(request) => self.on_repair_request(peer, request),
             Message::RepairResponse(response) => self.on_repair_response(peer, *response),
-            _ if self.state.repair.is_some() => StepOutcome::Ignored(Ignored::Damaged),
+            _ if self.state.repair.is_some() => StepOutcome::Ignored(Ignored::Corrupt),
             // Phase 0: election.
             Message::Notification(notification) => self.on_notification(peer, notification),
             // Phase 1: discovery.

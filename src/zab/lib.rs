@@ -74,7 +74,7 @@
 //!   [`progress`] of each learner, and a learner requests what it lacks to [`catch_up`].
 //! * **Saving takes time.** The actor requests a save and later receives [`Msg::Saved`]. It sends a
 //!   promise or an acknowledgement only after the data that it describes is durable.
-//! * **There are [`extensions`]** for the first start, diverged histories, lost, damaged and slow
+//! * **There are [`extensions`]** for the first start, diverged histories, lost, corrupt and slow
 //!   disks, membership changes and partial network partitions. Skip them on a first reading.
 //!
 //! `spec/deviations.toml` lists every difference from ZooKeeper with an id such as D01.
@@ -196,7 +196,7 @@ pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
 pub use history::{
-    Batch, Change, Damage, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
+    Batch, Change, Corruption, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
     EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload, Run,
     Serializable, Snapshot, StateSummary, Storage, VoterConfig, lineage, retained,
 };

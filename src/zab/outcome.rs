@@ -90,7 +90,7 @@ pub enum Ignored {
     ReplacedDisk,
     /// This server takes part in no phase until it has repaired its history.
     #[error("this server is repairing its history")]
-    Damaged,
+    Corrupt,
 }
 
 /// The reason why a server left its role and started an election.

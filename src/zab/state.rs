@@ -58,7 +58,7 @@ pub struct State<P: Payload> {
     pub congested: ServerSet,
     /// The transactions in flight from the leader to this server's disk.
     pub inflow: Inflow<P>,
-    /// The repair of a damaged history, until its result is durable.
+    /// The repair of a corrupt history, until its result is durable.
     pub repair: Option<Box<Repair<P>>>,
 }
 

@@ -41,7 +41,7 @@ impl Machine {
                 (FileState::Repairable(_) | FileState::Corrupt { .. }, _) => false,
             };
             // The scrubber leaves a torn end if other files have its transactions.
-            let is_torn = self.was_damaged && !matches!(finding.state, FileState::Corrupt { .. });
+            let is_torn = self.was_corrupt && !matches!(finding.state, FileState::Corrupt { .. });
             if !is_valid && !is_torn {
                 return Err(format!("{finding:?}"));
             }
@@ -51,7 +51,7 @@ impl Machine {
             layout,
             config.service.digests,
             &self.disk,
-            storage::OnDamage::Fail,
+            storage::OnCorruption::Fail,
         );
         let dir = dir.map_err(|error| error.to_string())?;
         let storage = dir.storage();
@@ -74,7 +74,7 @@ impl Machine {
     fn check_oldest(&self, oracle: &Oracle) -> Result<(), String> {
         let layout = storage::Layout::from(&self.configure());
         match oldest(&layout).map_err(|error| error.to_string())? {
-            _ if self.was_damaged => Ok(()),
+            _ if self.was_corrupt => Ok(()),
             (Some(snapshot), Some(log)) if log > snapshot && oracle.is_between(snapshot, log) => {
                 Err(format!(
                     "transactions are missing between the oldest snapshot, {snapshot}, and the first log, {log}"

@@ -81,7 +81,7 @@ impl World {
                 // Only `check simulate` has these faults.
                 FaultKind::EditedFile | FaultKind::OldDisk => false,
                 // A separate generator keeps the schedules of the other seeds stable.
-                FaultKind::Damage => Rng::new(self.fingerprint).one_in(5),
+                FaultKind::Corruption => Rng::new(self.fingerprint).one_in(5),
                 FaultKind::FatalReconfiguration
                 | FaultKind::FailedSuccessor
                 | FaultKind::MoveLeader
@@ -189,9 +189,11 @@ impl World {
         match kind {
             FaultKind::EmptyDisk => return self.wipe_at_random(sid, false),
             FaultKind::StaleFile => return self.wipe_at_random(sid, true),
-            // The simulator can list the intact copies only in undamaged files.
-            FaultKind::Damage if self.machines.values().any(|it| it.was_damaged) => return false,
-            FaultKind::Damage => return self.damage_at_random(),
+            // The simulator can list the intact copies only in intact files.
+            FaultKind::Corruption if self.machines.values().any(|it| it.was_corrupt) => {
+                return false;
+            }
+            FaultKind::Corruption => return self.corrupt_at_random(),
             FaultKind::EmptyQuorum => return self.wipe_quorum(),
             FaultKind::FailedSuccessor => return self.move_leader_to_failed_server(),
             FaultKind::ForeignData if !self.may_add_foreign_data(sid) => return false,
@@ -268,7 +270,7 @@ impl World {
                 let to = Some(types::ServerId(u64::from(sid)));
                 self.clients[CLIENTS].burst = vec![Request::MoveLeader { to }];
             }
-            FaultKind::Damage => _ = self.damage_at_random(),
+            FaultKind::Corruption => _ = self.corrupt_at_random(),
             FaultKind::EditedFile | FaultKind::OldDisk => {
                 unreachable!("no run enables {kind:?}")
             }

@@ -85,7 +85,7 @@ impl Machine {
         } else if self.flush > FLUSH || now < self.slow_flush_ends {
             Some("has a slow disk")
         } else if self.is_repairing() {
-            Some("is damaged")
+            Some("is corrupt")
         } else if self.foreign_data.is_some() {
             Some("has foreign data")
         } else {

@@ -10,7 +10,7 @@
 //! Spec: `spec/verification/simulation.md`.
 
 mod clocks;
-mod damage;
+mod corruption;
 mod disks;
 mod elections;
 mod experiments;
@@ -62,7 +62,7 @@ use types::ServerId;
 use types::rng::Rng;
 use verification::Mutant;
 
-pub use damage::{COMBINATIONS, damage_copies};
+pub use corruption::{COMBINATIONS, corrupt_copies};
 pub use experiments::{
     SINGLE_FAULTS, Slowdown, count_dropped_followers, exhaust_zxids, measure_late_quorum,
     measure_loss, move_leader, move_leader_under_faults, one_fault, resynchronize,

@@ -307,8 +307,8 @@ pub struct Machine {
     pub slow_flush_ends: Instant,
     /// Whether its disk holds the ensemble's data. Only random runs keep this up to date.
     pub has_data: bool,
-    /// Whether the simulator has damaged files that recovery may not need.
-    pub was_damaged: bool,
+    /// Whether the simulator has corrupted files that recovery may not need.
+    pub was_corrupt: bool,
     journals: Option<PathBuf>,
     /// Whether the operator has shut it down permanently.
     pub is_retired: bool,
@@ -349,7 +349,7 @@ impl Machine {
             disk_hangs_until: now,
             slow_flush_ends: now,
             has_data: false,
-            was_damaged: false,
+            was_corrupt: false,
             journals: journals.map(|dir| dir.join(format!("server{sid}"))),
             is_retired: false,
             foreign_data: None,
@@ -417,7 +417,7 @@ impl Machine {
             storage::Layout::from(&config),
             digests,
             &self.disk,
-            server::on_damage(&config),
+            server::on_corruption(&config),
         )
         .map_err(refused)?;
         for note in dir.warnings() {

@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use console::{errln, outln};
 use simulation::{
     COMBINATIONS, Coverage, Failure, FaultKind, KINDS, MARKS, Options, Report, SCENARIOS,
-    SINGLE_FAULTS, Shard, Slowdown, Subset, count_dropped_followers, damage_copies, exhaust_zxids,
+    SINGLE_FAULTS, Shard, Slowdown, Subset, corrupt_copies, count_dropped_followers, exhaust_zxids,
     measure_late_quorum, measure_loss, on_large_tree, one_fault, resynchronize, run, shrink,
     sweep_power_loss, work, write_cost, write_large,
 };
@@ -65,9 +65,9 @@ struct Arguments {
     /// Inject one fault per run, and report the latency before and after it
     #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "power_loss"])]
     single_faults: bool,
-    /// Damage each combination of the copies of four records on three servers, in one run each
+    /// Corrupt each combination of the copies of four records on three servers, in one run each
     #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "power_loss", "single_faults"])]
-    damaged_copies: bool,
+    corrupt_copies: bool,
     /// Run the single faults on a tree of this size; needs ten times as much memory
     #[arg(long, value_name = "MB", requires = "single_faults")]
     tree: Option<usize>,
@@ -156,7 +156,7 @@ fn main() -> ExitCode {
                 outln!("{holes} logs had holes, and their servers recovered");
             }))
         }
-        Some(seed) if arguments.damaged_copies => end(damaged_copies(seed)),
+        Some(seed) if arguments.corrupt_copies => end(corrupt_copies(seed)),
         Some(seed) if arguments.single_faults => end(single_faults(seed)),
         Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))
             .map(|completed| outln!("{completed} requests completed"))),
@@ -182,11 +182,11 @@ fn end(done: Result<(), Failure>) -> ExitCode {
     }
 }
 
-/// Runs all combinations of damaged copies, and prints the number of each outcome.
-fn damaged_copies(seed: u64) -> Result<(), Failure> {
+/// Runs all combinations of corrupt copies, and prints the number of each outcome.
+fn corrupt_copies(seed: u64) -> Result<(), Failure> {
     let mut recovered = 0;
     for combination in 0..COMBINATIONS {
-        let outcome = damage_copies(seed, combination);
+        let outcome = corrupt_copies(seed, combination);
         recovered += u64::from(outcome.inspect_err(|_| outln!("combination {combination:012b}"))?);
     }
     let lost = COMBINATIONS - recovered;

@@ -115,11 +115,11 @@ fn power_loss_at_any_disk_operation_is_survived() {
     }
 }
 
-/// `keepright-simulate --damaged-copies` runs all combinations.
+/// `keepright-simulate --corrupt-copies` runs all combinations.
 #[test]
-fn damaged_copies_are_repaired_or_reported() {
+fn corrupt_copies_are_repaired_or_reported() {
     let run = |combination| {
-        damage_copies(1, combination)
+        corrupt_copies(1, combination)
             .unwrap_or_else(|it| panic!("{combination:012b}: {}\n{}", it.what, it.log.join("\n")))
     };
     let outcomes = BTreeSet::from_iter((0..COMBINATIONS).step_by(91).map(run));
@@ -127,13 +127,13 @@ fn damaged_copies_are_repaired_or_reported() {
 }
 
 #[test]
-fn servers_with_random_damage_repair_each_other() {
+fn servers_with_random_corruption_repair_each_other() {
     let mut repairs = 0;
     for seed in 0..8 {
         let act = |world: &mut World| {
             world.advance(Duration::from_secs(3));
             world.machines.values_mut().for_each(Machine::update_data);
-            world.damage_at_random();
+            world.corrupt_at_random();
             world.recover();
         };
         let (_, marks) = simulate(seed, &Options::default(), act)

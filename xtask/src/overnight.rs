@@ -25,9 +25,9 @@ const STEPS: &[Step] = &[
         Ok(checker(sh, options).args(["simulate", "--mixed"]).run()?)
     }),
     Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
-    Step::new("damage", |sh, options| {
-        simulate(sh, "--seed 1 --damaged-copies")?;
-        pytest(sh, options, "servers/test_damage.py --rounds=200")
+    Step::new("corruption", |sh, options| {
+        simulate(sh, "--seed 1 --corrupt-copies")?;
+        pytest(sh, options, "servers/test_corruption.py --rounds=200")
     }),
     Step::new("single-faults", |sh, _| {
         simulate(sh, "--seed 1 --single-faults")?;

@@ -86,7 +86,7 @@ impl Directory {
         }
         let accepted_epoch = accepted.max(last.epoch());
         Ok(Storage {
-            damage: None,
+            corruption: None,
             accepted_epoch,
             current_epoch,
             history,

@@ -99,7 +99,7 @@ pub struct Status {
     pub may_serve: bool,
     pub epochs: (Epoch, Epoch),
     pub disk_state: DiskState,
-    pub is_damaged: bool,
+    pub is_corrupt: bool,
     /// The last change of the membership in its history.
     pub last_change: Zxid,
 }
@@ -194,7 +194,7 @@ impl Machine {
             self.is_awake(now) && self.process.as_ref().is_none_or(|it| it.stops_at.is_none());
         is_running
             && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
-            && self.disk.damage.is_none()
+            && self.disk.corruption.is_none()
     }
 
     pub fn serves(&self) -> bool {
@@ -214,8 +214,8 @@ impl Machine {
         };
         if now < self.paused_until {
             label += ", paused";
-        } else if self.disk.damage.is_some() {
-            label += ", damaged";
+        } else if self.disk.corruption.is_some() {
+            label += ", corrupt";
         } else if self.serves() {
             label += ", serving";
         }

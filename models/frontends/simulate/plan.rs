@@ -30,7 +30,7 @@ const KINDS: [FaultKind; 23] = [
     FaultKind::OldCopy,
     FaultKind::OldDisk,
     FaultKind::KillAll,
-    FaultKind::Damage,
+    FaultKind::Corruption,
 ];
 
 /// The kinds of faults in a mixed ensemble. ZooKeeper does not tolerate the loss of a disk.

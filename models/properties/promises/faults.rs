@@ -96,7 +96,7 @@ pub enum FaultKind {
     MoveLeader,
     /// Several servers restart with unreadable records or snapshots. Each transaction that may be
     /// committed keeps one copy.
-    Damage,
+    Corruption,
 }
 
 /// All kinds of faults. The order determines which faults a seed selects.
@@ -142,7 +142,7 @@ pub const KINDS: [FaultKind; 42] = [
     FaultKind::EditedFile,
     FaultKind::OldDisk,
     FaultKind::MoveLeader,
-    FaultKind::Damage,
+    FaultKind::Corruption,
 ];
 
 /// The longest time for which a fault [waits](Fault::waits) for a server to change its state.

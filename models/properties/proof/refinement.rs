@@ -78,7 +78,7 @@ impl<P: Payload> Monitor<P> {
         saves: &[&Storage<P>],
         sent: &[(ServerId, &Message<P>)],
     ) -> Verdict {
-        if self.disk.damage.is_some() {
+        if self.disk.corruption.is_some() {
             if after.repair().is_some() {
                 self.pending.extend(saves.iter().copied().cloned());
                 return disks::check_repair(self.id, &self.disk, saves, sent);
@@ -86,7 +86,7 @@ impl<P: Payload> Monitor<P> {
             // To the specification, the server was down until now.
             let Some(repaired) = self.pending.pop_back() else {
                 return ensure(self.id, false, || {
-                    "ignores the damage of its disk".to_owned()
+                    "ignores the corruption of its disk".to_owned()
                 });
             };
             *self = Self::new(self.id, repaired);
@@ -125,8 +125,8 @@ impl<P: Payload> Monitor<P> {
     /// # Errors
     /// Fails if no sequence of writes that the specification allows results in `found`.
     pub fn check_recovery(&self, found: &Storage<P>) -> Verdict {
-        if self.disk.damage.is_some() || found.damage.is_some() {
-            return Ok(()); // The specification has no damaged disks.
+        if self.disk.corruption.is_some() || found.corruption.is_some() {
+            return Ok(()); // The specification has no corrupt disks.
         }
         let id = self.id;
         let mut old = &self.disk;

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/invariants.toml`, `spec/protocol/assumptions.md`.
 
-pub mod damage;
+pub mod corruption;
 pub mod invariants;
 mod mutants;
 pub mod obsolete;

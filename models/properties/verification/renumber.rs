@@ -157,7 +157,7 @@ impl Erased<'_> {
                 m.batch = self.batch(&m.batch)?;
             }
             Message::RepairRequest(_) | Message::RepairResponse(_) => {
-                unreachable!("the unbounded model has no damaged disks")
+                unreachable!("the unbounded model has no corrupt disks")
             }
             Message::Fetch(m) => {
                 self.position(&mut m.epoch, &mut m.after);

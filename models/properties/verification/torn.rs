@@ -17,8 +17,8 @@ pub fn between<P: Payload>(
     before: &Storage<P>,
     after: &Storage<P>,
 ) -> Vec<Storage<P>> {
-    if before.damage.is_some() {
-        return Vec::new(); // The store replaces a damaged history atomically.
+    if before.corruption.is_some() {
+        return Vec::new(); // The store replaces a corrupt history atomically.
     }
     let lineage_first = mutant != Mutant::LineageAfterHistory;
     let mut found = Vec::new();

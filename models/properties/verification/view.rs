@@ -31,7 +31,7 @@ impl<P: Payload> WithHistory for Storage<P> {
             disk_state: self.disk_state,
             incarnation: self.incarnation,
             disk_id: self.disk_id,
-            damage: None,
+            corruption: None,
         }
     }
 }

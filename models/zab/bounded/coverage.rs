@@ -122,7 +122,7 @@ impl Input {
             Message::Commit(_) => Self::Commit,
             Message::Inform(_) => Self::Inform,
             Message::RepairRequest(_) | Message::RepairResponse(_) => {
-                unreachable!("this model has no damaged disks")
+                unreachable!("this model has no corrupt disks")
             }
             Message::Fetch(_) => Self::Fetch,
             Message::Reject(_) => Self::Reject,

@@ -10,7 +10,7 @@ use std::fmt::{self, Display, Formatter};
 pub struct Options {
     /// Maximum number of times that a server restarts with unreadable parts of its history
     #[arg(long, value_name = "N", default_value_t = 1)]
-    pub damages: u8,
+    pub corruptions: u8,
     /// Maximum number of responses that arrive late, and any number of times
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub late_responses: u8,
@@ -22,18 +22,18 @@ pub struct Bounds {
     pub writes: u8,
     pub timeouts: u8,
     pub crashes: u8,
-    pub damages: u8,
+    pub corruptions: u8,
     pub snapshots: u8,
     pub late_responses: u8,
 }
 
 impl Bounds {
-    pub const fn new(writes: u8, timeouts: u8, crashes: u8, damages: u8) -> Self {
+    pub const fn new(writes: u8, timeouts: u8, crashes: u8, corruptions: u8) -> Self {
         Self {
             writes,
             timeouts,
             crashes,
-            damages,
+            corruptions,
             snapshots: 0,
             late_responses: 0,
         }
@@ -75,7 +75,7 @@ impl Bounds {
             ("writes", &mut self.writes),
             ("timeouts", &mut self.timeouts),
             ("crashes", &mut self.crashes),
-            ("damages", &mut self.damages),
+            ("corruptions", &mut self.corruptions),
             ("snapshots", &mut self.snapshots),
             ("late-responses", &mut self.late_responses),
         ]
@@ -86,7 +86,7 @@ impl Display for Bounds {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "(3,{},{},{})", self.writes, self.timeouts, self.crashes)?;
         let others = [
-            ("damages", self.damages),
+            ("corruptions", self.corruptions),
             ("snapshots", self.snapshots),
             ("late", self.late_responses),
         ];

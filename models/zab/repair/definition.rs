@@ -10,7 +10,7 @@ use explore::exploration::Exploration;
 use explore::flags::Flags;
 use explore::registry::{Case, Definition, Description};
 
-/// The largest number of writes. A disk with n records can be damaged in 2^n ways.
+/// The largest number of writes. A disk with n records can be corrupted in 2^n ways.
 const MAX_WRITES: u8 = 8;
 
 pub struct RepairModel;
@@ -23,7 +23,7 @@ impl Definition for RepairModel {
     fn description(&self) -> Description {
         Description {
             name: NAME,
-            subject: Some("repair of damaged histories"),
+            subject: Some("repair of corrupt histories"),
             about: "Three servers lose any of their records and snapshots, and repair each other. \
                     An election or a write is one step.",
             shared_options: &["writes", "timeouts", "crashes", "snapshots"],
@@ -41,16 +41,16 @@ impl Definition for RepairModel {
     }
 
     fn mutants(&self) -> Vec<Case<Bug, Bounds>> {
-        let case = |name, mutant, invariant, writes, damages| Case {
+        let case = |name, mutant, invariant, writes, corruptions| Case {
             name,
             mutant,
             invariant,
-            bounds: Bounds::new(writes, 0, 0, damages),
+            bounds: Bounds::new(writes, 0, 0, corruptions),
         };
         vec![
             case(
-                "damage_truncated",
-                Bug::DamageTruncated,
+                "corruption_truncated",
+                Bug::CorruptionTruncated,
                 "repair_keeps_commits",
                 1,
                 1,
@@ -90,7 +90,7 @@ impl Definition for RepairModel {
             writes,
             timeouts: flags.value("timeouts"),
             crashes: flags.value("crashes"),
-            damages: options.damages,
+            corruptions: options.corruptions,
             snapshots: flags.value("snapshots"),
             late_responses: options.late_responses,
         })

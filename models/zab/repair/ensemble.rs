@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use verification::{Writes, damage};
+use verification::{Writes, corruption};
 use zab::{
     Config, Difference, Elections, Entry, Message, Msg, Out, RepairResponse, Snapshot, State,
     Storage, Timer, Zab,
@@ -18,7 +18,7 @@ pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
     /// A server starts from the readable prefix of its history.
-    DamageTruncated,
+    CorruptionTruncated,
     /// A server discards what a peer of the same epoch lacks.
     LaggingPeerTrusted,
     /// Recovery drops the intact records that follow a gap.
@@ -35,7 +35,7 @@ pub struct Code {
 pub struct Server {
     pub state: Cow<'static, State<Writes>>,
     pub disk: Storage<Writes>,
-    /// The transactions of the last save, including those that have been damaged since.
+    /// The transactions of the last save, including those that have been corrupted since.
     pub logged: Vec<Entry<u8>>,
 }
 
@@ -62,9 +62,9 @@ impl Code {
     }
 
     fn start(&self, id: ServerId, mut disk: Storage<Writes>) -> Cow<'static, State<Writes>> {
-        match (self.bug, &mut disk.damage) {
-            (Some(Bug::DamageTruncated), damage) => *damage = None,
-            (Some(Bug::RunsDropped), Some(damage)) => Arc::make_mut(damage).runs.clear(),
+        match (self.bug, &mut disk.corruption) {
+            (Some(Bug::CorruptionTruncated), corruption) => *corruption = None,
+            (Some(Bug::RunsDropped), Some(corruption)) => Arc::make_mut(corruption).runs.clear(),
             _ => {}
         }
         Cow::Owned(self.zab.on_start(id.into(), &Some(disk), &mut Out::new()))
@@ -72,7 +72,7 @@ impl Code {
 }
 
 impl Server {
-    pub fn is_damaged(&self) -> bool {
+    pub fn is_corrupt(&self) -> bool {
         self.state.repair().is_some()
     }
 
@@ -93,7 +93,8 @@ impl Server {
     /// Returns whether the disk or the memory has a copy of a transaction.
     pub fn has_copy(&self, zxid: Zxid) -> bool {
         let mut received = self.state.repair().into_iter();
-        damage::has_copy(&self.disk, zxid) || received.any(|it| damage::has_copy(&it.storage, zxid))
+        corruption::has_copy(&self.disk, zxid)
+            || received.any(|it| corruption::has_copy(&it.storage, zxid))
     }
 }
 
@@ -123,10 +124,10 @@ impl Ensemble {
         &self.servers[id.0 as usize - 1]
     }
 
-    pub fn damaged(&self) -> ServerSet {
+    pub fn corrupt(&self) -> ServerSet {
         SERVERS
             .into_iter()
-            .filter(|id| self.server(*id).is_damaged())
+            .filter(|id| self.server(*id).is_corrupt())
             .collect()
     }
 
@@ -135,16 +136,16 @@ impl Ensemble {
         server.state = code.start(id, server.disk.clone());
     }
 
-    pub fn damage(&mut self, code: &Code, id: ServerId, loses_snapshot: bool, lost: &[Zxid]) {
+    pub fn corrupt(&mut self, code: &Code, id: ServerId, loses_snapshot: bool, lost: &[Zxid]) {
         let server = self.server_mut(id);
-        server.disk = damage::apply(&server.disk, loses_snapshot, lost);
+        server.disk = corruption::apply(&server.disk, loses_snapshot, lost);
         self.restart(code, id);
     }
 
     /// Lets `group` start an epoch. Unless it `completes`, the learners receive the history, but do
     /// not adopt the epoch.
     pub fn elect(&mut self, code: &Code, leader: ServerId, group: &ServerSet, completes: bool) {
-        for id in group.difference(&self.damaged()).iter() {
+        for id in group.difference(&self.corrupt()).iter() {
             self.restart(code, id);
         }
         self.join(code, leader, group, completes);
@@ -203,11 +204,11 @@ impl Ensemble {
         self.receive(code, id, peer, Msg::Peer(Message::RepairResponse(response)));
     }
 
-    /// Runs `group` without faults until no repair makes progress. Its undamaged servers elect a
+    /// Runs `group` without faults until no repair makes progress. Its intact servers elect a
     /// leader if that is the only way to continue.
     pub fn settle(&mut self, code: &Code, group: &ServerSet) {
         self.repair(code, group);
-        let intact = group.difference(&self.damaged());
+        let intact = group.difference(&self.corrupt());
         if intact != *group
             && let Some(leader) = intact.iter().next()
         {
@@ -223,7 +224,7 @@ impl Ensemble {
             let before = gaps(self);
             // Two heartbeats reach both peers.
             for id in group.iter().chain(group.iter()) {
-                if self.server(id).is_damaged() {
+                if self.server(id).is_corrupt() {
                     let sent = self.heartbeat(code, id);
                     self.exchange(code, sent, group, true);
                 }

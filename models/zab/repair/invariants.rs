@@ -25,7 +25,7 @@ pub static ALL: [Invariant; 3] = [
         ids: ids("repair_completes", "all_servers_repairable"),
         check: completes,
         is_witness: |ensemble| {
-            ensemble.damaged() == everyone() && irreplaceable(ensemble, &everyone()).is_empty()
+            ensemble.corrupt() == everyone() && irreplaceable(ensemble, &everyone()).is_empty()
         },
     },
     Invariant {
@@ -45,8 +45,8 @@ fn keeps_commits(_: &Code, ensemble: &Ensemble) -> Option<String> {
             ));
         }
     }
-    let damaged = ensemble.damaged();
-    let mut quorums = groups(2).filter(|group| group.intersection(&damaged).is_empty());
+    let corrupt = ensemble.corrupt();
+    let mut quorums = groups(2).filter(|group| group.intersection(&corrupt).is_empty());
     quorums.find_map(|quorum| {
         let best = quorum
             .iter()
@@ -60,15 +60,15 @@ fn keeps_commits(_: &Code, ensemble: &Ensemble) -> Option<String> {
 
 /// Each quorum that has a copy of every transaction that it may have committed repairs itself.
 fn completes(code: &Code, ensemble: &Ensemble) -> Option<String> {
-    let damaged = ensemble.damaged();
-    let quorums = groups(2).filter(|group| !group.intersection(&damaged).is_empty());
+    let corrupt = ensemble.corrupt();
+    let quorums = groups(2).filter(|group| !group.intersection(&corrupt).is_empty());
     let mut repairable = quorums.filter(|group| irreplaceable(ensemble, group).is_empty());
     repairable.find_map(|group| {
         let mut end = ensemble.clone();
         end.settle(code, &group);
-        match end.damaged().intersection(&group).iter().next() {
+        match end.corrupt().intersection(&group).iter().next() {
             Some(id) => Some(format!(
-                "server {id} stays damaged, although the servers {group:?} have all copies"
+                "server {id} stays corrupt, although the servers {group:?} have all copies"
             )),
             None => keeps_commits(code, &end),
         }

@@ -1,4 +1,4 @@
-//! The repair model: three Zab actors, all of whose disks can be damaged at the same time.
+//! The repair model: three Zab actors, all of whose disks can be corrupted at the same time.
 //!
 //! An election or a write is one step, which reaches any subset of the servers. These steps produce
 //! lagging servers, uncommitted tails and deposed leaders. Each response of a repair is a step of its

@@ -42,7 +42,7 @@ pub enum Step {
     },
     Write(ServerSet),
     Snapshot,
-    Damage {
+    Corruption {
         loses_snapshot: bool,
         lost: Vec<Zxid>,
     },
@@ -63,7 +63,7 @@ impl State {
         let server = self.ensemble.server(id);
         let left = self.left;
         let mut steps = Vec::new();
-        if server.is_damaged() {
+        if server.is_corrupt() {
             for peer in SERVERS.into_iter().filter(|peer| *peer != id) {
                 let ask = |is_late| Step::Ask { peer, is_late };
                 steps.push(ask(false));
@@ -87,15 +87,15 @@ impl State {
         if left.snapshots > 0 && server.state.committed > snapshot {
             steps.push(Step::Snapshot);
         }
-        if left.damages > 0 {
+        if left.corruptions > 0 {
             let records = server.disk.history.after(snapshot).map(|entry| entry.zxid);
             for lost in subsets(&Vec::from_iter(records)) {
-                let damage = |loses_snapshot| Step::Damage {
+                let corrupt = |loses_snapshot| Step::Corruption {
                     loses_snapshot,
                     lost: lost.clone(),
                 };
-                steps.extend((!lost.is_empty()).then(|| damage(false)));
-                steps.extend((snapshot > Zxid::ZERO).then(|| damage(true)));
+                steps.extend((!lost.is_empty()).then(|| corrupt(false)));
+                steps.extend((snapshot > Zxid::ZERO).then(|| corrupt(true)));
             }
         }
         steps
@@ -104,7 +104,7 @@ impl State {
     fn lane(&self, id: ServerId) -> LaneState {
         let server = self.ensemble.server(id);
         match server.state.role() {
-            _ if server.is_damaged() => LaneState::new(LaneRole::Down, "damaged"),
+            _ if server.is_corrupt() => LaneState::new(LaneRole::Down, "corrupt"),
             Role::Looking(_) => LaneState::new(LaneRole::Idle, "LOOKING"),
             Role::Following(_) => LaneState::new(LaneRole::Follows, "FOLLOWING"),
             Role::Leading(_) => LaneState::new(LaneRole::Leads, "LEADING"),
@@ -171,12 +171,12 @@ impl stateright::Model for Model {
                 left.snapshots -= 1;
                 ensemble.take_snapshot(code, id);
             }
-            Step::Damage {
+            Step::Corruption {
                 loses_snapshot,
                 lost,
             } => {
-                left.damages -= 1;
-                ensemble.damage(code, id, loses_snapshot, &lost);
+                left.corruptions -= 1;
+                ensemble.corrupt(code, id, loses_snapshot, &lost);
             }
             Step::Crash => {
                 left.crashes -= 1;
@@ -219,7 +219,7 @@ impl stateright::Model for Model {
             }
             Step::Write(group) => format!("proposes a write, which reaches {group:?}"),
             Step::Snapshot => "takes a snapshot".to_owned(),
-            Step::Damage {
+            Step::Corruption {
                 loses_snapshot,
                 lost,
             } => {
@@ -287,7 +287,7 @@ impl Checked for Model {
             row.states.extend(SERVERS.map(|id| state.lane(id)));
             row.marks.extend(taken.map(|(_, (id, step))| {
                 let mark = match step {
-                    Step::Damage { .. } | Step::Crash => Mark::Fault,
+                    Step::Corruption { .. } | Step::Crash => Mark::Fault,
                     _ => Mark::Step,
                 };
                 (id.0 as usize - 1, mark)

@@ -34,7 +34,7 @@ pub struct ServerStatus {
     pub max_latency_ms: Option<u64>,
     /// A description of the server's problem, or the reason why its status is unknown.
     pub note: Option<String>,
-    /// A description of the damaged files that the server has repaired since it started.
+    /// A description of the corrupt files that the server has repaired since it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repairs: Option<String>,
     /// The server's links to its peers. ZooKeeper does not report them.

@@ -385,7 +385,7 @@ fn envelopes() -> [String; 2] {
         from: ServerId(2),
         to: Some(ServerId(1)),
         summary: Some(zab::PeerSummary {
-            is_damaged: true,
+            is_corrupt: true,
             ensemble: Some(zab::EnsembleId::NONE),
             history: zab::StateSummary {
                 current_epoch: EPOCH,

@@ -28,7 +28,7 @@ pub(super) struct Window {
 impl Window {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         let (file, length) = match files::open_at(path) {
-            // The inode is damaged, so the whole content is unreadable.
+            // The inode is corrupt, so the whole content is unreadable.
             Err(error) if is_media_error(&error) => {
                 let fail = |_: &mut [u8], _| Err(nix::errno::Errno::EIO.into());
                 (Box::new(fail) as ReadAt, SECTOR_BYTES)

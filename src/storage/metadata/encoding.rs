@@ -8,7 +8,7 @@
 //! ```
 //!
 //! The first line has the CRC-32 of the text after it, and the version of the format. Every future
-//! version must keep that line, so that a newer file is never mistaken for a damaged one.
+//! version must keep that line, so that a newer file is never mistaken for a corrupt one.
 
 use super::Metadata;
 use crate::error::StorageError;
@@ -48,7 +48,7 @@ impl Metadata {
         ];
         let optional = [
             ("repaired", self.repaired_log.clone()),
-            ("damaged", self.damaged.join(" ")),
+            ("corrupt", self.corrupt.join(" ")),
         ];
         let optional = optional.into_iter().filter(|(_, value)| !value.is_empty());
         let fields = fields.into_iter().chain(optional);
@@ -57,7 +57,7 @@ impl Metadata {
             .collect()
     }
 
-    /// Decodes the copy at `path`. Returns `None` if it is damaged, and fails if it is from a newer
+    /// Decodes the copy at `path`. Returns `None` if it is corrupt, and fails if it is from a newer
     /// version of keepright.
     pub(crate) fn decode(path: &Path, bytes: &[u8]) -> Result<Option<Self>, StorageError> {
         match verify(bytes) {
@@ -96,7 +96,7 @@ fn parse(fields: &str) -> Option<Metadata> {
     };
     let hexadecimal = |key| u64::from_str_radix(field(key)?, 16).ok();
     let (disk_state, disk_id, lineage) = lineage::parse(field("lineage")?)?;
-    let damaged = field("damaged").unwrap_or_default().split_whitespace();
+    let corrupt = field("corrupt").unwrap_or_default().split_whitespace();
     let metadata = Metadata {
         sequence: field("sequence")?.parse().ok()?,
         end: Zxid(hexadecimal("end")?),
@@ -110,7 +110,7 @@ fn parse(fields: &str) -> Option<Metadata> {
         snapshot: Zxid(hexadecimal("snapshot")?),
         is_replacing: field("replacing")?.parse().ok()?,
         repaired_log: field("repaired").unwrap_or_default().to_owned(),
-        damaged: damaged.map(str::to_owned).collect(),
+        corrupt: corrupt.map(str::to_owned).collect(),
         is_open: field("open")?.parse().ok()?,
         is_migrating: field("migrating")?.parse().ok()?,
         pair: hexadecimal("pair")?,

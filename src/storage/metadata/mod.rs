@@ -5,8 +5,8 @@
 //! nor a flush of the directory. Three rules make that safe:
 //!
 //! 1. At most one copy has unflushed changes, so a power loss can tear only that one.
-//! 2. An update is reported only when *both* copies are durable. If one is damaged later, the other
-//!    still has every promise. (With one write for each update, to alternating copies, damage to
+//! 2. An update is reported only when *both* copies are durable. If one is corrupt later, the other
+//!    still has every promise. (With one write for each update, to alternating copies, corruption of
 //!    the newer copy would look like an interrupted write, and would silently undo a promise.)
 //! 3. Recovery makes both copies equal and durable before it acts on the newer one.
 //!
@@ -60,7 +60,7 @@ pub(crate) struct Metadata {
     /// The name of the log that follows that snapshot, if the replacement is a repair.
     pub(crate) repaired_log: String,
     /// The names of the old files that the replacement keeps aside.
-    pub(crate) damaged: Vec<String>,
+    pub(crate) corrupt: Vec<String>,
     /// Whether a server has started and has not shut down cleanly.
     pub(crate) is_open: bool,
     /// Whether the server takes part in a migration from ZooKeeper.
@@ -122,7 +122,7 @@ impl Metadata {
     /// Records that the files of a replaced history are gone.
     pub(crate) fn end_replacement(&mut self) {
         self.is_replacing = false;
-        self.damaged.clear();
+        self.corrupt.clear();
         if !self.repaired_log.is_empty() {
             self.end_file = std::mem::take(&mut self.repaired_log);
         }
@@ -149,7 +149,7 @@ pub(crate) enum CopyState {
     Valid(Box<Metadata>),
     Missing,
     /// The file is corrupt or unreadable, or a power loss has interrupted its update.
-    Damaged,
+    Corrupt,
 }
 
 impl CopyState {
@@ -158,13 +158,13 @@ impl CopyState {
             return Ok(Self::Missing);
         };
         let decoded = Metadata::decode(path, &bytes)?;
-        Ok(decoded.map(Box::new).map_or(Self::Damaged, Self::Valid))
+        Ok(decoded.map(Box::new).map_or(Self::Corrupt, Self::Valid))
     }
 
     pub(crate) fn valid(&self) -> Option<&Metadata> {
         match self {
             Self::Valid(metadata) => Some(metadata),
-            Self::Missing | Self::Damaged => None,
+            Self::Missing | Self::Corrupt => None,
         }
     }
 }
@@ -178,7 +178,7 @@ impl Copies {
     pub(crate) fn read(layout: &Layout) -> Result<Self, StorageError> {
         // A read can overlap with a write of a running server.
         let read = |path: PathBuf| match CopyState::read(&path)? {
-            CopyState::Damaged => CopyState::read(&path),
+            CopyState::Corrupt => CopyState::read(&path),
             copy => Ok(copy),
         };
         let [first, second] = layout.metadata().map(read);
@@ -209,7 +209,7 @@ impl Copies {
             }
             return Ok(Some(newest.clone()));
         }
-        if !self.0.contains(&CopyState::Damaged) {
+        if !self.0.contains(&CopyState::Corrupt) {
             let unversioned = read_unversioned(layout)?;
             if unversioned.is_some() || !epochs.are_from_keepright() {
                 return Ok(unversioned);

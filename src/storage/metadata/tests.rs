@@ -31,10 +31,13 @@ pub(crate) fn as_from_zookeeper(layout: &Layout) {
     let metadata = read(layout).unwrap().unwrap();
     accept(&layout.accepted_epoch(), metadata.accepted.0);
     accept(&layout.current_epoch(), metadata.current.0);
-    layout.metadata().iter().for_each(|path| DAMAGE[0](path));
+    layout
+        .metadata()
+        .iter()
+        .for_each(|path| CORRUPTIONS[0](path));
 }
 
-const DAMAGE: [fn(&Path); 4] = [
+const CORRUPTIONS: [fn(&Path); 4] = [
     |path| fs::remove_file(path).unwrap(),
     |path| fs::write(path, "").unwrap(),
     |path| fs::write(path, [0; 4096]).unwrap(),
@@ -61,14 +64,14 @@ fn member(layout: &Layout) -> Storage<crate::tests::Numbers> {
 
 #[test]
 fn one_copy_restores_the_other_and_the_promise() {
-    for damage in DAMAGE {
+    for corrupt in CORRUPTIONS {
         for index in 0..2 {
             let dir = scratch();
             let layout = layout(&dir);
             let saved = member(&layout);
             for index in [index, 1 - index] {
-                damage(&layout.metadata()[index]);
-                damage(&layout.accepted_epoch());
+                corrupt(&layout.metadata()[index]);
+                corrupt(&layout.accepted_epoch());
                 let found = open(&layout).unwrap();
                 assert_eq!(*found.storage(), saved);
                 assert!(found.warnings()[0].contains("from the other copy"));
@@ -79,11 +82,11 @@ fn one_copy_restores_the_other_and_the_promise() {
 
 #[test]
 fn loss_of_both_copies_keeps_the_history_but_wipes_the_disk() {
-    for damage in DAMAGE {
+    for corrupt in CORRUPTIONS {
         let dir = scratch();
         let layout = layout(&dir);
         let saved = member(&layout);
-        layout.metadata().iter().for_each(|path| damage(path));
+        layout.metadata().iter().for_each(|path| corrupt(path));
         let expected = Storage {
             disk_state: DiskState::Wiped,
             current_epoch: Epoch(0),
@@ -117,7 +120,10 @@ fn lineage_of_a_build_without_metadata_is_imported() {
     let dir = scratch();
     let layout = layout(&dir);
     let saved = member(&layout);
-    layout.metadata().iter().for_each(|path| DAMAGE[0](path));
+    layout
+        .metadata()
+        .iter()
+        .for_each(|path| CORRUPTIONS[0](path));
     let [path, ..] = unversioned_files(&layout);
     let line = lineage::format(saved.disk_state, saved.disk_id, &saved.lineage);
     fs::write(&path, crate::checksummed::with_checksum(&line)).unwrap();
@@ -193,7 +199,10 @@ fn missing_last_logs_are_detected_within_and_across_epochs() {
             }
         }
         // Removing both copies accepts the loss.
-        layout.metadata().iter().for_each(|path| DAMAGE[0](path));
+        layout
+            .metadata()
+            .iter()
+            .for_each(|path| CORRUPTIONS[0](path));
         let found = all(&open(&layout).unwrap().storage().history);
         assert_eq!(found.len(), 6 - 2 * count);
     }
@@ -236,7 +245,7 @@ fn missing_tail_is_detected_after_a_crash_while_accepting_an_epoch() {
 }
 
 #[test]
-fn impossible_content_counts_as_damage() {
+fn impossible_content_counts_as_corruption() {
     let changes: [fn(&mut Metadata); 3] = [
         |it| it.current = Epoch(1),
         |it| it.is_replacing = true,

@@ -167,7 +167,7 @@ impl MetadataFile {
             .inspect_err(|_| self.failed = Some(WITH_LOGS))
     }
 
-    /// Writes both copies and both epoch files again, after damage to any of them.
+    /// Writes both copies and both epoch files again, after corruption of any of them.
     pub(crate) fn rewrite(&mut self, layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
         self.retry_failed(disk)?;
         self.write_copy(disk, WITH_LOGS, &[])?;

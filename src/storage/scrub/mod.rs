@@ -1,13 +1,13 @@
-//! The scrubber, which finds damage while the server still has all of its data in memory.
+//! The scrubber, which finds corruption while the server still has all of its data in memory.
 //!
-//! A server reads its files only at startup, so damage could otherwise accumulate on all servers
+//! A server reads its files only at startup, so corruption could otherwise accumulate on all servers
 //! and appear at the worst moment. The work has three steps:
 //!
 //! 1. The scrubber's thread reads all files at a limited rate (`survey.rs`). It takes no lock, so a
 //!    concurrent purge or truncation can mislead it. Its findings are only suspicions.
 //! 2. The log writer repairs the metadata, and continues the log in a new file.
 //! 3. The snapshot thread, for which every purge and truncation waits, reads the suspected files
-//!    again, and writes the damaged ones from memory (`repair.rs`). Writes continue meanwhile.
+//!    again, and writes the corrupt ones from memory (`repair.rs`). Writes continue meanwhile.
 //!
 //! Spec: `spec/server/server.md`, "Scrubbing".
 
@@ -54,12 +54,12 @@ pub struct ScrubReport {
     pub passes: u64,
     /// The number of bytes of logs and snapshots that were verified.
     pub bytes: u64,
-    /// The number of damaged or missing files that were repaired.
+    /// The number of corrupt or missing files that were repaired.
     pub repairs: u64,
-    /// The damage that was repaired last.
+    /// The corruption that was repaired last.
     pub last_repair: Option<String>,
-    /// The damage that is not repaired yet.
-    pub damage: Option<String>,
+    /// The corruption that is not repaired yet.
+    pub corruption: Option<String>,
 }
 
 /// The state that the three threads share.
@@ -83,26 +83,26 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports confirmed damage, if there is any, and the result of `repair`.
+    /// Reports confirmed corruption, if there is any, and the result of `repair`.
     fn repair(&self, problems: &[String], repair: &mut dyn FnMut() -> Result<(), StorageError>) {
         let Some(last) = problems.last() else {
             return;
         };
         for problem in problems {
-            tracing::error!(problem, "scrubber found damage");
+            tracing::error!(problem, "scrubber found corruption");
         }
-        self.report().damage = Some(last.clone());
+        self.report().corruption = Some(last.clone());
         if let Err(error) = repair() {
-            return tracing::error!(%error, "scrubber failed to repair damage");
+            return tracing::error!(%error, "scrubber failed to repair corruption");
         }
         tracing::warn!(
             files = problems.len(),
-            "scrubber repaired damage; check the disk"
+            "scrubber repaired corruption; check the disk"
         );
         let mut report = self.report();
         report.repairs += problems.len() as u64;
         report.last_repair = Some(last.clone());
-        report.damage = None;
+        report.corruption = None;
     }
 }
 
@@ -141,7 +141,7 @@ impl Scrubber {
                 }
                 true
             });
-            let is_failing = shared.report().damage.is_some();
+            let is_failing = shared.report().corruption.is_some();
             let shortest = if is_failing { RETRY_PAUSE } else { MIN_PAUSE };
             pause = (duration * PAUSE_FACTOR).clamp(shortest, MAX_PAUSE);
         }
@@ -158,7 +158,7 @@ impl Scrubber {
         let is_complete = findings.is_ok();
         match findings {
             // A purge may have removed a file whose repair has failed.
-            Ok(findings) if findings.is_empty() => shared.report().damage = None,
+            Ok(findings) if findings.is_empty() => shared.report().corruption = None,
             Ok(findings) => {
                 *shared.suspicions() = Some(findings);
                 (self.wake_writer)();
@@ -167,7 +167,7 @@ impl Scrubber {
         }
         if let Some(Err(znode)) = (self.tree)().map(|tree| verify_tree(&tree, pace)) {
             let problem = shared.corruption.get_or_init(|| znode.to_string());
-            shared.report().damage = Some(format!("memory is corrupt: {problem}"));
+            shared.report().corruption = Some(format!("memory is corrupt: {problem}"));
         }
         shared.report().passes += u64::from(is_complete);
     }

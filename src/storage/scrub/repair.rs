@@ -1,4 +1,4 @@
-//! Writes damaged files again from the history in memory.
+//! Writes corrupt files again from the history in memory.
 //!
 //! That history consists of a snapshot and all later transactions, so a repair needs no peer. Each
 //! step replaces a file atomically, or removes one that an intact snapshot covers. A crash during a
@@ -38,7 +38,7 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
         shared: &Shared,
     ) -> Option<Self> {
         // Until the peers have repaired the history, the files have records that memory lacks.
-        if store.saved().damage.is_some() {
+        if store.saved().corruption.is_some() {
             return None;
         }
         let metadata = store.metadata.content().clone();
@@ -62,7 +62,7 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
         })
     }
 
-    /// Confirms the suspicions, and repairs the damage.
+    /// Confirms the suspicions, and repairs the corruption.
     pub(crate) fn run(&self, shared: &Shared) {
         match self.survey() {
             Ok(found) => shared.repair(&found.problems(), &mut || self.repair(&found)),

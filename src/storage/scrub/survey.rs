@@ -15,10 +15,10 @@ use std::path::{Path, PathBuf};
 use types::Zxid;
 use zab::Payload;
 
-/// The damage that a survey has found.
+/// The corruption that a survey has found.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
-    pub(super) has_damaged_metadata: bool,
+    pub(super) has_corrupt_metadata: bool,
     /// The corrupt snapshots and logs, each with a description.
     pub(super) corrupt: Vec<(PathBuf, String)>,
     /// The zxids after the newest intact snapshot that no log has.
@@ -29,14 +29,14 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub(crate) fn is_empty(&self) -> bool {
-        !self.has_damaged_metadata && self.problems().is_empty()
+        !self.has_corrupt_metadata && self.problems().is_empty()
     }
 
     pub(super) fn is_corrupt(&self, path: &Path) -> bool {
         self.corrupt.iter().any(|(file, _)| file == path)
     }
 
-    /// Describes the damage to the history. Corrupt files usually explain all missing data.
+    /// Describes the corruption of the history. Corrupt files usually explain all missing data.
     pub(super) fn problems(&self) -> Vec<String> {
         if !self.corrupt.is_empty() {
             return Vec::from_iter(self.corrupt.iter().map(|(_, problem)| problem.clone()));
@@ -66,7 +66,7 @@ impl Findings {
             Err(StorageError::Corrupt {
                 offset, problem, ..
             }) => format!(" at offset {offset}: {problem}"),
-            Err(error) if error.is_damage() => String::new(),
+            Err(error) if error.is_corruption() => String::new(),
             Err(error) => return Err(error),
         };
         let problem = format!("{} is corrupt{detail}", file_name(path));
@@ -82,9 +82,9 @@ pub(crate) fn survey<P: Payload>(
     pace: Pace<'_>,
 ) -> Result<Findings, StorageError> {
     let metadata = crate::metadata::read(layout)?.unwrap_or_default();
-    let has_damaged_metadata = !metadata_problems(layout, &metadata)?.is_empty();
+    let has_corrupt_metadata = !metadata_problems(layout, &metadata)?.is_empty();
     Ok(Findings {
-        has_damaged_metadata,
+        has_corrupt_metadata,
         ..survey_history(layout, codec, &metadata, &|_| true, pace)?
     })
 }
@@ -94,14 +94,14 @@ pub(super) fn metadata_problems(
     layout: &Layout,
     expected: &Metadata,
 ) -> Result<Vec<String>, StorageError> {
-    let mut damaged = Vec::new();
+    let mut corrupt = Vec::new();
     layout.metadata().iter().for_each(|path| files::evict(path));
     for (path, copy) in layout.metadata().into_iter().zip(Copies::read(layout)?.0) {
         if copy
             .valid()
             .is_none_or(|it| (it.pair, it.sequence) != (expected.pair, expected.sequence))
         {
-            damaged.push(path);
+            corrupt.push(path);
         }
     }
     for (path, epoch) in [
@@ -110,11 +110,11 @@ pub(super) fn metadata_problems(
     ] {
         files::evict(&path);
         if EpochFile::read(&path)? != EpochFile::Checksummed(epoch) {
-            damaged.push(path);
+            corrupt.push(path);
         }
     }
     let describe = |path: PathBuf| format!("{} is corrupt, outdated or missing", file_name(&path));
-    Ok(damaged.into_iter().map(describe).collect())
+    Ok(corrupt.into_iter().map(describe).collect())
 }
 
 /// Checks the files that recovery needs to reach the durable end, and those that `also` selects.

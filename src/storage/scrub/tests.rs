@@ -1,4 +1,4 @@
-//! Damages the files of a running server, and checks what the scrubber leaves.
+//! Corrupts the files of a running server, and checks what the scrubber leaves.
 
 use crate::layout::{Layout, file_name};
 use crate::testing::{FileSystem, Log, Memory};
@@ -64,7 +64,7 @@ impl Server {
             .collect()
     }
 
-    fn damage(&mut self, path: &Path, kind: usize) {
+    fn corrupt(&mut self, path: &Path, kind: usize) {
         let mut bytes = self.files.read(path).unwrap();
         let middle = bytes.len() / 2;
         match kind {
@@ -81,7 +81,7 @@ impl Server {
     fn scrub_and_restart(mut self, case: &str) -> u64 {
         let (report, memory) = Memory::run(self.files, None, || {
             let report = self.log.scrub();
-            assert_eq!(report.damage, None, "{case}");
+            assert_eq!(report.corruption, None, "{case}");
             assert_eq!(self.log.scrub().repairs, 0, "{case}");
             self.log
                 .save([self.saves[1].clone().into()].into_iter())
@@ -112,28 +112,28 @@ fn flipped_bit_in_any_file_is_repaired_and_the_file_is_kept() {
     for path in intact.paths() {
         let name = file_name(&path);
         let mut server = intact.clone();
-        server.damage(&path, 0);
+        server.corrupt(&path, 0);
         assert_eq!(server.clone().scrub_and_restart(&name), 1, "{name}");
         if name.starts_with("log.") || name.starts_with("snapshot.") {
             let after = Memory::run(server.files.clone(), None, || server.log.scrub())
                 .1
                 .files;
-            let aside = path.with_file_name(format!("damaged.1.{name}"));
+            let aside = path.with_file_name(format!("corrupt.1.{name}"));
             assert_eq!(after.read(&aside), server.files.read(&path), "{name}");
         }
     }
 }
 
 #[test]
-fn any_damage_to_two_files_is_repaired() {
+fn any_corruption_of_two_files_is_repaired() {
     let intact = Server::new();
     let paths = intact.paths();
     for (index, one) in paths.iter().enumerate() {
         for other in &paths[..index] {
             for kinds in 0..25 {
                 let mut server = intact.clone();
-                server.damage(one, kinds / 5);
-                server.damage(other, kinds % 5);
+                server.corrupt(one, kinds / 5);
+                server.corrupt(other, kinds % 5);
                 server.scrub_and_restart(&format!("{one:?} {other:?} {kinds}"));
             }
         }
@@ -153,7 +153,7 @@ fn power_loss_during_a_repair_loses_no_intact_record() {
     for path in intact.paths() {
         for kind in 0..5 {
             let mut server = intact.clone();
-            server.damage(&path, kind);
+            server.corrupt(&path, kind);
             let before = gaps(server.files.clone());
             for operation in Memory::run(server.files.clone(), None, || server.log.scrub())
                 .1
@@ -174,14 +174,14 @@ fn power_loss_during_a_repair_loses_no_intact_record() {
 #[test]
 fn failed_repair_is_reported_and_succeeds_later() {
     let mut server = Server::new();
-    server.damage(Path::new("/data/version-2/log.200000001"), 0);
+    server.corrupt(Path::new("/data/version-2/log.200000001"), 0);
     let (report, memory) = Memory::run(server.files, None, || {
         Memory::fill(0);
         server.log.scrub()
     });
     assert!(
         report
-            .damage
+            .corruption
             .unwrap()
             .starts_with("log.200000001 is corrupt at offset")
     );

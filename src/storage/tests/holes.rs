@@ -96,7 +96,7 @@ fn hole_after_a_clean_shutdown_is_corruption() {
 }
 
 #[test]
-fn damaged_copy_falls_back_to_the_durable_end_in_the_other() {
+fn corrupt_copy_falls_back_to_the_durable_end_in_the_other() {
     for (sector, starts) in [(0, false), (14, true)] {
         let (_dir, layout, log) = interrupted();
         change(&layout.metadata()[0], |bytes| bytes[3] ^= 1);

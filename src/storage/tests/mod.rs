@@ -3,7 +3,7 @@
 
 mod backups;
 mod concurrent_reads;
-mod damage;
+mod corruption;
 mod digests;
 mod disk_faults;
 mod fuzzy_snapshots;

@@ -60,7 +60,7 @@ impl<P: Payload> Zab<P> {
             disk_state: storage.disk_state,
             disk_id: storage.disk_id,
             disk_health: state.disk_health,
-            is_damaged: state.repair.is_some(),
+            is_corrupt: state.repair.is_some(),
             leader: state.leader(me).filter(|_| state.serving()),
         }
     }
@@ -80,7 +80,7 @@ impl<P: Payload> Zab<P> {
         let storage = &state.storage;
         let ignoring = self.peers_that_ignore(me, state);
         let peers = self.available_voters(state).difference(&ignoring);
-        let peers = peers.difference(&state.damaged_peers());
+        let peers = peers.difference(&state.corrupt_peers());
         let servers = peers.union(&ServerSet::of(me));
         if summaries.is_empty() || !storage.has_data() {
             return servers;

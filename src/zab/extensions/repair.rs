@@ -1,19 +1,19 @@
 //! Repair: a server restores the unreadable parts of its history from its peers.
 //!
-//! A damaged server must not continue with the readable prefix of its history. It may have
+//! A corrupt server must not continue with the readable prefix of its history. It may have
 //! acknowledged the rest, and together with a lagging server it would elect a leader that lacks
 //! committed transactions. It cannot simply wait for a leader either, because all servers may be
-//! damaged. Therefore:
+//! corrupt. Therefore:
 //!
-//! 1. **A damaged server takes part in no phase.** To the protocol, it is still down.
-//! 2. It asks its peers for the missing parts. Any peer responds, even one that is damaged itself.
+//! 1. **A corrupt server takes part in no phase.** To the protocol, it is still down.
+//! 2. It asks its peers for the missing parts. Any peer responds, even one that is corrupt itself.
 //!    Two histories that share a transaction are equal up to it, so one copy is enough.
 //! 3. It discards a part only if the history of a later epoch lacks it. A transaction that a quorum
 //!    has never logged needs no other rule, because that quorum starts such an epoch by itself.
 //! 4. It saves nothing until its history is complete. After a crash, the repair starts again.
 //!
 //! The goals are those of "Protocol-Aware Recovery for Consensus-Based Storage" (Alagappan and
-//! others, FAST 2018). There, a damaged server can be elected, and the leader directs the repair.
+//! others, FAST 2018). There, a corrupt server can be elected, and the leader directs the repair.
 //! Here the four phases never see a gap. The repair also counts no quorum, so it works even if the
 //! unreadable part contains the membership.
 //!
@@ -36,11 +36,11 @@ impl<P: Payload> State<P> {
         self.repair.as_deref()
     }
 
-    /// Returns the peers whose latest summaries report a damaged history.
-    pub fn damaged_peers(&self) -> ServerSet {
+    /// Returns the peers whose latest summaries report a corrupt history.
+    pub fn corrupt_peers(&self) -> ServerSet {
         let summaries = self.consultation.summaries.iter();
-        let damaged = summaries.filter(|(_, summary)| summary.is_damaged);
-        damaged.map(|(peer, _)| *peer).collect()
+        let corrupt = summaries.filter(|(_, summary)| summary.is_corrupt);
+        corrupt.map(|(peer, _)| *peer).collect()
     }
 }
 
@@ -75,11 +75,11 @@ impl<P: Payload> Zab<P> {
     }
 }
 
-/// The damaged server's side.
+/// The corrupt server's side.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Starts the repair if recovery has found damage.
+    /// Starts the repair if recovery has found corruption.
     pub(crate) fn begin_repair(&mut self) {
-        if self.state.storage.damage.is_some() {
+        if self.state.storage.corruption.is_some() {
             let repair = Repair {
                 storage: self.state.storage.clone(),
                 asked: self.me,
@@ -140,7 +140,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let repair = self.repair_mut();
         repair.storage = storage.clone();
         repair.without_copy = VecMap::new();
-        if storage.damage.is_some() {
+        if storage.corruption.is_some() {
             self.request_repair(peer);
         } else {
             let state = self.state.to_mut();
@@ -159,18 +159,20 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     fn unfinished_repair(&self) -> Option<&Repair<P>> {
-        self.state.repair().filter(|it| it.storage.damage.is_some())
+        self.state
+            .repair()
+            .filter(|it| it.storage.corruption.is_some())
     }
 
     fn repair_mut(&mut self) -> &mut Repair<P> {
         let repair = self.state.to_mut().repair.as_mut();
-        repair.expect("the server must be damaged")
+        repair.expect("the server must be corrupt")
     }
 }
 
 /// The peer's side, which changes no state.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Responds with a step that reduces the damage of `peer`, if this server has one.
+    /// Responds with a step that reduces the corruption of `peer`, if this server has one.
     pub(crate) fn on_repair_request(
         &mut self,
         peer: ServerId,
@@ -244,7 +246,7 @@ impl RepairRequest {
         }
     }
 
-    /// Returns whether the damaged server may apply `step`, which comes from the history that
+    /// Returns whether the corrupt server may apply `step`, which comes from the history that
     /// `source` describes.
     fn allows<P: Payload>(&self, source: &RepairResponse<P>, step: &Difference<P>) -> bool {
         let own = self.history_id();
@@ -256,7 +258,7 @@ impl RepairRequest {
                 let is_within = |gap: &Gap| gap.after <= *after && last <= gap.through;
                 is_shared(last) && self.gaps.iter().any(is_within)
             }),
-            // A snapshot is committed. If it is beyond the damaged history, it therefore includes
+            // A snapshot is committed. If it is beyond the corrupt history, it therefore includes
             // every transaction of that history that can ever be committed.
             Difference::Snap { snapshot, .. } => {
                 let zxid = snapshot.zxid;
@@ -274,7 +276,7 @@ impl RepairRequest {
         }
     }
 
-    /// Returns the last zxid that is known to be in both the damaged history and `storage`.
+    /// Returns the last zxid that is known to be in both the corrupt history and `storage`.
     fn last_in_common<P: Payload>(&self, storage: &Storage<P>) -> Zxid {
         let own = self.history_id();
         let epoch_ends = self.lineage.records().iter().map(|record| record.after);
@@ -297,29 +299,29 @@ impl RepairRequest {
 }
 
 impl<P: Payload> RepairResponse<P> {
-    /// Returns the result of applying the step to a damaged storage, or `None` if it does not apply.
+    /// Returns the result of applying the step to a corrupt storage, or `None` if it does not apply.
     /// The response may be for an earlier request, so this checks all conditions again.
-    fn apply_to(mut self, damaged: &Storage<P>, committed: Zxid) -> Option<Storage<P>> {
+    fn apply_to(mut self, corrupt: &Storage<P>, committed: Zxid) -> Option<Storage<P>> {
         let step = self.step.take()?;
-        if damaged.floor(self.common) != Some(self.common) {
+        if corrupt.floor(self.common) != Some(self.common) {
             self.common = Zxid::ZERO;
         }
-        if !RepairRequest::of(damaged, committed).allows(&self, &step) {
+        if !RepairRequest::of(corrupt, committed).allows(&self, &step) {
             return None;
         }
-        let mut storage = damaged.clone();
+        let mut storage = corrupt.clone();
         match step {
             Difference::Diff { after, entries } => {
                 let entries = entries.into();
                 storage.restore_run(Run { after, entries });
             }
             Difference::Snap { snapshot, .. } => storage.restore_snapshot(snapshot),
-            Difference::Trunc { to, .. } => storage.discard_after(damaged.floor(to)?),
+            Difference::Trunc { to, .. } => storage.discard_after(corrupt.floor(to)?),
         }
-        if storage.end() > damaged.end() {
+        if storage.end() > corrupt.end() {
             storage.lineage = self.lineage.up_to(storage.end());
         }
-        if storage.end() != damaged.end() {
+        if storage.end() != corrupt.end() {
             // The history may now contradict a leader of the server's current epoch. As in a
             // synchronization, the server must never return to that leader.
             storage.accepted_epoch = storage.accepted_epoch.max(self.accepted_epoch);

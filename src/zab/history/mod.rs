@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | [`Storage`] | Everything that survives a crash: the two epochs, the history and its lineage. |
 //! | [`History`] | The transactions in zxid order, of which the oldest may be in a snapshot. |
-//! | [`Damage`] | The remains of a history after its first unreadable transaction. |
+//! | [`Corruption`] | The remains of a history after its first unreadable transaction. |
 //! | [`Batch`] | Consecutive transactions that travel in one message. |
 //! | [`Difference`] | A step that brings one history closer to another: DIFF, TRUNC or SNAP. |
 //! | [`VoterConfig`] | The voters that follow from the membership changes in a history. |
@@ -13,7 +13,7 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 mod batch;
-mod damage;
+mod corruption;
 mod disks;
 mod entries;
 pub mod lineage;
@@ -22,7 +22,7 @@ mod membership;
 mod storage;
 
 pub use batch::Batch;
-pub use damage::{Damage, Gap, Run};
+pub use corruption::{Corruption, Gap, Run};
 pub use disks::{DiskId, DiskTable};
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};

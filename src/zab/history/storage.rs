@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use super::damage::{Damage, Gap, Run};
+use super::corruption::{Corruption, Gap, Run};
 use super::disks::DiskId;
 use super::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
 use super::log::{History, Payload, Snapshot};
@@ -36,7 +36,7 @@ pub struct Storage<P: Payload> {
     pub incarnation: u64,
     /// The rest of the history, if recovery could read only the prefix in `history`. The actor
     /// [repairs](crate::extensions::repair) it before it saves anything.
-    pub damage: Option<Arc<Damage<P>>>,
+    pub corruption: Option<Arc<Corruption<P>>>,
 }
 
 impl<P: Payload> Storage<P> {
@@ -119,19 +119,22 @@ impl<P: Payload> Storage<P> {
     }
 }
 
-/// A history with [`Damage`].
+/// A history with [`Corruption`].
 impl<P: Payload> Storage<P> {
     /// Returns the zxid of the last transaction, even if that transaction is unreadable.
     pub fn end(&self) -> Zxid {
-        match &self.damage {
+        match &self.corruption {
             None => self.history.last_zxid(),
-            Some(damage) => damage.end,
+            Some(corruption) => corruption.end,
         }
     }
 
     /// Returns the unreadable parts of the history, in order.
     pub fn gaps(&self) -> Vec<Gap> {
-        let runs = self.damage.iter().flat_map(|damage| &damage.runs);
+        let runs = self
+            .corruption
+            .iter()
+            .flat_map(|corruption| &corruption.runs);
         let starts = [self.history.last_zxid()].into_iter();
         let starts = starts.chain(runs.clone().map(Run::last_zxid));
         let ends = runs.map(|run| run.after).chain([self.end()]);
@@ -146,7 +149,10 @@ impl<P: Payload> Storage<P> {
             after: self.history.start(),
             entries: self.history.entries().clone(),
         };
-        let later = self.damage.iter().flat_map(|damage| &damage.runs);
+        let later = self
+            .corruption
+            .iter()
+            .flat_map(|corruption| &corruption.runs);
         [first].into_iter().chain(later.cloned())
     }
 
@@ -178,35 +184,35 @@ impl<P: Payload> Storage<P> {
 
     /// Adds a run that lies within one gap.
     pub(crate) fn restore_run(&mut self, run: Run<P::Txn>) {
-        let mut damage = self.take_damage();
-        let index = damage.runs.partition_point(|it| it.after <= run.after);
-        damage.runs.insert(index, run);
-        self.set_damage(damage);
+        let mut corruption = self.take_corruption();
+        let index = corruption.runs.partition_point(|it| it.after <= run.after);
+        corruption.runs.insert(index, run);
+        self.set_corruption(corruption);
     }
 
     /// Replaces everything up to a snapshot that is beyond the start of the first gap.
     pub(crate) fn restore_snapshot(&mut self, snapshot: Arc<Snapshot<P::Snapshot>>) {
-        let damage = self.take_damage();
+        let corruption = self.take_corruption();
         self.history = History::from_snapshot(snapshot);
-        self.set_damage(damage);
+        self.set_corruption(corruption);
     }
 
     /// Removes everything after the transaction `end`, which must not precede the snapshot.
     pub(crate) fn discard_after(&mut self, end: Zxid) {
-        let mut runs = self.take_damage().runs;
+        let mut runs = self.take_corruption().runs;
         runs.retain(|run| run.after < end);
         if let Some(run) = runs.last_mut() {
             run.entries.truncate(run.count_up_to(end));
         }
         self.history.truncate(end);
         self.lineage = self.lineage.up_to(end);
-        self.set_damage(Damage { runs, end });
+        self.set_corruption(Corruption { runs, end });
     }
 
-    /// Appends the runs that continue the history, and records the rest of `damage`, if any.
-    pub fn set_damage(&mut self, mut damage: Damage<P>) {
+    /// Appends the runs that continue the history, and records the rest of `corruption`, if any.
+    pub fn set_corruption(&mut self, mut corruption: Corruption<P>) {
         let history = &mut self.history;
-        damage.runs.retain(|run| {
+        corruption.runs.retain(|run| {
             let last = history.last_zxid();
             if run.after > last {
                 return true;
@@ -216,11 +222,11 @@ impl<P: Payload> Storage<P> {
             }
             false
         });
-        self.damage = (history.last_zxid() < damage.end).then(|| Arc::new(damage));
+        self.corruption = (history.last_zxid() < corruption.end).then(|| Arc::new(corruption));
     }
 
-    fn take_damage(&mut self) -> Damage<P> {
-        Arc::unwrap_or_clone(self.damage.take().expect("the storage must be damaged"))
+    fn take_corruption(&mut self) -> Corruption<P> {
+        Arc::unwrap_or_clone(self.corruption.take().expect("the storage must be corrupt"))
     }
 }
 
@@ -234,7 +240,7 @@ impl<P: Payload> Default for Storage<P> {
             disk_state: DiskState::default(),
             disk_id: DiskId::NONE,
             incarnation: 0,
-            damage: None,
+            corruption: None,
         }
     }
 }

@@ -31,7 +31,7 @@ def pytest_addoption(parser):
     add("--record", action="store_true", help="rewrite the recorded packets or data directories")
     add("--seed", type=int, help="the seed of random faults or requests")
     add("--minutes", type=float, help="the duration of a soak test")
-    add("--rounds", type=int, help="the rounds of kills, damage, migrations or random requests")
+    add("--rounds", type=int, help="the rounds of kills, corruption, migrations or random requests")
     add("--znodes", type=int, help="the size of a migrated tree")
     add("--burners", type=int, default=2 * os.cpu_count(), help="the busy processes of an overload")
     add(

@@ -88,7 +88,7 @@ def test_each_check_finds_its_problem(keepright, zookeeper):
     expect(preflight(servers, 3, wait=1), 4, "UNKNOWN +UDP +server 1")
     eventually(lambda: "no UDP link" in status(servers).stdout, "the link is down", interval=1)
 
-    Path(servers.home(3), "version-2/currentEpoch").write_text("damaged")
+    Path(servers.home(3), "version-2/currentEpoch").write_text("corrupt")
     expect(preflight(servers, 3, wait=1), 1, "FAILED +recovery.*currentEpoch")
 
 

@@ -230,5 +230,5 @@ def test_recorded_directories(keepright, options):
             assert versions(servers, "latest") <= set(archives), "record the latest version"
             for number in range(25):
                 assert client.get(f"/recorded/{number}")[0] == str(number).encode()
-        # Recovery could otherwise hide that it takes an old format for damage.
+        # Recovery could otherwise hide that it takes an old format for corruption.
         assert not any("recovery warning" in servers.log(sid) for sid in servers.ids)

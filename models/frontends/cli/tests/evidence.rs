@@ -17,7 +17,7 @@ This page lists the evidence for each guarantee. There are three levels.
   [exact theorems](../spec/verification/proof.md#what-is-proved). The Rust code itself is not proved. The
   invariant `refinement` ties it to the specification, but only in the steps of the listed models,
   of the simulation and of replayed journals.
-  The proof does not cover the [repair](../spec/extensions/repair.md#what-is-proved) of damaged
+  The proof does not cover the [repair](../spec/extensions/repair.md#what-is-proved) of corrupt
   disks, which is checked for three servers and simulated for more.
 * **Checked for small sizes.** An exhaustive search of the production code finds no violation within
   the [recorded bounds](#recorded-bounds) of the listed models.

@@ -173,7 +173,7 @@ impl World<'_> {
             FaultKind::StaleFile => return self.replace_disk(index, lasts, false),
             FaultKind::OldCopy => return self.copy_or_restore(index, rng),
             FaultKind::OldDisk => return self.return_old_disk(lasts, rng),
-            FaultKind::Damage => return self.damage_disks(index, lasts, rng),
+            FaultKind::Corruption => return self.corrupt_disks(index, lasts, rng),
             _ => unreachable!("a plan has only the faults of replicas"),
         };
         Some(format!("{text} for {lasts:?}"))

@@ -5,7 +5,7 @@
 
 mod checks;
 mod clients;
-mod damage;
+mod corruption;
 mod faults;
 mod links;
 mod migration;

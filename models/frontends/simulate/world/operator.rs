@@ -212,9 +212,9 @@ impl World<'_> {
         };
         let id = machine.id;
         let members = with_server(members, id, false);
-        // A damaged server may depend on its file to find a copy.
+        // A corrupt server may depend on its file to find a copy.
         if !self.oracle.is_membership_active()
-            || machine.disk.damage.is_some()
+            || machine.disk.corruption.is_some()
             || !machine.has_data && self.could_bootstrap(index, &members)
         {
             return None;
@@ -426,8 +426,8 @@ impl World<'_> {
                     .leading()
                     .is_some_and(|it| !it.established())
             });
-        // This server may have the last copy of something that a damaged server needs.
-        let is_repairing = self.machines.iter().any(|it| it.disk.damage.is_some());
+        // This server may have the last copy of something that a corrupt server needs.
+        let is_repairing = self.machines.iter().any(|it| it.disk.corruption.is_some());
         !is_discovering && !is_repairing && memberships.iter().all(|it| it.is_quorum(&others))
     }
 

@@ -320,7 +320,7 @@ impl World<'_> {
             may_serve: state.serving(),
             epochs: (disk.current_epoch, disk.accepted_epoch),
             disk_state: disk.disk_state,
-            is_damaged: disk.damage.is_some(),
+            is_corrupt: disk.corruption.is_some(),
             last_change: disk.history.last_change(),
         };
         // The statistics are too expensive to collect after every step.

@@ -93,7 +93,7 @@ pub fn of_message<P: Payload>(
         }
         Message::Ack(ack) => votes.of_ack(from, ack.epoch, ack.zxid, claim),
         Message::Commit(commit) => of_commit(e, commit.zxid, claim),
-        // The specification has no damaged disks.
+        // The specification has no corrupt disks.
         Message::RepairRequest(_) | Message::RepairResponse(_) => {}
         // Safety depends on none of these.
         Message::AckEpoch(_)

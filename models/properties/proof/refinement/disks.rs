@@ -1,4 +1,4 @@
-//! The rules for disks that were replaced, damaged or used standalone.
+//! The rules for disks that were replaced, corrupt or used standalone.
 //!
 //! The specification assumes that a voter keeps its disk, so no theorem covers these faults. The
 //! rules below are checked for every step, but they are **not proved** to be sufficient.
@@ -23,10 +23,10 @@ pub fn check_replacement<P: Payload>(zab: &Zab<P>, id: ServerId, disk: &Storage<
     })
 }
 
-/// Checks the outputs of a server that is repairing the disk `damaged`.
+/// Checks the outputs of a server that is repairing the disk `corrupt`.
 pub(super) fn check_repair<P: Payload>(
     id: ServerId,
-    damaged: &Storage<P>,
+    corrupt: &Storage<P>,
     saves: &[&Storage<P>],
     sent: &[(ServerId, &Message<P>)],
 ) -> Verdict {
@@ -40,10 +40,10 @@ pub(super) fn check_repair<P: Payload>(
         })?;
     }
     let is_repaired = |save: &&Storage<P>| {
-        save.damage.is_none()
-            && save.current_epoch == damaged.current_epoch
-            && save.accepted_epoch >= damaged.accepted_epoch
-            && (save.end() >= damaged.end() || save.accepted_epoch > save.current_epoch)
+        save.corruption.is_none()
+            && save.current_epoch == corrupt.current_epoch
+            && save.accepted_epoch >= corrupt.accepted_epoch
+            && (save.end() >= corrupt.end() || save.accepted_epoch > save.current_epoch)
     };
     ensure(id, saves.iter().all(is_repaired), || {
         "loses a promise or an acknowledgement in a repair".to_owned()

@@ -63,7 +63,7 @@ fn outcome(model: &Unbounded, world: &World) -> u64 {
         };
         let entries = history.entries().iter().map(alike).collect();
         let disk = Storage::<Writes> {
-            damage: None,
+            corruption: None,
             accepted_epoch: disk.current_epoch,
             history: History::from_parts(history.start(), entries, snapshot)
                 .expect("the history is valid"),

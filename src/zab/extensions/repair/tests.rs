@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::testing::{Numbers, TestServer, at, history, record, set};
-use crate::{Damage, DiskState, History, Lineage, Notification, PeerState, Snapshot};
+use crate::{Corruption, DiskState, History, Lineage, Notification, PeerState, Snapshot};
 use stateright::actor::Actor;
 use std::borrow::Cow;
 use types::{Epoch, Round};
@@ -31,10 +31,10 @@ fn start(storage: Storage<Numbers>) -> TestServer {
 }
 
 /// Starts a server that can read none of the records of `storage`.
-fn damaged(mut storage: Storage<Numbers>) -> TestServer {
+fn corrupt(mut storage: Storage<Numbers>) -> TestServer {
     let end = std::mem::take(&mut storage.history).last_zxid();
     let runs = Vec::new();
-    storage.set_damage(Damage { runs, end });
+    storage.set_corruption(Corruption { runs, end });
     start(storage)
 }
 
@@ -57,11 +57,11 @@ fn server_joins_the_election_only_when_its_repair_is_durable() {
         round: Round::default(),
         peer_state: PeerState::Leading { has_quorum: true },
     });
-    let mut server = damaged(intact(&[1, 2]));
+    let mut server = corrupt(intact(&[1, 2]));
     assert_eq!(server.sent().count(), 0);
     assert_eq!(repair(&mut server, intact(&[1, 2, 3])), []);
     let outcome = server.step().on_peer_message(PEER, leads.clone());
-    assert_eq!(outcome, StepOutcome::Ignored(Ignored::Damaged));
+    assert_eq!(outcome, StepOutcome::Ignored(Ignored::Corrupt));
     let _ = server.step().on_saved(1);
     assert_eq!(server.state.storage, intact(&[1, 2]));
     let _ = server.step().on_peer_message(PEER, leads);
@@ -83,7 +83,7 @@ fn same_zxids_of_another_epoch_or_ensemble_are_not_copies() {
                 current_epoch: Epoch(2),
                 ..intact(&[])
             };
-            let mut server = damaged(intact(&[1, 2]));
+            let mut server = corrupt(intact(&[1, 2]));
             assert_eq!(repair(&mut server, source), server.state.storage.gaps());
             assert_eq!(server.state.pending_saves(), 0);
         }
@@ -98,7 +98,7 @@ fn only_an_intact_disk_proves_that_a_later_epoch_lacks_the_tail() {
         disk_state,
         ..intact(&[1])
     };
-    let mut server = damaged(intact(&[1, 2]));
+    let mut server = corrupt(intact(&[1, 2]));
     let gaps = repair(&mut server, source(DiskState::Wiped));
     assert_eq!(gaps[0].to_string(), "0x100000002");
     assert_eq!(repair(&mut server, source(DiskState::Intact)), []);
@@ -115,7 +115,7 @@ fn history_from_zookeeper_needs_no_lineage() {
         ..Storage::default()
     };
     storage.history.append(Zxid::new(Epoch(3), 1), 3);
-    let mut server = damaged(storage.clone());
+    let mut server = corrupt(storage.clone());
     assert_eq!(repair(&mut server, storage.clone()), []);
     assert_eq!(server.state.storage, storage);
 }
@@ -139,7 +139,7 @@ fn malformed_diff_is_ignored() {
                 entries: entries.collect(),
             }),
         };
-        let outcome = damaged(intact(&[1, 2]))
+        let outcome = corrupt(intact(&[1, 2]))
             .step()
             .on_repair_response(PEER, response);
         assert_ne!(outcome, StepOutcome::Handled, "{counters:?}");
@@ -148,7 +148,7 @@ fn malformed_diff_is_ignored() {
 
 #[test]
 fn no_other_peer_is_asked_during_a_transfer() {
-    let mut server = damaged(intact(&[1]));
+    let mut server = corrupt(intact(&[1]));
     for (transferring, requests) in [(set(&[]), 1), (set(&[2]), 0)] {
         let _ = server.step().on_transferring(transferring);
         let _ = server.step().on_heartbeat_timeout();
@@ -158,7 +158,7 @@ fn no_other_peer_is_asked_during_a_transfer() {
 
 #[test]
 fn loss_is_not_reported_while_a_voter_has_not_responded() {
-    let mut server = damaged(intact(&[1]));
-    repair(&mut server, damaged(intact(&[1])).state.storage.clone());
+    let mut server = corrupt(intact(&[1]));
+    repair(&mut server, corrupt(intact(&[1])).state.storage.clone());
     assert_eq!(server.zab.lost(ServerId(1), &server.state), None);
 }

@@ -1,10 +1,10 @@
-//! Damaged disks: the storage that recovery returns if some records or the snapshot are unreadable.
+//! Corrupt disks: the storage that recovery returns if some records or the snapshot are unreadable.
 //!
 //! Spec: `spec/extensions/repair.md`.
 
 use types::Zxid;
 use types::persistent::Vector;
-use zab::{Damage, History, Payload, Run, Storage};
+use zab::{Corruption, History, Payload, Run, Storage};
 
 /// Returns `disk` without the records `lost`, and without its snapshot if `loses_snapshot` is set.
 pub fn apply<P: Payload>(disk: &Storage<P>, loses_snapshot: bool, lost: &[Zxid]) -> Storage<P> {
@@ -25,15 +25,15 @@ pub fn apply<P: Payload>(disk: &Storage<P>, loses_snapshot: bool, lost: &[Zxid])
         runs.push(run);
     }
     runs.retain(|run| !run.entries.is_empty());
-    let mut damaged = disk.clone();
-    damaged.history = if loses_snapshot {
+    let mut corrupt = disk.clone();
+    corrupt.history = if loses_snapshot {
         History::default()
     } else {
         History::from_snapshot(disk.history.snapshot().clone())
     };
     let end = disk.end();
-    damaged.set_damage(Damage { runs, end });
-    damaged
+    corrupt.set_corruption(Corruption { runs, end });
+    corrupt
 }
 
 /// Returns whether `disk` has the record `zxid` intact, or a snapshot that makes it unnecessary.

@@ -1,4 +1,4 @@
-//! Damages any combination of the copies that three servers have of four committed records.
+//! Corrupts any combination of the copies that three servers have of four committed records.
 //!
 //! This is the experiment of "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018).
 //!
@@ -20,30 +20,30 @@ pub const COMBINATIONS: u64 = 1 << (3 * RECORDS);
 /// The value of each record. The sector in its middle belongs to no other record.
 const VALUE: [u8; 1200] = [7; 1200];
 
-/// Damages the copies in `combination`, and returns whether each record has an intact one. The seed
-/// determines the kinds of damage, and whether the records span several epochs and files.
+/// Corrupts the copies in `combination`, and returns whether each record has an intact one. The seed
+/// determines the kinds of corruption, and whether the records span several epochs and files.
 ///
 /// # Errors
 /// Fails unless all servers then serve all records, or none serves and all report the lost ones.
-pub fn damage_copies(seed: u64, combination: u64) -> Result<bool, Failure> {
-    let is_damaged =
+pub fn corrupt_copies(seed: u64, combination: u64) -> Result<bool, Failure> {
+    let is_corrupt =
         |sid: u8, index| combination >> (usize::from(sid - 1) * RECORDS + index) & 1 == 1;
     let act = |world: &mut World| {
         world.note(|| format!("combination {combination:012b}"));
         let zxids = world.write_records();
-        let is_lost = |index: &usize| (1..=3).all(|sid| is_damaged(sid, *index));
+        let is_lost = |index: &usize| (1..=3).all(|sid| is_corrupt(sid, *index));
         let lost = Vec::from_iter((0..zxids.len()).filter(is_lost).map(|index| zxids[index]));
         for sid in world.sids() {
             world.end_between_writes(sid);
             for record in world.machines[&sid].stored() {
                 let index = zxids.iter().position(|zxid| *zxid == record.zxid);
-                if index.is_some_and(|index| is_damaged(sid, index)) {
+                if index.is_some_and(|index| is_corrupt(sid, index)) {
                     let kind = KINDS[world.rng.below(3) as usize];
                     let length = record.bytes.len();
                     let offsets = [length / 2, length - 1, world.rng.below(12) as usize];
                     let choices = if kind == Kind::FlippedBit { 3 } else { 1 };
                     let offset = offsets[world.rng.below(choices) as usize];
-                    record.damage(kind, record.bytes.start + offset, world.rng.below(8));
+                    record.corrupt(kind, record.bytes.start + offset, world.rng.below(8));
                 }
             }
             world.machine(sid).remount();

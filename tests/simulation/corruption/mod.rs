@@ -1,11 +1,11 @@
-//! Damages the files of several servers at once, and checks that they repair each other.
+//! Corrupts the files of several servers at once, and checks that they repair each other.
 //!
 //! Spec: `spec/verification/simulation.md`.
 
 mod combinations;
 mod files;
 
-pub use combinations::{COMBINATIONS, damage_copies};
+pub use combinations::{COMBINATIONS, corrupt_copies};
 
 use super::World;
 use super::machine::Machine;
@@ -17,7 +17,7 @@ use types::Zxid;
 
 /// The time within which connected servers must complete their repairs.
 const REPAIR_LIMIT: Duration = Duration::from_secs(10);
-/// The maximum number of attempts to damage a file, for each affected server.
+/// The maximum number of attempts to corrupt a file, for each affected server.
 const MAX_ATTEMPTS: u64 = 6;
 
 impl Machine {
@@ -29,10 +29,10 @@ impl Machine {
 }
 
 impl World {
-    /// Stops some or all members and damages their files, but leaves one copy of each transaction.
+    /// Stops some or all members and corrupts their files, but leaves one copy of each transaction.
     /// Then waits for the repair, during which the power may fail. Returns whether the fault was
     /// possible.
-    pub(super) fn damage_at_random(&mut self) -> bool {
+    pub(super) fn corrupt_at_random(&mut self) -> bool {
         if !self.is_fault_free() {
             return false;
         }
@@ -52,11 +52,11 @@ impl World {
         for _ in 0..=self.rng.below(MAX_ATTEMPTS) {
             victims
                 .iter()
-                .for_each(|sid| self.try_damage(*sid, &mut intact));
+                .for_each(|sid| self.try_corrupt(*sid, &mut intact));
         }
         for &sid in &victims {
             self.machine(sid).remount();
-            self.machine(sid).was_damaged = true;
+            self.machine(sid).was_corrupt = true;
         }
         for &sid in &victims {
             self.start(sid);
@@ -73,7 +73,7 @@ impl World {
         !victims.is_empty()
     }
 
-    /// Runs one pass of a server's scrubber. It must repair all damage, and find none in intact files.
+    /// Runs one pass of a server's scrubber. It must repair all corruption, and find none in intact files.
     pub(super) fn scrub(&mut self, sid: u8) {
         crate::run_log::set_moment(self.now - self.began, sid);
         let machine = self.machine(sid);
@@ -81,15 +81,15 @@ impl World {
             return;
         };
         let report = process.log.scrub();
-        let is_wrong = report.damage.is_some() || report.repairs > 0 && !machine.was_damaged;
+        let is_wrong = report.corruption.is_some() || report.repairs > 0 && !machine.was_corrupt;
         if is_wrong && !machine.disk.is_hit() {
             self.fail(format!("the scrubber of server {sid} reports {report:?}"));
         }
     }
 
-    /// Damages files of all running servers, even the last copies of a transaction. After one pass of
+    /// Corrupts files of all running servers, even the last copies of a transaction. After one pass of
     /// the scrubbers, every server must restart without the help of a peer.
-    pub(super) fn damage_running_servers(&mut self) {
+    pub(super) fn corrupt_running_servers(&mut self) {
         for sid in self.sids() {
             let mut stored = self.machines[&sid].stored();
             let mut index = stored.len() - 1; // All servers lose a recent record.
@@ -100,7 +100,7 @@ impl World {
                 let kind = KINDS[self.rng.below(KINDS.len() as u64) as usize];
                 let offset =
                     target.bytes.start + self.rng.below(target.bytes.len() as u64) as usize;
-                target.damage(kind, offset, self.rng.below(8));
+                target.corrupt(kind, offset, self.rng.below(8));
                 stored.retain(|it| it.file != target.file);
                 let is_snapshot = self.rng.one_in(2);
                 index = stored
@@ -108,14 +108,14 @@ impl World {
                     .rposition(|it| it.is_snapshot == is_snapshot)
                     .unwrap_or(0);
             }
-            self.machine(sid).was_damaged = true;
+            self.machine(sid).was_corrupt = true;
             self.scrub(sid);
         }
         self.advance(Duration::from_millis(50));
         self.sids().into_iter().for_each(|sid| self.kill(sid));
         self.sids().into_iter().for_each(|sid| self.start(sid));
         if self.machines.values().any(Machine::is_repairing) {
-            self.fail("a history is still damaged after a pass of the scrubber".to_owned());
+            self.fail("a history is still corrupt after a pass of the scrubber".to_owned());
         }
     }
 
@@ -128,8 +128,8 @@ impl World {
         self.kill(sid);
     }
 
-    /// Damages one file of a server, unless that would destroy the last copy of a transaction.
-    fn try_damage(&mut self, sid: u8, intact: &mut Vec<Stored>) {
+    /// Corrupts one file of a server, unless that would destroy the last copy of a transaction.
+    fn try_corrupt(&mut self, sid: u8, intact: &mut Vec<Stored>) {
         let is_snapshot = self.rng.one_in(3);
         let own = intact.iter().rev().filter(|it| it.sid == sid);
         let own = Vec::from_iter(own.filter(|it| it.is_snapshot == is_snapshot));
@@ -155,7 +155,7 @@ impl World {
                     target.zxid
                 )
             });
-            target.damage(kind, offset, self.rng.below(8));
+            target.corrupt(kind, offset, self.rng.below(8));
             *intact = left;
         }
     }

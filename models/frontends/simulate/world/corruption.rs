@@ -1,4 +1,4 @@
-//! Damages the disks of several servers at once, but never destroys a last copy that is needed.
+//! Corrupts the disks of several servers at once, but never destroys a last copy that is needed.
 
 use super::World;
 use crate::machine::Machine;
@@ -6,11 +6,11 @@ use std::time::Duration;
 use types::Zxid;
 use types::quorum::ServerSet;
 use types::rng::Rng;
-use verification::damage;
+use verification::corruption;
 
 impl World<'_> {
     /// Restarts the server `first`, and perhaps others, with unreadable records or snapshots.
-    pub(super) fn damage_disks(
+    pub(super) fn corrupt_disks(
         &mut self,
         first: usize,
         downtime: Duration,
@@ -24,11 +24,11 @@ impl World<'_> {
         for &index in &chosen {
             self.crash(index, downtime / rng.pick(&[1, 4, 20, 20]));
         }
-        let texts = Vec::from_iter(chosen.iter().map(|index| self.damage_disk(*index, rng)));
+        let texts = Vec::from_iter(chosen.iter().map(|index| self.corrupt_disk(*index, rng)));
         (!texts.is_empty()).then(|| texts.join("; "))
     }
 
-    fn damage_disk(&mut self, index: usize, rng: &mut Rng) -> String {
+    fn corrupt_disk(&mut self, index: usize, rng: &mut Rng) -> String {
         let Machine { id, disk, file, .. } = &self.machines[index];
         // A server that has lost the membership finds only the peers in its configuration file.
         let is_source = |it: &&Machine| {
@@ -45,15 +45,15 @@ impl World<'_> {
         }
         lost.retain(|zxid| {
             rng.one_in(rarity)
-                && (sources().any(|it| damage::has_copy(it, *zxid))
+                && (sources().any(|it| corruption::has_copy(it, *zxid))
                     || self.is_unknown_to_a_quorum(*zxid))
         });
-        let damaged = damage::apply(disk, loses_snapshot, &lost);
+        let corrupt = corruption::apply(disk, loses_snapshot, &lost);
         let text = format!(
-            "server {id} restarts after damage to its disk (gaps: {})",
-            damaged.gaps().len()
+            "server {id} restarts after corruption of its disk (gaps: {})",
+            corrupt.gaps().len()
         );
-        self.machines[index].disk = damaged;
+        self.machines[index].disk = corrupt;
         text
     }
 

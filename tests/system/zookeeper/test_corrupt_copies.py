@@ -1,8 +1,8 @@
-"""Shows ZooKeeper's results for the combinations of servers/test_damage.py. Run it with `-s`."""
+"""Shows ZooKeeper's results for the combinations of servers/test_corruption.py. Run it with `-s`."""
 
 import collections
 
-from harness.damage import combinations, restart_with_damage, shown
+from harness.corruption import combinations, restart_with_corruption, shown
 from harness.ensemble import ZooKeeper, zookeeper_command
 
 
@@ -12,22 +12,22 @@ class QuickZooKeeper(ZooKeeper):
         return [*zookeeper_command(self.VERSION, *java), config]
 
 
-def test_zookeeper_needs_a_quorum_without_any_damage(keepright, options):
+def test_zookeeper_needs_a_quorum_without_any_corruption(keepright, options):
     outcomes = collections.Counter()
     for combination in combinations(options, 10):
         servers = QuickZooKeeper(keepright, lines=["4lw.commands.whitelist=*", "preAllocSize=64"])
-        damaged = {sid for sid, _ in combination}
+        corrupt = {sid for sid, _ in combination}
         try:
-            lost = restart_with_damage(servers, combination)
-            for sid in damaged:
+            lost = restart_with_corruption(servers, combination)
+            for sid in corrupt:
                 assert servers.processes[sid].wait(120) != 0
                 del servers.processes[sid]
-            if len(damaged) < 2:
+            if len(corrupt) < 2:
                 assert shown(servers, servers.wait_serving()) == 4
             else:
                 assert not any(map(servers.mode, servers.processes))
         finally:
             servers.kill(*servers.processes)
         kind = "unrecoverable" if lost else "recoverable"
-        outcomes[f"{kind}, {len(damaged)} servers exit"] += 1
+        outcomes[f"{kind}, {len(corrupt)} servers exit"] += 1
     print(dict(outcomes))

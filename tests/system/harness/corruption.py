@@ -1,4 +1,4 @@
-"""Damages the files of real servers, and observes what the servers show afterwards."""
+"""Corrupts the files of real servers, and observes what the servers show afterwards."""
 
 import random
 from pathlib import Path
@@ -50,7 +50,7 @@ def shown(servers, sid):
 
 
 def combinations(options, default):
-    """Return random sets of damaged copies. A copy is a server id and the number of a record."""
+    """Return random sets of corrupt copies. A copy is a server id and the number of a record."""
     copies = [(sid, record) for sid in (1, 2, 3) for record in RECORDS]
     numbers = list(range(1 << len(copies)))
     random.Random(options.seed or 1).shuffle(numbers)
@@ -60,8 +60,8 @@ def combinations(options, default):
     ]
 
 
-def restart_with_damage(servers, combination):
-    """Write four records, and restart with these copies damaged. Return the lost zxids."""
+def restart_with_corruption(servers, combination):
+    """Write four records, and restart with these copies corrupt. Return the lost zxids."""
     servers.start_all()
     zxids = fill(servers, len(RECORDS))
     servers.kill(*servers.ids)

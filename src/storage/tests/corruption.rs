@@ -1,4 +1,4 @@
-//! Tests of what recovery finds in a damaged directory, and of how a repair becomes durable.
+//! Tests of what recovery finds in a corrupt directory, and of how a repair becomes durable.
 
 use super::lost_files::{kills, two_devices};
 use super::zookeeper_files::{create, create_with, directory, log, record};
@@ -12,13 +12,13 @@ use crate::testing::{FileSystem, Memory, break_sector};
 const START: usize = 16;
 const RECORD: usize = 29;
 
-fn open_damaged<P: Payload, C: Codec<P>>(layout: &Layout, codec: C) -> DataDir<P, C> {
+fn open_corrupt<P: Payload, C: Codec<P>>(layout: &Layout, codec: C) -> DataDir<P, C> {
     DataDir::open_with(
         layout.clone(),
         codec,
         Disk::default(),
         None,
-        OnDamage::Repair,
+        OnCorruption::Repair,
     )
     .unwrap()
 }
@@ -37,8 +37,8 @@ fn three_logs(layout: &Layout, count: u8) -> Storage<Numbers> {
     script.storage
 }
 
-/// Applies one kind of damage at an offset.
-fn damage(bytes: &mut Vec<u8>, kind: u8, at: usize) {
+/// Applies one kind of corruption at an offset.
+fn corrupt(bytes: &mut Vec<u8>, kind: u8, at: usize) {
     match kind {
         0 => bytes[at] ^= 1 << (at % 8),
         1 => bytes.chunks_mut(512).nth(at / 512).unwrap().fill(0),
@@ -63,7 +63,7 @@ proptest! {
             for ((_, sector), (kind, at)) in faults.range((number, 0)..(number + 1, 0)) {
                 match kind {
                     4 => bytes.clear(),
-                    _ if sector * 512 + at < bytes.len() => damage(&mut bytes, *kind, sector * 512 + at),
+                    _ if sector * 512 + at < bytes.len() => corrupt(&mut bytes, *kind, sector * 512 + at),
                     _ => {}
                 }
             }
@@ -80,7 +80,7 @@ proptest! {
         }
         // A start and a clean shutdown must not change the result.
         for _ in 0..2 {
-            let mut opened = open_damaged(&layout, Plain);
+            let mut opened = open_corrupt(&layout, Plain);
             opened.store.finish().unwrap();
             let found = opened.storage();
             let entries = found.intact_runs().flat_map(|run| Vec::from_iter(run.entries.iter().cloned()));
@@ -163,7 +163,7 @@ fn corrupt_end_of_a_zookeeper_log_does_not_count_toward_a_quorum() {
     bytes[log(&[create(1, "/1")]).len() + 20..].fill(7);
     let (_dir, layout) = directory(&[("log.1", bytes)]);
     for _ in 0..2 {
-        let found = open_damaged(&layout, ZooKeeperCodec::default());
+        let found = open_corrupt(&layout, ZooKeeperCodec::default());
         assert_eq!(found.storage().disk_state, DiskState::Wiped);
         assert_eq!(found.storage().end(), Zxid(2));
     }
@@ -172,7 +172,7 @@ fn corrupt_end_of_a_zookeeper_log_does_not_count_toward_a_quorum() {
 #[test]
 fn repair_with_wrong_digests_replaces_nothing() {
     let (_dir, layout) = directory(&[("log.2", log(&[create(2, "/2")]))]);
-    let mut dir = open_damaged(&layout, ZooKeeperCodec::default());
+    let mut dir = open_corrupt(&layout, ZooKeeperCodec::default());
     let (zxid, mut txn) = jute::decode_txn(&create(1, "/1")).unwrap();
     txn.digest = Some(7);
     let mut wrong = Storage::default();
@@ -182,9 +182,9 @@ fn repair_with_wrong_digests_replaces_nothing() {
     assert!(layout.log(Zxid(2)).exists());
 }
 
-/// The repaired log and snapshot have the names of damaged files, or other names.
+/// The repaired log and snapshot have the names of corrupt files, or other names.
 #[test]
-fn crash_during_a_repair_leaves_the_damaged_or_the_repaired_state() {
+fn crash_during_a_repair_leaves_the_corrupt_or_the_repaired_state() {
     let (files, layout) = two_devices();
     let (whole, memory) = Memory::run(files, None, || three_logs(&layout, 2));
     let mut files = memory.files;
@@ -196,10 +196,10 @@ fn crash_during_a_repair_leaves_the_damaged_or_the_repaired_state() {
     let recover = |files: FileSystem| {
         Memory::run(files, None, || {
             Memory::fill(0);
-            open_damaged(&layout, Plain).storage().clone()
+            open_corrupt(&layout, Plain).storage().clone()
         })
     };
-    let damaged = recover(files.clone()).0;
+    let corrupt = recover(files.clone()).0;
     let mut compacted = whole.clone();
     let zxid = Zxid::new(Epoch(1), 3);
     compacted
@@ -209,7 +209,7 @@ fn crash_during_a_repair_leaves_the_damaged_or_the_repaired_state() {
     compacted.accepted_epoch = Epoch(5);
     for repaired in [whole, compacted] {
         let repair = || {
-            open_damaged(&layout, Plain)
+            open_corrupt(&layout, Plain)
                 .store
                 .apply(repaired.clone())
                 .unwrap()
@@ -218,11 +218,11 @@ fn crash_during_a_repair_leaves_the_damaged_or_the_repaired_state() {
             for left in killed.power_losses().into_iter().chain([killed]) {
                 let (found, memory) = recover(left);
                 assert!(
-                    found == repaired || found == damaged && later > 0,
+                    found == repaired || found == corrupt && later > 0,
                     "{found:?}"
                 );
-                let aside = layout.logs().join("damaged.1.log.100000001");
-                let kept = if found == damaged { &first } else { &aside };
+                let aside = layout.logs().join("corrupt.1.log.100000001");
+                let kept = if found == corrupt { &first } else { &aside };
                 assert_eq!(memory.files.read(kept).as_ref(), Some(&corrupt));
                 assert_eq!(recover(memory.files).0, found);
             }

@@ -1,4 +1,4 @@
-//! Damages the files of a stopped server, and tracks which copies stay intact.
+//! Corrupts the files of a stopped server, and tracks which copies stay intact.
 //!
 //! This module parses the logs itself, so that its expectations do not come from recovery.
 
@@ -17,7 +17,7 @@ const FRAME_BYTES: usize = 13;
 const LENGTH_OFFSET: usize = 8;
 const ZXID_OFFSET: usize = 24;
 
-/// A way to damage a file at some offset.
+/// A way to corrupt a file at some offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     FlippedBit,
@@ -36,7 +36,7 @@ pub const KINDS: [Kind; 5] = [
 ];
 
 impl Kind {
-    /// Returns the bytes that this damage at `offset` destroys.
+    /// Returns the bytes that this corruption at `offset` destroys.
     pub fn extent(self, offset: usize) -> Range<usize> {
         let sector = offset - offset % SECTOR_BYTES;
         match self {
@@ -59,8 +59,8 @@ pub struct Stored {
 }
 
 impl Stored {
-    /// Damages the file at `offset`. `bit` selects the bit to flip.
-    pub fn damage(&self, kind: Kind, offset: usize, bit: u64) {
+    /// Corrupts the file at `offset`. `bit` selects the bit to flip.
+    pub fn corrupt(&self, kind: Kind, offset: usize, bit: u64) {
         let mut content = fs::read(&self.file).expect("the file exists");
         match kind {
             Kind::FlippedBit => content[offset] ^= 1 << bit,
@@ -77,7 +77,7 @@ impl Stored {
 }
 
 impl Machine {
-    /// Lists the records and snapshots of an undamaged machine.
+    /// Lists the records and snapshots of an intact machine.
     pub fn stored(&self) -> Vec<Stored> {
         let config = self.configure();
         let mut all = Vec::new();

@@ -1,4 +1,4 @@
-"""Tests that servers repair damaged files, and report what is lost (spec/extensions/repair.md)."""
+"""Tests that servers repair corrupt files, and report what is lost (spec/extensions/repair.md)."""
 
 import collections
 import contextlib
@@ -12,7 +12,7 @@ import pytest
 from kazoo.exceptions import ConnectionLoss
 
 from harness.clients import connected
-from harness.damage import combinations, files, fill, flip, restart_with_damage, shown, value
+from harness.corruption import combinations, files, fill, flip, restart_with_corruption, shown, value
 from harness.ensemble import Ensemble
 from harness.process import eventually
 
@@ -42,13 +42,13 @@ def assert_all_show(servers, count):
     assert {shown(servers, sid) for sid in servers.ids} == {count}
 
 
-def test_combinations_of_damaged_copies(keepright, options):
+def test_combinations_of_corrupt_copies(keepright, options):
     outcomes = collections.Counter()
     for combination in combinations(options, 4):
         print(sorted(combination))
         servers = Ensemble(keepright)
         try:
-            if lost := restart_with_damage(servers, combination):
+            if lost := restart_with_corruption(servers, combination):
                 for sid in servers.ids:
                     eventually(lambda: reported_loss(servers, sid) == lost, "the loss is reported")
                 assert not any(map(servers.mode, servers.ids))
@@ -69,7 +69,7 @@ def test_one_flipped_bit_on_each_server(servers):
     assert_all_show(servers, 30)
     for sid in servers.ids:
         assert "repaired history is durable" in servers.log(sid)
-        assert list(Path(servers.home(sid), "version-2").glob("damaged.1.log.*"))
+        assert list(Path(servers.home(sid), "version-2").glob("corrupt.1.log.*"))
         assert tool(servers, "fsck", servers.home(sid))[0] == 0
 
 
@@ -86,9 +86,9 @@ def test_the_scrubber_repairs_the_same_record_on_all_running_servers(servers, tm
     for sid in servers.ids:
         eventually(lambda: value(7) in files(servers, sid, "log")[0].read_bytes(), "it is repaired")
         eventually(Path(servers.home(sid), "version-2/keepright.meta").exists, "the copy is back")
-        eventually(lambda: servers.metrics(sid)["zk_scrub_damage"] == "0", "the repair has ended")
+        eventually(lambda: servers.metrics(sid)["zk_scrub_corruption"] == "0", "the repair has ended")
         assert int(servers.metrics(sid)["zk_scrub_repair_count"]) >= 1
-        assert "scrubber found damage" in servers.log(sid)
+        assert "scrubber found corruption" in servers.log(sid)
     assert tool(servers, "status", servers.hosts)[1].count("repaired files: ") == 3
     assert "which is committed" in tool(servers, "backup", servers.home(1), tmp_path / "copy")[1]
     servers.kill(*servers.ids)
@@ -115,18 +115,18 @@ def test_any_one_corrupt_file_on_one_server(servers):
 
 def test_a_lost_block_and_a_lagging_server_wait_for_the_last_copy(servers):
     leader = servers.leader()
-    damaged, behind = (sid for sid in servers.ids if sid != leader)
+    corrupt, behind = (sid for sid in servers.ids if sid != leader)
     assert shown(servers, behind) == 0
     servers.stop(behind)
     fill(servers, 60)
-    servers.kill(leader, damaged)
-    log = files(servers, damaged, "log")[-1]
+    servers.kill(leader, corrupt)
+    log = files(servers, corrupt, "log")[-1]
     log.write_bytes(log.read_bytes().rstrip(b"\0")[:-4096] + bytes(4096))
-    servers.start(damaged)
+    servers.start(corrupt)
     servers.start(behind)
-    eventually(lambda: f"servers {damaged} are damaged" in servers.log(behind), "a diagnosis")
-    assert "waits for a copy" in disk(servers, damaged)
-    assert not servers.mode(damaged) and not servers.mode(behind)
+    eventually(lambda: f"servers {corrupt} are corrupt" in servers.log(behind), "a diagnosis")
+    assert "waits for a copy" in disk(servers, corrupt)
+    assert not servers.mode(corrupt) and not servers.mode(behind)
     servers.start(leader)
     assert_all_show(servers, 60)
 
@@ -158,7 +158,7 @@ def test_servers_without_metadata_and_epochs_do_not_start_a_new_ensemble(servers
 def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
     servers = Ensemble(keepright, count)
     cleanup.callback(servers.stop_all)
-    [lost] = restart_with_damage(servers, {(sid, 2) for sid in servers.ids})
+    [lost] = restart_with_corruption(servers, {(sid, 2) for sid in servers.ids})
     if count == 1:
         assert servers.processes.pop(1).wait(30) == 1
         assert f"missing: zxid {lost:#x}." in servers.log(1)

@@ -18,7 +18,7 @@ use types::persistent::Vector;
 /// The part of a history that follows its first unreadable transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "P: crate::Serializable")]
-pub struct Damage<P: Payload> {
+pub struct Corruption<P: Payload> {
     /// The intact transactions, in ascending order and without overlaps.
     pub runs: Vec<Run<P::Txn>>,
     /// The last transaction that the server may have acknowledged. No run extends beyond it.
