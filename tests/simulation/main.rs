@@ -156,7 +156,7 @@ fn main() -> ExitCode {
                 outln!("{holes} logs had holes, and their servers recovered");
             }))
         }
-        Some(seed) if arguments.corrupt_copies => end(corrupt_copies(seed)),
+        Some(seed) if arguments.corrupt_copies => end(try_combinations(seed)),
         Some(seed) if arguments.single_faults => end(single_faults(seed)),
         Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))
             .map(|completed| outln!("{completed} requests completed"))),
@@ -183,7 +183,7 @@ fn end(done: Result<(), Failure>) -> ExitCode {
 }
 
 /// Runs all combinations of corrupt copies, and prints the number of each outcome.
-fn corrupt_copies(seed: u64) -> Result<(), Failure> {
+fn try_combinations(seed: u64) -> Result<(), Failure> {
     let mut recovered = 0;
     for combination in 0..COMBINATIONS {
         let outcome = corrupt_copies(seed, combination);

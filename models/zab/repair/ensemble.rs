@@ -136,7 +136,7 @@ impl Ensemble {
         server.state = code.start(id, server.disk.clone());
     }
 
-    pub fn corrupt(&mut self, code: &Code, id: ServerId, loses_snapshot: bool, lost: &[Zxid]) {
+    pub fn corrupt_disk(&mut self, code: &Code, id: ServerId, loses_snapshot: bool, lost: &[Zxid]) {
         let server = self.server_mut(id);
         server.disk = corruption::apply(&server.disk, loses_snapshot, lost);
         self.restart(code, id);

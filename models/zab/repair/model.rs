@@ -176,7 +176,7 @@ impl stateright::Model for Model {
                 lost,
             } => {
                 left.corruptions -= 1;
-                ensemble.corrupt(code, id, loses_snapshot, &lost);
+                ensemble.corrupt_disk(code, id, loses_snapshot, &lost);
             }
             Step::Crash => {
                 left.crashes -= 1;

@@ -189,9 +189,9 @@ fn crash_during_a_repair_leaves_the_corrupt_or_the_repaired_state() {
     let (whole, memory) = Memory::run(files, None, || three_logs(&layout, 2));
     let mut files = memory.files;
     let first = layout.log(Zxid::new(Epoch(1), 1));
-    let mut corrupt = files.read(&first).unwrap();
-    corrupt[START + 20] ^= 1;
-    files.set(&first, Some(corrupt.clone()));
+    let mut flipped = files.read(&first).unwrap();
+    flipped[START + 20] ^= 1;
+    files.set(&first, Some(flipped.clone()));
     files.set(&layout.snapshot(Zxid::ZERO), Some(b"corrupt".into()));
     let recover = |files: FileSystem| {
         Memory::run(files, None, || {
@@ -223,7 +223,7 @@ fn crash_during_a_repair_leaves_the_corrupt_or_the_repaired_state() {
                 );
                 let aside = layout.logs().join("corrupt.1.log.100000001");
                 let kept = if found == corrupt { &first } else { &aside };
-                assert_eq!(memory.files.read(kept).as_ref(), Some(&corrupt));
+                assert_eq!(memory.files.read(kept).as_ref(), Some(&flipped));
                 assert_eq!(recover(memory.files).0, found);
             }
         }
