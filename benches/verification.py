@@ -1,15 +1,18 @@
 """Measures the share of the write rate that verification and scrubbing cost.
 
-Each configuration has three servers with the same tree, and each round runs all configurations in
-a rotating order. The scrubber runs at its default rate but never pauses between passes, which is
-its worst case. The defaults take less than three minutes.
+The baseline is a build without verification (unverified.toml) whose scrubber is off. The other
+scrubber runs at its default rate but never pauses between passes, which is its worst case.
 
-No key disables the checks of a snapshot when it is written and before a purge. The share of the
-snapshot thread in the servers' processor time is an upper bound for their cost.
+Both ensembles run at the same time, so that other activity on the machine affects them equally.
+Each is confined to one core together with its load, so background work lowers the write rate.
+Every round starts new processes, and the ensembles exchange their cores halfway through it.
 """
 
 import argparse
+import contextlib
 import json
+import os
+import random
 import shutil
 import statistics
 import subprocess
@@ -17,15 +20,11 @@ from collections import Counter
 from pathlib import Path
 
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble
+from harness.variants import build_variant
 from kazoo.client import KazooClient
 
-FULL = "digests and scrubber"
-CONFIGURATIONS = {
-    FULL: ["scrub.intervalMs=1"],
-    "digests only": ["scrub.bytesPerSecond=0"],
-    "neither": ["scrub.bytesPerSecond=0", "digest.enabled=false"],
-}
 BATCH = 1000
+RESAMPLES = 10_000
 
 
 def fill(ensemble, znodes):
@@ -55,51 +54,72 @@ def counters(ensemble):
     return found
 
 
-def measure(ensemble, options):
-    """Return the writes per second, and the increase of the counters."""
+def start_load(ensemble, core, options):
+    """Move the servers to a core, and start a load on the same core."""
+    for process in ensemble.processes.values():
+        for thread in os.listdir(f"/proc/{process.pid}/task"):
+            with contextlib.suppress(ProcessLookupError):
+                os.sched_setaffinity(int(thread), {core})
     load = [f"--{name}={vars(options)[name]}" for name in ("clients", "outstanding", "seconds")]
-    with ensemble.running():
-        before = counters(ensemble)
-        output = subprocess.check_output([ensemble.binary, "bench", ensemble.hosts, "--json", *load])
-        return json.loads(output)["writes"]["per_second"], counters(ensemble) - before
+    command = ["taskset", "-c", str(core), options.program, "bench", ensemble.hosts, "--json"]
+    return subprocess.Popen(command + load, stdout=subprocess.PIPE)
 
 
-def spread(values, style):
-    return f"{statistics.median(values):{style}} ({min(values):{style}} to {max(values):{style}})"
+def measure(ensembles, cores, options):
+    """Run one round. Return each ensemble's writes per second and the increase of its counters."""
+    halves = []
+    with ensembles[0].running(), ensembles[1].running():
+        before = [counters(ensemble) for ensemble in ensembles]
+        for order in (cores, cores[::-1]):
+            loads = [start_load(*pair, options) for pair in zip(ensembles, order)]
+            halves.append([json.loads(it.communicate()[0])["writes"]["per_second"] for it in loads])
+        used = [counters(ensemble) - old for ensemble, old in zip(ensembles, before)]
+    return [statistics.mean(rates) for rates in zip(*halves)], used
+
+
+def summary(values, style):
+    """Format the mean, its 95 % bootstrap confidence interval and the range as table cells."""
+    means = [statistics.fmean(random.choices(values, k=len(values))) for _ in range(RESAMPLES)]
+    low, *_, high = statistics.quantiles(means, n=40)
+    return (
+        f"{statistics.fmean(values):{style}} | {low:{style}} to {high:{style}} "
+        f"| {min(values):{style}} to {max(values):{style}}"
+    )
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--program", default="target/release/keepright")
-    defaults = {"rounds": 9, "seconds": 4, "clients": 16, "outstanding": 100, "znodes": 50_000}
+    parser.add_argument("--baseline", help="a server without verification (default: build one)")
+    defaults = {"rounds": 24, "seconds": 3, "clients": 16, "outstanding": 100, "znodes": 50_000}
     for name, default in defaults.items():
         parser.add_argument(f"--{name}", type=int, default=default)
     options = parser.parse_args()
-    names = list(CONFIGURATIONS)
-    ensembles = {
-        name: Ensemble(options.program, lines=PRODUCTION_SETTINGS + lines)
-        for name, lines in CONFIGURATIONS.items()
-    }
-    rates = {name: [] for name in names}
-    work = Counter()
-    for ensemble in ensembles.values():
+    cores = sorted(os.sched_getaffinity(0))[:2]
+    if len(cores) < 2:
+        parser.error("the benchmark needs two cores")
+    variant = Path(__file__).with_name("unverified.toml")
+    baseline = options.baseline or build_variant(variant, release=True)
+    ensembles = [
+        Ensemble(options.program, lines=[*PRODUCTION_SETTINGS, "scrub.intervalMs=1"]),
+        Ensemble(baseline, lines=[*PRODUCTION_SETTINGS, "scrub.bytesPerSecond=0"]),
+    ]
+    for ensemble in ensembles:
         with ensemble.running():
             fill(ensemble, options.znodes)
-    for number in range(options.rounds):
-        first = number % len(names)
-        for name in names[first:] + names[:first]:
-            rate, used = measure(ensembles[name], options)
-            assert (used["scrubbed"] > 0) == (name == FULL), f"wrong scrubber activity: {name}"
-            rates[name].append(rate)
-            work += used if name == FULL else Counter()
-    print(f"\n| configuration | writes per second | rate with {FULL}, relative to this |")
-    print("| --- | --- | --- |")
-    for name in names:
-        ratios = [full / own for full, own in zip(rates[FULL], rates[name])]
-        print(f"| {name} | {spread(rates[name], ',.0f')} | {spread(ratios, '.3f')} |")
-        shutil.rmtree(ensembles[name].dir)
-    seconds = len(ensembles[FULL].ids) * options.rounds * options.seconds
-    print(f"\nEach scrubber verified {work['scrubbed'] / seconds / 1e6:.1f} MB of files per second.")
+    rounds, work = [], Counter()
+    for _ in range(options.rounds):
+        rates, (used, used_by_baseline) = measure(ensembles, cores, options)
+        assert used["scrubbed"] and not used_by_baseline["scrubbed"], "wrong scrubber activity"
+        rounds.append(rates)
+        work += used
+    for ensemble in ensembles:
+        shutil.rmtree(ensemble.dir)
+    print("\n| Writes per second | Mean | 95 % confidence interval | Range of the rounds |")
+    print("| --- | --- | --- | --- |")
+    for name, rates in zip(("With verification and scrubbing", "Without both"), zip(*rounds)):
+        print(f"| {name} | {summary(rates, ',.0f')} |")
+    print(f"| Ratio | {summary([full / plain for full, plain in rounds], '.3f')} |\n")
     for thread in ("scrub", "snapshot"):
         print(f"The {thread} thread used {work[thread] / work['all']:.1%} of the processor time.")
 

@@ -46,7 +46,7 @@ pub enum Benchmark {
     Failover(Forwarded),
     /// Measure the time until a test ensemble is ready.
     Startup(Forwarded),
-    /// Measure the cost of verification and scrubbing for the write rate. Takes 3 minutes.
+    /// Measure the cost of verification and scrubbing for the write rate. Builds a second server.
     Verification(Forwarded),
     /// Compare the instruction count of 5,000 writes with benches/instructions.txt.
     Instructions {

@@ -9,7 +9,6 @@ import subprocess
 import tarfile
 import threading
 import time
-import tomllib
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from harness import ROOT
 from harness.clients import close, connect, connected
 from harness.ensemble import SUPERUSER, Ensemble
 from harness.process import eventually, run
+from harness.variants import build_variant, edited_sources
 
 VERSIONS = ROOT / "tests/versions"
 
@@ -88,29 +88,10 @@ def checked_load(ensemble):
     print(f"longest pause: {metrics['longest_pause_ms']} ms; {metrics['lost']} requests lost")
 
 
-def next_sources():
-    """Return the files that the example of a new version changes, with their new content."""
-    files = {}
-    for edit in tomllib.loads((VERSIONS / "next.toml").read_text())["edit"]:
-        text = files.get(edit["file"]) or (ROOT / edit["file"]).read_text()
-        assert text.count(edit["old"]) == 1, f"update tests/versions/next.toml: {edit}"
-        files[edit["file"]] = text.replace(edit["old"], edit["new"])
-    return files
-
-
 @pytest.fixture(scope="session")
 def next_keepright():
     """The path of a server that is built with the example of a new version."""
-    copy, changed = ROOT / "target/next-version", next_sources()
-    for name in run("git", "ls-files", cwd=ROOT, capture_output=True).stdout.splitlines():
-        if (ROOT / name).is_file():
-            content = changed[name].encode() if name in changed else (ROOT / name).read_bytes()
-            # Cargo builds a file again after any write.
-            if not (copy / name).exists() or (copy / name).read_bytes() != content:
-                (copy / name).parent.mkdir(parents=True, exist_ok=True)
-                (copy / name).write_bytes(content)
-    run("cargo", "build", "--quiet", "-p", "keepright", "--target-dir", "target", cwd=copy)
-    return str(copy / "target/debug/keepright")
+    return build_variant(VERSIONS / "next.toml")
 
 
 def as_superuser(ensemble, *command):
@@ -153,7 +134,7 @@ def test_upgrade_and_rollback_under_load(servers, keepright, options):
 
 @pytest.mark.ci
 def test_example_of_a_new_version_matches_the_source():
-    assert next_sources()
+    assert edited_sources(VERSIONS / "next.toml")
 
 
 @pytest.mark.settings(SUPERUSER, "snapCount=500")
