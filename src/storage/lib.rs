@@ -53,6 +53,7 @@ mod memory;
 mod metadata;
 pub mod new_ensemble;
 mod other_processes;
+mod overlap;
 mod pacing;
 mod pairing;
 mod parallel;

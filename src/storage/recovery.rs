@@ -4,8 +4,9 @@
 //! log and no snapshot, because any of their records may be the last copy in the ensemble.
 //! Otherwise it discards only the invalid bytes at the end of the last log.
 //!
-//! It copies no log, and it overwrites the small files in place. It reads one record at a time, and
-//! keeps only the transactions that the previous process had in memory, and those after a gap.
+//! It copies only logs that overlap, and it overwrites the small files in place. It reads one record
+//! at a time, and keeps only the transactions that the previous process had in memory, and those
+//! after a gap.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
@@ -16,7 +17,9 @@ use crate::error::{Flaw, StorageError};
 use crate::files;
 use crate::format::Codec;
 use crate::layout::{Layout, file_name};
+use crate::log_reader::Bounds;
 use crate::metadata::{self, Copies, Metadata, MetadataFile};
+use crate::overlap;
 use crate::pairing;
 use crate::replacement::{Replacement, finish_replacement};
 use crate::replay::Replay;
@@ -76,6 +79,9 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
             // The metadata refers to this log, so the log must be durable first.
             Repair::Seal(path, tail) => disk.seal(&path, tail)?,
             Repair::SetAside(path) => set_aside(disk, &path)?,
+            Repair::Merge(logs, bounds) => {
+                overlap::merge(codec, disk, &logs, bounds, &found.storage.history)?;
+            }
             Repair::FirstSnapshot => {
                 let path = layout.snapshot(Zxid::ZERO);
                 snapshots::write(layout, codec, disk, &Snapshot::default(), &path)?;
@@ -169,6 +175,8 @@ pub(crate) enum Repair {
     /// [Seals](Disk::seal) the last log. Has the range of the valid records that are not known to be
     /// durable.
     Seal(PathBuf, Range<usize>),
+    /// [Merges](overlap::merge) these logs, which include the last one.
+    Merge(Vec<(Zxid, PathBuf)>, Bounds),
     /// Writes a snapshot of the empty state, because ZooKeeper rejects a log without a snapshot.
     FirstSnapshot,
 }
@@ -299,6 +307,11 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     check_digests(layout, codec, replay, &mut found)?;
     if base.is_none() && newest.unreadable.is_empty() {
         found.repairs.push(Repair::FirstSnapshot);
+    }
+    if let Some(first) = log.overlap {
+        let logs = files[first..].to_vec();
+        found.repairs.push(Repair::Merge(logs, bounds));
+        return Ok(found);
     }
     // The log of a replacement is already durable.
     if let Some((_, path)) = files

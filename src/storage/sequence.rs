@@ -8,6 +8,7 @@
 use crate::error::{Flaw, StorageError};
 use crate::format::Codec;
 use crate::log_reader::{Bounds, LogReader, Part};
+use crate::overlap;
 use crate::replay::Replay;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -24,6 +25,7 @@ const RETAINED_TXNS: usize = 500;
 const FIRST_ZXIDS: [Zxid; 2] = [Zxid(1), Zxid::new(Epoch(1), 1)];
 
 /// The log files, and the facts that other files record about them.
+#[derive(Clone, Copy)]
 pub(crate) struct Logs<'a> {
     pub(crate) files: &'a [(Zxid, PathBuf)],
     /// All snapshot files of this history, including the unreadable ones.
@@ -47,6 +49,8 @@ pub(crate) struct Findings<T: Clone> {
     pub(crate) unflushed: Option<Range<usize>>,
     /// Whether the last log ends with corrupt bytes.
     pub(crate) has_corrupt_end: bool,
+    /// The index of the first log that was read, if it and the later logs [overlap].
+    pub(crate) overlap: Option<usize>,
     pub(crate) flaws: Vec<Flaw>,
     pub(crate) warnings: Vec<String>,
 }
@@ -54,6 +58,8 @@ pub(crate) struct Findings<T: Clone> {
 /// The transactions that have been read so far.
 pub(crate) struct Sequence<'a, P: Payload> {
     logs: Logs<'a>,
+    /// The index of the first log to read.
+    first: usize,
     /// The zxid of the snapshot file, if one is readable.
     base: Option<Zxid>,
     /// The snapshot of the history.
@@ -76,9 +82,34 @@ impl<'a, P: Payload> Sequence<'a, P> {
         snapshot: Option<Snapshot<P::Snapshot>>,
         logs: Logs<'a>,
     ) -> Result<Self, StorageError> {
-        let files = logs.files;
+        // A log is named after its first zxid. Unless logs overlap, the last one that starts at or
+        // before the snapshot is therefore the first one that can contain later transactions.
+        let base = snapshot.as_ref().map_or(Zxid::ZERO, |it| it.zxid);
+        let first = logs.files.iter().rposition(|it| it.0 <= base).unwrap_or(0);
+        let found = Self::read_from(codec, snapshot.clone(), logs, first);
+        if found.as_ref().is_ok_and(|it| it.found.runs.is_empty()) {
+            return found;
+        }
+        let mut skipped = logs.files[..first].iter();
+        if let Some(earlier) = skipped.position(|it| overlap::extends_beyond(&it.1, codec, base))
+            && let Ok(mut wider) = Self::read_from(codec, snapshot, logs, earlier)
+            && wider.found.flaws.is_empty()
+        {
+            wider.found.overlap = Some(earlier);
+            return Ok(wider);
+        }
+        found
+    }
+
+    fn read_from(
+        codec: &impl Codec<P>,
+        snapshot: Option<Snapshot<P::Snapshot>>,
+        logs: Logs<'a>,
+        first: usize,
+    ) -> Result<Self, StorageError> {
         let mut sequence = Self {
             logs,
+            first,
             base: snapshot.as_ref().map(|it| it.zxid),
             replay: Replay::new(snapshot.unwrap_or_default()),
             entries: VecDeque::new(),
@@ -90,14 +121,12 @@ impl<'a, P: Payload> Sequence<'a, P> {
                 transactions: 0,
                 unflushed: None,
                 has_corrupt_end: false,
+                overlap: None,
                 flaws: Vec::new(),
                 warnings: Vec::new(),
             },
         };
-        // A log is named after its first zxid. The last log that starts at or before the snapshot is
-        // therefore the first one that can contain later transactions.
-        let first = files.iter().rposition(|it| Some(it.0) <= sequence.base);
-        for index in first.unwrap_or(0)..files.len() {
+        for index in first..logs.files.len() {
             sequence.read_log(codec, index)?;
         }
         Ok(sequence)
@@ -134,10 +163,13 @@ impl<'a, P: Payload> Sequence<'a, P> {
                         unflushed.start = bytes.end;
                     }
                     unflushed.end = bytes.end;
-                    // A file must not start with a repeat. Truncation and purging assume that the
-                    // earlier files contain no zxid at or above the one in its name.
-                    let is_repeat = self.last_read() > before && self.is_repeat(&entry);
-                    if is_repeat || self.is_unparsed_request(codec, &entry) {
+                    if self.is_unparsed_request(codec, &entry) {
+                        continue;
+                    }
+                    if self.is_repeat(&entry) {
+                        if self.last_read() == before {
+                            self.found.overlap = Some(self.first);
+                        }
                         continue;
                     }
                     if Some(entry.zxid) <= self.last_read() {
@@ -311,7 +343,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
     }
 
     /// Returns whether `entry` repeats a transaction that the history already contains. ZooKeeper
-    /// 3.8.0 has been seen to log a run of transactions twice.
+    /// 3.6.3 and 3.8.0 have been seen to log a run of transactions twice.
     ///
     /// A repeat must equal the original, unless only the snapshot still covers that.
     fn is_repeat(&self, entry: &Entry<P::Txn>) -> bool {

@@ -108,7 +108,19 @@ impl Directory {
     fn recovered_history(&self, lineage: &Lineage) -> Result<History<Digests>, String> {
         let readable = self.snapshots.iter().rfind(|(_, is_readable)| *is_readable);
         let base = readable.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-        let mut run = self.last_run(base, lineage)?;
+        let covered = self.logs.iter().skip(1).filter(|log| log.name <= base);
+        let mut run = self
+            .last_run(covered.count(), base, lineage)
+            .or_else(|rule| {
+                let is_needed = |log: &LogFile| log.records.iter().any(|it| it.zxid > base);
+                let first = self.logs.iter().position(is_needed);
+                let overlaps =
+                    |it: &usize| self.logs.get(it + 1).is_some_and(|next| next.name <= base);
+                let wider = first
+                    .filter(overlaps)
+                    .map(|it| self.last_run(it, base, lineage));
+                wider.and_then(Result::ok).ok_or(rule)
+            })?;
         let is_whole = run
             .first()
             .is_none_or(|it| [1, 0x1_0000_0001].contains(&it.zxid.0));
@@ -124,8 +136,9 @@ impl Directory {
         Ok(history.expect("the run is sorted"))
     }
 
-    /// Returns the logged transactions after the last gap. The snapshot at `base` must cover it.
-    fn last_run(&self, base: Zxid, lineage: &Lineage) -> Result<Vec<Entry>, String> {
+    /// Returns the transactions after the last gap in the logs from `first` on. The snapshot at `base`
+    /// must cover that gap.
+    fn last_run(&self, first: usize, base: Zxid, lineage: &Lineage) -> Result<Vec<Entry>, String> {
         let is_adjacent = |one: Zxid, next: Zxid| {
             // The lineage and the names of snapshots prove that these transactions existed.
             let records = lineage
@@ -138,9 +151,8 @@ impl Directory {
                 .chain(names.filter(|it| it.counter() > 0));
             next.0 == one.0 + 1 || next.counter() == 1 && !known.any(|it| one < it && it < next)
         };
-        let covered = self.logs.iter().skip(1).filter(|log| log.name <= base);
         let mut run: Vec<Entry> = Vec::new();
-        for log in &self.logs[covered.count()..] {
+        for log in &self.logs[first..] {
             let intact = log
                 .records
                 .last()
@@ -150,7 +162,6 @@ impl Directory {
                 .as_ref()
                 .is_some_and(|it| it.is_open && it.end <= intact);
             require!(!log.is_corrupt && (!log.has_hole || is_unflushed), "R4");
-            let previous_file = end_of(&run);
             for entry @ &Entry { zxid, txn } in &log.records {
                 let last = end_of(&run);
                 if txn == FAILED_REQUEST && (zxid == last || zxid.counter() == 0) {
@@ -160,7 +171,7 @@ impl Directory {
                     // Recovery has only the last two covered transactions in memory.
                     let oldest = run.partition_point(|it| it.zxid <= base).saturating_sub(2);
                     let is_repeat = run.contains(entry) || zxid < run[oldest].zxid && zxid <= base;
-                    require!(is_repeat && last > previous_file, "R3 (repeat)");
+                    require!(is_repeat, "R3 (repeat)");
                     continue;
                 }
                 if run.is_empty() || !is_adjacent(last, zxid) {

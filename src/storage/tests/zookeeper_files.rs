@@ -367,6 +367,30 @@ fn exact_repeats_of_earlier_transactions_are_skipped() {
 }
 
 #[test]
+fn overlapping_logs_are_merged_also_after_an_interrupted_merge() {
+    let whole = own_log(&[2, 3, 4, 5, 6, 7, 8, 9]);
+    let first = own_log(&[2, 3, 4, 5, 6, 7, 8]);
+    let later = [
+        ("log.3", own_log(&[3, 4])),
+        ("log.5", own_log(&[5, 6, 2, 3])),
+        ("log.9", own_log(&[9])),
+    ];
+    // With the second snapshot, the names suggest that the first log is not needed.
+    for name in ["snapshot.1", "snapshot.5"] {
+        for (content, removed) in [(&first, 0), (&whole, 0), (&whole, 1), (&whole, 2)] {
+            let mut files = vec![(name, snapshot(&[], &[], &[])), ("log.2", content.clone())];
+            files.extend_from_slice(&later[removed..]);
+            let (_dir, layout) = directory(&files);
+            assert!(fsck(&layout).unwrap().is_valid());
+            let dir = DataDir::open(layout.clone(), ZooKeeperCodec::default()).unwrap();
+            assert_eq!(dir.storage().history.last_zxid(), Zxid(9));
+            assert_eq!(layout.list_logs().unwrap().len(), 1);
+            assert_eq!(std::fs::read(layout.log(Zxid(2))).unwrap(), whole);
+        }
+    }
+}
+
+#[test]
 fn truncation_also_removes_the_repeats_of_a_transaction() {
     let whole = own_log(&[6, 7, 8, 7, 8, 9]);
     let (_dir, layout) = directory(&[("log.6", whole)]);
@@ -381,7 +405,8 @@ fn truncation_also_removes_the_repeats_of_a_transaction() {
 #[test]
 fn fsck_and_recovery_reject_the_same_record_if_it_is_no_harmless_repeat() {
     let changed = [own_log(&[6, 7, 8]), record(&create(7, "/other"))].concat();
-    let overlapping = vec![("log.6", own_log(&[6, 7, 8])), ("log.7", own_log(&[7, 8]))];
+    let other = log(&[create(7, "/other")]);
+    let overlapping = vec![("log.6", own_log(&[6, 7, 8])), ("log.7", other)];
     let cases = [
         (vec![("log.6", changed)], own_log(&[6, 7, 8]).len()),
         (overlapping, own_log(&[]).len()),
