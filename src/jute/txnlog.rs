@@ -95,12 +95,24 @@ fn encode_body<'w>(body: &TxnBody, writer: &'w mut Writer) -> &'w mut Writer {
         TxnBody::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
         TxnBody::Check { path, version } => writer.string(path).i32(*version),
         TxnBody::CreateSession { timeout_ms } => writer.i32(*timeout_ms),
-        TxnBody::CloseSession { ephemerals } => writer.strings(ephemerals),
+        TxnBody::CloseSession { ephemerals } => writer.strings(listed(ephemerals)),
         TxnBody::Error(error) => writer.error(*error),
         TxnBody::Multi(bodies) => writer.vector(bodies, encode_operation),
         TxnBody::FailedMulti(results) => writer.vector(results, |writer, result| {
             encode_operation(writer, &TxnBody::Error(*result))
         }),
+    }
+}
+
+/// Returns the ephemerals that the record of a closed session lists. ZooKeeper does not start on a
+/// record above `jute.maxbuffer`, and servers of both kinds also delete those that are not listed.
+fn listed(ephemerals: &[String]) -> &[String] {
+    const MAX_BYTES: usize = 512 << 10;
+    let bytes = ephemerals.iter().map(|path| size_of::<i32>() + path.len());
+    if bytes.sum::<usize>() > MAX_BYTES {
+        &[]
+    } else {
+        ephemerals
     }
 }
 

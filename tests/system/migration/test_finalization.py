@@ -7,7 +7,7 @@ import time
 import pytest
 from mixed import FINAL, KEEPRIGHT, ZOOKEEPER, Mixed
 
-from harness.clients import close, connect
+from harness.clients import close, connect, connected
 from harness.process import eventually
 
 
@@ -101,3 +101,13 @@ def test_pause_of_the_leader_closes_no_other_connection(ensemble, hold):
     for client, states in holders:
         client.set("/", b"")
         assert states == []
+
+
+def test_rollback_after_the_end_of_a_session_with_many_ephemerals(ensemble):
+    with connected(ensemble.hosts) as client:
+        # Together, the paths are longer than any log record that ZooKeeper accepts.
+        for number in range(300):
+            client.create(f"/{number:010000}", ephemeral=True)
+    ensemble.roll_back(3)
+    with connected(ensemble.host(3)) as client:
+        assert client.get_children("/") == ["zookeeper"]
