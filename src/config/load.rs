@@ -178,7 +178,10 @@ impl Parser {
                 taken.map_err(|error| self.error(&error.problem, &error.hint))?;
             }
             _ if self.on_restriction(key, value)? || without_effect::is_harmless(key) => {}
-            _ if without_effect::is_known(key) => self.warn(key, "has no effect in keepright"),
+            _ if without_effect::is_known(key) => {
+                self.warn(key, "has no effect in keepright");
+                self.set(key, value.to_owned());
+            }
             _ => {
                 let what = "is not a known key and is ignored";
                 match keys::nearest(key) {

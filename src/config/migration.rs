@@ -8,6 +8,8 @@ use members::Members;
 
 /// The key that lets a server take part in an ensemble of ZooKeeper servers.
 pub(crate) const KEY: &str = "zookeeperPeers";
+/// The key that makes ZooKeeper's observers connect only to followers.
+const OBSERVER_MASTER: &str = "observerMasterPort";
 
 /// The switches that must be off during a migration, each with the reason.
 const UNSUPPORTED: [(&str, &str); 3] = [
@@ -55,6 +57,11 @@ impl Parser {
             if self.get_or(key, false) {
                 return Err(self.key_error(key, problem, hint));
             }
+        }
+        if self.values.contains_key(OBSERVER_MASTER) && !members.membership().observers.is_empty() {
+            let problem = "a ZooKeeper observer cannot connect to a keepright follower";
+            let hint = "remove this line on all servers, and restart the observers first";
+            return Err(self.key_error(OBSERVER_MASTER, problem, hint));
         }
         let problem = "a migration does not support SASL between servers";
         let hint = "use sslQuorum in ZooKeeper, and remove the quorum.auth lines on all servers";

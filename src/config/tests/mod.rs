@@ -47,6 +47,7 @@ fn migration_rejects_the_settings_that_zookeeper_cannot_continue() {
         ("readsThroughQuorum=true", "confirm reads"),
         ("quorum.auth.enableSasl=true", "sslQuorum"),
         ("server.300=d:7:8", "up to 255"),
+        ("server.4=d:7:8:observer\nobserverMasterPort=9", "observers"),
         ("server.4=d:7:8|e:7:8", "several addresses"),
     ] {
         let error = migrating(line).unwrap_err().to_string();
