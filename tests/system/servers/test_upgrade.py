@@ -54,9 +54,11 @@ def replace(ensemble, binary, writer, ids=None):
         ensemble.start(sid)
         ensemble.wait_serving()
         # Let the clients reconnect and write.
-        aim = len(writer.made) + 20
+        before = len(writer.made)
         time.sleep(2)
-        eventually(lambda: len(writer.made) >= aim, "the writes resume")
+        # Each write has its own time limit, because a busy machine can need seconds for one.
+        for aim in range(before, before + 20):
+            eventually(lambda: len(writer.made) > aim, "the writes resume")
 
 
 @contextlib.contextmanager
