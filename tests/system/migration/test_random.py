@@ -1,8 +1,8 @@
 """Migrates forward and back under random kills, pauses, partitions and reconfigurations.
 
 Each step waits until `keepright migrate status` allows it. Faults then hit while the new server
-starts, or after it has joined. Clients can reach every server, and the faults of a step end well
-within the session timeout, so no session may expire.
+starts, after it has joined, or during a reconfiguration. Clients can reach every server, and the
+faults of a step end well within the session timeout, so no session may expire.
 
 `--seed FIRST --rounds COUNT` selects the seeds, and `-n 4` runs four at a time. A seed determines the
 release of ZooKeeper and all random choices, but not the timing of the processes.
@@ -14,10 +14,12 @@ import os
 import random
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from hosts import Hosts, cheap_zookeeper
 from kazoo import exceptions
+from kazoo.handlers.threading import KazooTimeoutError
 from mixed import KEEPRIGHT, VERSIONS, ZOOKEEPER
 from test_migration import LIMIT_S, Load
 
@@ -36,7 +38,10 @@ SETTINGS = [
 MAX_FAULT_S = 8
 MIN_VOTERS = 3
 TEMPORARY_ERRORS = [
+    KazooTimeoutError,
     exceptions.ConnectionLoss,
+    # This session uses only one server, which may be cut off.
+    exceptions.SessionExpiredError,
     exceptions.NewConfigNoQuorumError,
     exceptions.ReconfigInProcessError,
     # After the removal of the leader, keepright can lead until it has handed over to ZooKeeper.
@@ -88,13 +93,14 @@ class Migration:
             sid = eventually(lambda: self.next_server(order, kind), "a step is safe", LIMIT_S, 1)
             self.note(f"replace {sid}")
             self.servers.replace(sid, kind)
+            due = [next(faults) for _ in range(self.rng.choice([1, 1, 2]))]
+            if step == reconfigure_at or self.rng.random() < 0.3:
+                self.settle()
             if step == reconfigure_at:
-                self.settle()
-                self.reconfigure()
-            elif self.rng.random() < 0.3:
-                self.settle()
-            time.sleep(self.rng.uniform(0, 2))
-            self.inject([next(faults) for _ in range(self.rng.choice([1, 1, 2]))])
+                self.reconfigure(due)
+            else:
+                time.sleep(self.rng.uniform(0, 2))
+                self.inject(due)
             self.settle()
 
     def next_server(self, order, kind):
@@ -104,9 +110,9 @@ class Migration:
                 return sid
         return None
 
-    def inject(self, faults):
+    def inject(self, faults, spared=None):
         """Run overlapping faults on different servers. Together they may cost the quorum."""
-        victims = self.shuffled(self.servers.ids)
+        victims = self.shuffled([it for it in self.servers.ids if it != spared])
         if self.rng.random() < 0.5:
             victims.sort(key=lambda sid: sid != self.leader)
         with contextlib.ExitStack() as repairs:
@@ -134,8 +140,8 @@ class Migration:
         self.servers.network.cut({*itertools.product(near, far), *itertools.product(far, near)})
         return lambda: self.servers.network.cut(set())
 
-    def reconfigure(self):
-        """Make an observer a voter, or remove a voter and add it again as an observer."""
+    def reconfigure(self, faults):
+        """Make an observer a voter or a voter an observer, while `faults` occur."""
         servers = self.servers
         voters = set(servers.ids) - self.observers
 
@@ -147,9 +153,25 @@ class Migration:
         via = self.rng.choice([it for it in servers.ids if it != sid])
         self.note(f"change the role of {sid} through {via}")
         # ZooKeeper promotes an observer only after it has left the ensemble.
-        if self.rng.random() < 0.5 or sid in self.observers:
-            self.request(via, None, str(sid))
-        self.request(via, servers.member(sid, votes=sid in self.observers), None)
+        leaves = self.rng.random() < 0.5 or sid in self.observers
+        request_delay_s, fault_delay_s = (self.rng.uniform(0, 0.3) for _ in range(2))
+
+        def change():
+            time.sleep(request_delay_s)
+            if leaves:
+                self.request(via, None, str(sid))
+            self.request(via, servers.member(sid, votes=sid in self.observers), None)
+
+        with ThreadPoolExecutor() as pool:
+            result = pool.submit(change)
+            time.sleep(fault_delay_s)
+            # ZooKeeper does not start if its own configuration file no longer lists it.
+            self.inject(faults, spared=sid if leaves and self.kill in faults else None)
+            result.result()
+        if sid in self.observers and servers.kinds[sid] == ZOOKEEPER:
+            # The runbook asks for this restart, because older releases can otherwise lose data.
+            self.settle()
+            servers.replace(sid, ZOOKEEPER)
         self.observers ^= {sid}
 
     def request(self, via, joining, leaving):
