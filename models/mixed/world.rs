@@ -25,7 +25,7 @@ pub struct Setup {
     pub zookeeper: ZooKeeper,
     pub zab: Zab<Zxids>,
     pub bug: Option<Bug>,
-    list: VersionedList,
+    pub list: VersionedList,
 }
 
 impl Setup {

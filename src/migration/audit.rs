@@ -14,6 +14,7 @@
 //!
 //! Spec: `spec/server/migration.md`. Departs from ZooKeeper: D81 in `spec/deviations.toml`.
 
+use crate::interface::snapshot_request;
 use crate::{Packet, Replay};
 use service::digest::Comparison;
 use service::{Service, ZooKeeper};
@@ -187,9 +188,7 @@ impl Download {
             (None, Packet::LeaderInfo(epoch)) if epoch == self.epoch => {
                 return Progress::Send(Packet::AckEpoch {
                     current_epoch: None,
-                    // The start of a later epoch always gets a snapshot. For zxid 0, a leader that
-                    // was an observer before can send a DIFF that lacks the older transactions.
-                    last_zxid: Zxid::new(Epoch(epoch.0.saturating_add(1)), 0),
+                    last_zxid: snapshot_request(epoch),
                 });
             }
             (None, Packet::Snap(snapshot)) => self.tree = Some(Arc::unwrap_or_clone(snapshot)),

@@ -190,6 +190,12 @@ pub enum Problem {
     /// The server has sent a packet that the protocol does not allow at that point.
     #[error("ZooKeeper server {0} has sent an unexpected packet; closing the connection")]
     Unexpected(ServerId),
+    /// The leader has omitted transactions.
+    #[error(
+        "ZooKeeper server {0} has omitted transactions, so this server synchronizes again; \
+         restart that leader, because its ZooKeeper followers can lose data in this way"
+    )]
+    Incomplete(ServerId),
     /// The server runs ZooKeeper although the migration is final.
     #[error("server {0} runs ZooKeeper, but the migration is final; start keepright there instead")]
     Fenced(ServerId),
@@ -198,4 +204,10 @@ pub enum Problem {
 /// Returns the zxid with which ZooKeeper names the start of `epoch`. No transaction has it.
 pub(crate) fn start_of(epoch: Epoch) -> Zxid {
     Zxid::new(epoch, 0)
+}
+
+/// Returns a last zxid to which the leader of `epoch` always responds with a snapshot. For zxid 0, a
+/// leader that was an observer before can send a DIFF that lacks the older transactions.
+pub(crate) fn snapshot_request(epoch: Epoch) -> Zxid {
+    start_of(Epoch(epoch.0.saturating_add(1)))
 }

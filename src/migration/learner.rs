@@ -1,6 +1,6 @@
 //! Follows or observes a ZooKeeper leader.
 //!
-//! ZooKeeper's synchronization differs from Zab's in four ways that matter here:
+//! ZooKeeper's synchronization differs from Zab's in five ways that matter here:
 //!
 //! * A COMMIT before UPTODATE commits nothing, so Zab receives no commit until then.
 //! * A SNAP is *fuzzy*: it may include transactions after its zxid. The leader sends all of them
@@ -8,9 +8,11 @@
 //! * A SNAP may include transactions that a later leader discards. This server cannot truncate a
 //!   snapshot, so it then requests another one.
 //! * An ACK covers only one proposal.
+//! * A proposal does not name its predecessor, and a faulty leader can omit transactions.
 //!
 //! Spec: `spec/server/migration.md`.
 
+use crate::interface::snapshot_request;
 use crate::{Host, Input, Link, Output, Packet, Problem, Replay, start_of};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,8 +26,9 @@ use zab::{
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Learner<P: Payload> {
     connection: Option<Connection<P>>,
-    /// The epoch whose leader must send a snapshot, because its TRUNC or DIFF did not apply.
-    needs_snapshot: Option<Epoch>,
+    /// The epoch whose leader must send a snapshot, because its TRUNC or DIFF did not apply, and the
+    /// last zxid that this server reports in order to get one.
+    needs_snapshot: Option<(Epoch, Zxid)>,
     /// Whether a synchronization has failed since the last poll.
     has_failed: bool,
 }
@@ -157,9 +160,17 @@ impl<P: Replay> Learner<P> {
             Ok(()) => return,
             Err(Failure::Problem(problem)) => host.emit(Output::Warn(problem)),
             Err(Failure::Ignored) => {}
+            Err(Failure::Incomplete) => {
+                host.emit(Output::Warn(Problem::Incomplete(leader)));
+                self.needs_snapshot = Some((connection.epoch, snapshot_request(connection.epoch)));
+            }
             Err(Failure::DoesNotApply) => {
                 // The first request for a snapshot need not wait.
-                if self.needs_snapshot.replace(connection.epoch) != Some(connection.epoch) {
+                if self
+                    .needs_snapshot
+                    .is_none_or(|(epoch, _)| epoch != connection.epoch)
+                {
+                    self.needs_snapshot = Some((connection.epoch, Zxid::ZERO));
                     return self.close(host);
                 }
             }
@@ -180,10 +191,9 @@ impl<P: Replay> Learner<P> {
             Stage::Promising if state.pending_saves() == 0 => {
                 let is_promise = state.follower().is_some_and(|follower| follower.promised);
                 // Without a promise, the leader does not compare this report with its own history.
-                let last_zxid = if !is_promise && self.needs_snapshot == Some(it.epoch) {
-                    Zxid::ZERO
-                } else {
-                    durable.last_zxid
+                let last_zxid = match self.needs_snapshot {
+                    Some((epoch, request)) if !is_promise && epoch == it.epoch => request,
+                    _ => durable.last_zxid,
                 };
                 it.stage = Stage::Reported(last_zxid);
                 let report = Packet::AckEpoch {
@@ -237,6 +247,8 @@ enum Failure {
     Ignored,
     /// The leader's TRUNC or DIFF does not apply to this server's history.
     DoesNotApply,
+    /// The leader's synchronization omits transactions.
+    Incomplete,
 }
 
 impl<P: Replay> Connection<P> {
@@ -265,6 +277,8 @@ impl<P: Replay> Connection<P> {
                 let last = *last;
                 self.begin_receiving(Base::Own(last), last);
             }
+            // A leader that was an observer can send this although the history is committed.
+            (Reported(_), Packet::Trunc(Zxid::ZERO)) => return Err(Failure::Incomplete),
             (Reported(_), Packet::Trunc(to)) => self.begin_receiving(Base::Own(to), to),
             (Reported(_), Packet::Snap(snapshot)) => {
                 let zxid = snapshot.zxid;
@@ -350,10 +364,13 @@ impl<P: Replay> Connection<P> {
             }
             return Ok(());
         }
-        host.audit(std::slice::from_mut(&mut entry));
         let epoch = self.epoch;
         let zxid = entry.zxid;
         let after = last_zxid(host);
+        if leaves_gap(after, zxid) {
+            return Err(Failure::Problem(Problem::Incomplete(self.leader)));
+        }
+        host.audit(std::slice::from_mut(&mut entry));
         let proposal = Proposal {
             epoch,
             after,
@@ -393,6 +410,9 @@ impl<P: Replay> Connection<P> {
         base: Base<P>,
         mut entries: Vec<Entry<P::Txn>>,
     ) -> Result<Zxid, Failure> {
+        if self.is_incomplete(&base, &entries) {
+            return Err(Failure::Incomplete);
+        }
         let from = last_zxid(host);
         let (step, start) = match base {
             // A history that was reported as empty is replaced, whatever it contains.
@@ -438,6 +458,25 @@ impl<P: Replay> Connection<P> {
         has_adopted.then_some(end).ok_or(Failure::DoesNotApply)
     }
 
+    /// Returns whether transactions may be missing from a synchronization. Only the digests reveal a
+    /// loss at the end of an epoch.
+    fn is_incomplete(&self, base: &Base<P>, entries: &[Entry<P::Txn>]) -> bool {
+        let mut last = match base {
+            Base::Own(Zxid::ZERO) if entries.first().is_some_and(|it| it.zxid.epoch().0 > 1) => {
+                return true;
+            }
+            Base::Own(to) => *to,
+            Base::Snapshot(snapshot) => snapshot.zxid,
+        };
+        for entry in entries {
+            if leaves_gap(last, entry.zxid) {
+                return true;
+            }
+            last = last.max(entry.zxid);
+        }
+        last < self.committed && self.committed.counter() > 0
+    }
+
     fn synchronize(&self, host: &mut impl Host<P>, step: Difference<P>) {
         let sync = SyncStep {
             epoch: self.epoch,
@@ -446,6 +485,11 @@ impl<P: Replay> Connection<P> {
         };
         self.pass_on(host, Message::Sync(sync));
     }
+}
+
+/// Returns whether a transaction must exist between `last` and `next`.
+fn leaves_gap(last: Zxid, next: Zxid) -> bool {
+    next.counter() > 1 && next.0 - 1 > last.0
 }
 
 fn is_observer<P: Payload>(host: &impl Host<P>) -> bool {

@@ -137,3 +137,23 @@ def test_paused_leader_wakes_during_the_election(keepright, zookeeper):
         time.sleep(3)
         drop()
     servers.wait_serving()
+
+
+@pytest.mark.parametrize("zookeeper", ["3.5", "3.6", "3.8"], indirect=True)
+def test_a_promoted_observer_cannot_erase_a_follower(keepright, zookeeper):
+    """See findings/zookeeper-promoted-observer-erases-a-follower.sh."""
+    servers = Hosts(keepright, zookeeper, "KKZZ", DYNAMIC, observers={4}).started()
+    write(servers, 1, "/first")
+    servers.stop(1)
+    write(servers, 3, "/second")
+    reconfigure(servers, 3, [1, 2, 3])
+    eventually(lambda: servers.mode(4) == "follower", "the observer is removed", 60, 0.5)
+    reconfigure(servers, 3, servers.ids)
+    check_written(servers, "/second")
+    servers.replace(3, KEEPRIGHT)
+    eventually(lambda: servers.wait_serving() == 4, "the former observer leads", 60)
+    for _ in range(2):
+        servers.start(1)
+        servers.wait_serving()
+        check_written(servers, "/first", "/second")
+        servers.stop(1)
