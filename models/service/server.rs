@@ -42,6 +42,7 @@ pub(crate) struct Timers {
     pub session: bool,
     pub retransmit: bool,
     pub accept: bool,
+    pub jobs: bool,
 }
 
 /// The results that depend on only one state of a server.

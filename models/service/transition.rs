@@ -131,6 +131,7 @@ impl Run<'_> {
             Timer::Session => self.timers.session = is_set,
             Timer::Retransmit => self.timers.retransmit = is_set,
             Timer::Accept => self.timers.accept = is_set,
+            Timer::Jobs => self.timers.jobs = is_set,
             Timer::Zab(_) => {}
         }
     }

@@ -135,6 +135,11 @@ impl<M: Wire> LinkLayer<M> {
         self.progress.extend(advancing.iter().map(|id| (id, now)));
     }
 
+    /// Returns whether messages have been read but not yet taken.
+    pub fn has_backlog(&self) -> bool {
+        !self.arrived.is_empty()
+    }
+
     /// Returns the next message that [`Self::receive`] has read, and its sender.
     pub fn take_message(&mut self) -> Option<(ServerId, M)> {
         loop {
@@ -215,7 +220,9 @@ impl<M: Wire> LinkLayer<M> {
     pub fn deadline(&self, now: Instant, state: &State<M::Payload>) -> Option<Instant> {
         let transport = self.transport();
         let has_news = are_known(&transport, state) && !transport.lost.is_empty();
-        has_news.then_some(now).or_else(|| transport.deadline())
+        (has_news || self.has_backlog())
+            .then_some(now)
+            .or_else(|| transport.deadline())
     }
 }
 

@@ -15,6 +15,9 @@ use storage::{LogEvent, StorageError};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio::task::{spawn_blocking, yield_now};
 
+/// The time after which a loop that always has work lets the runtime poll the sockets.
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
+
 /// An application that has real sockets and clients.
 pub trait Process: Application {
     /// An infrequent event, such as a signal. All kinds share one queue, because every iteration
@@ -74,6 +77,8 @@ pub async fn run<P: Process>(
     // Client requests can be slow. After each batch of them, all other work gets up to the same
     // amount of time, which also lets the connections send their responses.
     let mut pause_until = Instant::now();
+    let mut woke_at = Instant::now();
+    let mut busy = Duration::ZERO;
     loop {
         event_loop.end_iteration();
         for encoding in event_loop.context.link_layer.take_encodings() {
@@ -86,39 +91,50 @@ pub async fn run<P: Process>(
             return Ok(Exit::Stop);
         }
         let requests_paused = now < pause_until && event_loop.app.has_requests();
-        if requests_paused {
+        let deadline = event_loop.deadline();
+        // Tokio's timers round up to a millisecond, which would be lost after each slice of a job.
+        let is_due = deadline <= now;
+        busy += now - woke_at;
+        if requests_paused || is_due || busy >= POLL_INTERVAL {
+            busy = Duration::ZERO;
             yield_now().await;
         }
-        let deadline = event_loop.deadline().into();
+        let deadline = deadline.into();
         // Resetting the timer costs a system call, and most deadlines move later before they
         // expire. So the timer is only moved earlier, and it may fire when nothing is due.
-        if deadline < timer.deadline() {
+        if !is_due && deadline < timer.deadline() {
             timer.as_mut().reset(deadline);
         }
+        let mut has_datagrams = false;
+        let mut has_fired = false;
+        let mut log_event = None;
         tokio::select! {
-            () = network.wake.notified() => on_datagrams(event_loop),
+            () = network.wake.notified() => has_datagrams = true,
+            () = std::future::ready(()), if is_due => {}
             // The requests are handled after this statement.
             () = event_loop.app.wait_for_requests(), if !requests_paused => pause_until = now,
             // This branch becomes ready when there is no other work.
             () = yield_now(), if requests_paused => pause_until = now,
-            event = log_events.recv() => {
-                on_log_event(event_loop, event.ok_or(LogError::WriterGone)?)?;
-            }
-            () = &mut timer => {
-                event_loop.on_timers();
-                timer.as_mut().reset(event_loop.deadline().into());
-            }
+            event = log_events.recv() => log_event = Some(event.ok_or(LogError::WriterGone)?),
+            () = &mut timer => has_fired = true,
             Some(control) = controls.recv() => {
                 if let ControlFlow::Break(exit) = P::on_control(event_loop, control) {
                     return Ok(exit);
                 }
             }
         }
+        woke_at = Instant::now();
         // All events that are ready share one iteration, and thus its packets and its flush.
-        if pin!(network.wake.notified()).enable() {
+        if is_due || has_fired {
+            event_loop.on_timers();
+        }
+        if has_fired {
+            timer.as_mut().reset(event_loop.deadline().into());
+        }
+        if pin!(network.wake.notified()).enable() || has_datagrams {
             on_datagrams(event_loop);
         }
-        while let Ok(event) = log_events.try_recv() {
+        while let Some(event) = log_event.take().or_else(|| log_events.try_recv().ok()) {
             on_log_event(event_loop, event)?;
         }
         if event_loop.app.has_requests()

@@ -21,6 +21,9 @@ use storage::{Save, Saves};
 use types::quorum::ServerSet;
 use zab::{DiskHealth, Payload, Storage, Zab};
 
+/// The time after which an iteration leaves the remaining peer messages to the next one.
+const MESSAGE_TIME_SLICE: Duration = Duration::from_millis(3);
+
 /// An actor that contains Zab, together with its state and its I/O.
 pub trait Application: Sized {
     /// The data that Zab replicates.
@@ -139,8 +142,17 @@ impl<A: Application> EventLoop<A> {
     /// Passes the received peer messages to the actor. Call this after giving datagrams to the
     /// transport.
     pub fn process_peer_messages(&mut self) {
+        // Unread messages stay in the transport, whose flow control then slows their sender.
+        if !self.context.link_layer.has_backlog() {
+            self.context.link_layer.receive(self.app.now());
+            self.deliver_messages();
+        }
+    }
+
+    /// Passes one slice of the messages that have been read to the actor.
+    fn deliver_messages(&mut self) {
         let Self { app, context, .. } = self;
-        context.link_layer.receive(app.now());
+        let end = app.now() + MESSAGE_TIME_SLICE;
         let mut clock_updated = false;
         // The link layer repeats a report until the actor has it, and a failed actor never will.
         while !app.has_failed()
@@ -150,6 +162,12 @@ impl<A: Application> EventLoop<A> {
                 app.update_clock(context);
             }
             app.on_event(Event::Link(event), context);
+            // The end of a transfer must not be reported before the messages that preceded it.
+            let state = app.zab_state();
+            let may_pause = state.serving() && state.congested.is_empty();
+            if may_pause && context.link_layer.has_backlog() && app.now() >= end {
+                break;
+            }
         }
     }
 
@@ -157,7 +175,14 @@ impl<A: Application> EventLoop<A> {
     pub fn on_timers(&mut self) {
         // The transport may have acknowledged a snapshot while the loop was busy. A status that
         // ignored it would make the leader send it again.
-        self.process_peer_messages();
+        if self.context.link_layer.has_backlog() {
+            self.deliver_messages();
+        } else {
+            self.process_peer_messages();
+        }
+        if self.context.link_layer.has_backlog() {
+            return;
+        }
         let now = self.app.now();
         while let Some(timer) = self.context.timers.take_due(now) {
             self.update_clock();

@@ -101,6 +101,8 @@ pub struct Config {
     pub max_queued_response_bytes: usize,
     /// The number of transactions after which a leader's two trees share their memory again.
     pub share_interval: u32,
+    /// The work that one [job](crate::jobs) may do in one step. It must be at least 1.
+    pub job_budget: usize,
     /// The limits on forwarded writes. Only models change them, so they are not serialized.
     #[serde(skip)]
     pub forwarding: forward::Limits,
@@ -183,6 +185,7 @@ impl Config {
             keeper_operations: false,
             max_queued_response_bytes: MAX_RESPONSE_BYTES,
             share_interval: 1024,
+            job_budget: 2000,
             forwarding: forward::Limits::default(),
             #[cfg(feature = "mutants")]
             hooks: None,

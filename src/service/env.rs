@@ -1,6 +1,7 @@
 //! The context of a step of the service, and the effects that it collects.
 
 use crate::config::Config;
+use crate::jobs::{Budget, Paused};
 use crate::message::{ClientOutput, PeerMsg, Warning};
 use crate::requests::forward::Forward;
 use jute::Reply;
@@ -29,13 +30,23 @@ pub struct Env<'a> {
     pub config: &'a Config,
     /// The effects of the step, in order.
     pub out: Vec<Effect>,
+    /// The work that the jobs may still do in this step.
+    pub budget: Budget,
 }
 
 impl<'a> Env<'a> {
     /// Creates the context for a new step.
     pub fn new(config: &'a Config) -> Self {
-        let out = Vec::new();
-        Self { config, out }
+        Self::with_paused(config, Paused::default())
+    }
+
+    /// Creates the context for a step in which the jobs in `paused` do not run.
+    pub fn with_paused(config: &'a Config, paused: Paused) -> Self {
+        Self {
+            config,
+            out: Vec::new(),
+            budget: Budget::new(config.job_budget, paused),
+        }
     }
 
     pub(crate) fn send_to_client(&mut self, connection: Id, output: ClientOutput) {

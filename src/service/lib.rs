@@ -11,6 +11,7 @@
 //! | [`requests`] | reads, and the path of a write from the client to the commit |
 //! | [`watches`] | watches and the events that they fire |
 //! | [`leader`] | work that only the leader does |
+//! | [`jobs`] | long work, which runs in slices |
 //! | [`replication`] | the interface to the replicated log |
 //!
 //! The service has no hidden inputs: no clock, I/O, randomness or hash map iteration. The model
@@ -31,6 +32,7 @@ pub mod clock;
 pub mod digest;
 #[cfg(feature = "mutants")]
 pub mod hooks;
+pub mod jobs;
 pub mod leader;
 pub mod message;
 pub mod quorum;
@@ -271,6 +273,11 @@ impl Service {
         if let ServingRole::Leader(leading) = &mut self.role {
             leading.record_proposal(zxid, txn);
         }
+    }
+
+    /// Continues the [jobs] that do not need the replicated log.
+    pub fn run_jobs(&mut self, env: &mut Env) {
+        self.complete_round(env);
     }
 
     /// Sends a write that the server makes on behalf of the connection `id`.

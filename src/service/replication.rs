@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+use crate::jobs::{Job, cost};
 use crate::leader::LeaderState;
 use crate::payload::ZooKeeper;
 use crate::reconfig::EnsembleStatus;
@@ -57,7 +58,7 @@ pub trait Replication {
 }
 
 /// Applies committed transactions, updates the serving period and proposes queued writes, until
-/// there is nothing left to do. `since_snapshot` counts the progress toward the next snapshot.
+/// no job can continue. `since_snapshot` counts the progress toward the next snapshot.
 pub fn settle(
     service: &mut Service,
     env: &mut Env,
@@ -72,11 +73,19 @@ pub fn settle(
         if had_mismatch && let ServingRole::Leader(leading) = &mut service.role {
             leading.request_comparison();
         }
-        service.complete_round(env);
-        if !propose(service, env, replication) {
+        service.run_jobs(env);
+        // A leader that proposed faster than it applies would fall behind without a limit.
+        if has_unapplied(service, replication) || !propose(service, env, replication) {
             return;
         }
     }
+}
+
+/// Returns whether committed transactions wait for a later slice.
+pub fn has_unapplied(service: &Service, replication: &impl Replication) -> bool {
+    let committed = replication.committed();
+    let next = || replication.history().after(service.applied()).next();
+    service.applied() < committed && next().is_some_and(|entry| entry.zxid <= committed)
 }
 
 /// Speeds up startup by jumping to `end`, the tree that recovery computed from the whole history.
@@ -139,6 +148,9 @@ fn catch_up(
     if service.applied() < committed {
         let entries = history.after(service.applied());
         for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= committed) {
+            if !env.budget.take(Job::Apply, cost::of(&txn.body)) {
+                break;
+            }
             service.apply(env, *zxid, txn);
             let share = snapshot_progress(env.config, size_of_tree(history), txn);
             *since_snapshot = since_snapshot.saturating_add(share);
@@ -197,6 +209,12 @@ fn update_period(service: &mut Service, env: &mut Env, replication: &impl Replic
     }
     match leader {
         None => service.suspend(env),
+        // A period must start from a tree that has all that earlier leaders have committed.
+        Some(_) if has_unapplied(service, replication) => {
+            if service.is_serving() {
+                service.suspend(env);
+            }
+        }
         Some(leader) if leader == me => {
             let in_flight = history.after(service.applied());
             let in_flight = in_flight.map(|Entry { zxid, txn }| (*zxid, &**txn));
@@ -236,6 +254,9 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
     }
     let mut batch = Vec::new();
     for counter in first.counter()..=replication.max_counter() {
+        if !env.budget.take(Job::Propose, 0) {
+            break;
+        }
         let probe = service.leader_state().and_then(LeaderState::probe);
         let ensemble = || {
             let mut status = replication.ensemble();
@@ -247,6 +268,7 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
         let Some(txn) = service.next_proposal(env, zxid, &ensemble) else {
             break;
         };
+        env.budget.charge(Job::Propose, cost::of(&txn.body));
         // A reconfiguration changes the status of the ensemble, on which the next write may depend.
         let is_last = matches!(txn.body, TxnBody::Reconfigure { .. });
         batch.push(Arc::new(txn));

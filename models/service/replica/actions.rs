@@ -104,6 +104,7 @@ impl Model {
         let has_gap = state.zab().inflow.has_gap();
         fire(has_gap, Timer::Zab(zab::Timer::Fetch), resend);
         fire(timers.accept, Timer::Accept, None);
+        fire(timers.jobs, Timer::Jobs, None);
         fire(timers.retransmit, Timer::Retransmit, resend);
         let ticks = timers.session && scenario.ticking.contains(&(id.0 as u8));
         fire(ticks, Timer::Session, Some(Fault::Tick));

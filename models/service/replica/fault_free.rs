@@ -80,12 +80,13 @@ impl Model {
         }
     }
 
-    /// Delivers all messages, and completes all saves and all batches of acknowledgements.
+    /// Delivers all messages, and completes all saves, jobs and batches of acknowledgements.
     pub(crate) fn settle_replicas(&self, world: &mut World) {
         loop {
             self.drain(world, &mut |_| {});
             let next = world.servers.iter().find_map(|server| {
                 let input = match server.replica().unsaved.len() {
+                    0 if server.timers.jobs => Input::Timeout(Timer::Jobs),
                     0 => server
                         .timers
                         .accept

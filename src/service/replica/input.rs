@@ -194,6 +194,7 @@ impl Input {
             Self::Timeout(timer) => match timer {
                 Timer::Session => format!("server {server}: session tick"),
                 Timer::Retransmit => format!("server {server} retransmits forwarded writes"),
+                Timer::Jobs => format!("server {server} continues its paused jobs"),
                 Timer::Accept => format!("server {server} acknowledges forwarded writes"),
                 Timer::Zab(Probe) => format!("server {server} repeats its status after a burst"),
                 Timer::Zab(Fetch) => format!("server {server} checks for missing transactions"),

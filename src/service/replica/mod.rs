@@ -12,6 +12,7 @@ pub mod read_index;
 pub mod renewal;
 mod resend;
 
+use crate::jobs::{Job, Paused};
 pub use crate::message::Restriction;
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
@@ -39,6 +40,10 @@ use types::{Epoch, ServerId, Zxid};
 use zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use znode::{SessionId, Tree, Txn};
 
+/// The delay of [`Timer::Jobs`]. A timer without any delay would fire in the same iteration of the
+/// event loop, before the sockets are polled.
+const JOB_PAUSE: Duration = Duration::from_micros(1);
+
 /// The actor of one server. Its mutable state is in [`State`].
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -65,6 +70,8 @@ pub struct State {
     restriction: Restriction,
     /// The version at the end of the history. Only a server with `zookeeperPeers` updates it.
     logged: LoggedVersion,
+    /// The jobs that wait for [`Timer::Jobs`].
+    paused: Paused,
 }
 
 /// The timing of forwarded writes and of their acknowledgements.
@@ -90,6 +97,8 @@ pub enum Timer {
     /// The leader acknowledges the forwarded writes of one batch of inputs together. This timer has
     /// no delay.
     Accept,
+    /// The paused [jobs](crate::jobs) get their next slice.
+    Jobs,
 }
 
 impl State {
@@ -126,7 +135,12 @@ impl State {
     /// Returns whether the server serves clients: Zab allows it, and the server leads or has caught
     /// up with its leader.
     pub fn serving(&self) -> bool {
-        is_ready(&self.zab, &self.lag)
+        is_ready(&self.zab, &self.lag) && (self.service.is_serving() || self.paused.is_empty())
+    }
+
+    /// Returns the jobs that wait for their next slice.
+    pub fn paused(&self) -> Paused {
+        self.paused
     }
 }
 
@@ -232,6 +246,7 @@ impl Actor for Replica {
             renewals: Renewals::default(),
             restriction: Restriction::None,
             logged: LoggedVersion::default(),
+            paused: Paused::default(),
         };
         ActorStep::new(self, id, &mut state, o).finish();
         state
@@ -254,7 +269,7 @@ impl Replica {
     /// Handles a message like [`Actor::on_msg`], but changes the state in place.
     pub fn handle(&self, id: Id, state: &mut State, src: Id, msg: Msg, o: &mut Out<Self>) {
         if let Msg::Clock(time) = msg {
-            // A clock reading causes no other work, and the previous step left none unfinished.
+            // A clock reading causes no other work, and paused jobs wait for their timer.
             state.forwarding.now = Duration::from_millis(time.elapsed_ms.max(0).unsigned_abs());
             return state.service.on_clock(time);
         }
@@ -318,8 +333,12 @@ impl Replica {
 
     /// Handles a timeout like [`Actor::on_timeout`], but changes the state in place.
     pub fn handle_timeout(&self, id: Id, state: &mut State, timer: &Timer, o: &mut Out<Self>) {
+        if *timer == Timer::Jobs {
+            state.paused = Paused::default();
+        }
         let mut step = ActorStep::new(self, id, state, o);
         match timer {
+            Timer::Jobs => {} // Every step ends by running the jobs that are not paused.
             Timer::Zab(timer) => {
                 if *timer == zab::Timer::Heartbeat {
                     // A request or its response may have been lost.
@@ -332,7 +351,10 @@ impl Replica {
             Timer::Session => {
                 let tick = self.config.session_tick;
                 step.replication.out.set_timer(Timer::Session, tick..tick);
-                let position = lag::position(step.replication.state);
+                let mut position = lag::position(step.replication.state);
+                if replication::has_unapplied(step.service, &step.replication) {
+                    position = position.min(step.service.applied());
+                }
                 step.replication.lag.on_tick(position, self.lag_limit());
                 step.renew_on_tick();
                 step.service.on_session_timeout(&mut step.env);
@@ -362,6 +384,7 @@ struct ActorStep<'a> {
     leases: &'a mut Leases,
     renewals: &'a mut Renewals,
     logged: &'a mut LoggedVersion,
+    paused: &'a mut Paused,
     /// Whether the step ends by requesting all renewals for which output waits.
     repeats_renewals: bool,
     env: Env<'a>,
@@ -487,7 +510,8 @@ impl<'a> ActorStep<'a> {
             renewals: &mut state.renewals,
             logged: &mut state.logged,
             repeats_renewals: false,
-            env: Env::new(&replica.config),
+            env: Env::with_paused(&replica.config, state.paused),
+            paused: &mut state.paused,
             replication,
         }
     }
@@ -502,6 +526,10 @@ impl<'a> ActorStep<'a> {
                     zab::Message::Commit(zab::Commit { zxid, .. }) => Some(*zxid),
                     _ => None,
                 };
+                // A learner that logged faster than it applies would fall behind without a limit.
+                if matches!(message, zab::Message::Propose(_) | zab::Message::Inform(_)) {
+                    self.env.budget.resume(Job::Apply);
+                }
                 // Zab handles a Commit only if it comes from the current leader.
                 let is_taken = self.replication.on_msg(src, zab::Msg::Peer(message));
                 if let Some(zxid) = commit.filter(|_| is_taken) {
@@ -596,6 +624,12 @@ impl<'a> ActorStep<'a> {
             awaited = self.leases.awaited();
         }
         self.renew(awaited);
+        let paused = self.env.budget.paused();
+        if std::mem::replace(self.paused, paused).is_empty() && !paused.is_empty() {
+            self.replication
+                .out
+                .set_timer(Timer::Jobs, JOB_PAUSE..JOB_PAUSE);
+        }
     }
 
     /// Emits the service's effects, and appends the sessions that need a renewal to `awaited`.
