@@ -312,7 +312,7 @@ impl Hooks for Mutant {
         match self {
             Self::NewLeaderDropsDeadlines => leader.expiry = Default::default(),
             // The election has taken two session ticks.
-            Self::NewLeaderKeepsDeadlines => (0..2).for_each(|_| drop(leader.expiry.tick())),
+            Self::NewLeaderKeepsDeadlines => (0..2).for_each(|_| leader.expiry.tick()),
             _ => {}
         }
     }

@@ -132,7 +132,7 @@ impl Run<'_> {
             Timer::Retransmit => self.timers.retransmit = is_set,
             Timer::Accept => self.timers.accept = is_set,
             Timer::Jobs => self.timers.jobs = is_set,
-            Timer::Zab(_) => {}
+            Timer::Zab(_) | Timer::Sweep => {}
         }
     }
 }

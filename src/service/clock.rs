@@ -18,8 +18,9 @@
 pub mod checkpoint;
 
 use crate::sessions::secret;
-use checkpoint::{Checkpoint, Written};
+use checkpoint::{Ages, Checkpoint, Written};
 use serde::{Deserialize, Serialize};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use types::Zxid;
 use types::persistent::OrdMap;
@@ -131,6 +132,22 @@ impl Clock {
         }
     }
 
+    /// Returns whether there are any container or TTL znodes.
+    pub(crate) fn tracks_znodes(&self) -> bool {
+        !self.unchanged.is_empty()
+    }
+
+    /// Returns the shared copy of `path` if it is a container or TTL znode.
+    pub(crate) fn tracked_path(&self, path: &str) -> Option<&Arc<str>> {
+        self.unchanged.get_key_value(path).map(|(path, _)| path)
+    }
+
+    /// Iterates over the sorted paths of the container and TTL znodes after `last`.
+    pub(crate) fn paths_after(&self, last: &str) -> impl Iterator<Item = &Arc<str>> {
+        let later = self.unchanged.range::<_, str>((Excluded(last), Unbounded));
+        later.map(|(path, _)| path)
+    }
+
     /// Returns whether the deletion of any znode depends on its idle time.
     pub(crate) fn has_timed_znodes(&self, never_used_ms: i64) -> bool {
         self.ttl_znodes > 0 || never_used_ms > 0 && !self.unchanged.is_empty()
@@ -138,17 +155,18 @@ impl Clock {
 
     /// Returns the transaction that stores the current idle times in `tree`, or `None` if the tree
     /// has no place for them.
-    pub(crate) fn write_checkpoint(&self, boot_id: u64, tree: &Tree) -> Option<TxnBody> {
-        let sum = |since: &Since| {
-            let idle_ms = self.elapsed_since(boot_id, since);
-            (since.mzxid, since.mtime.saturating_add(idle_ms))
-        };
+    pub(crate) fn write_checkpoint(
+        &self,
+        boot_id: u64,
+        ages: &Ages,
+        tree: &Tree,
+    ) -> Option<TxnBody> {
         let time = Time {
             stamp_ms: self.stamp_ms,
             elapsed_ms: self.elapsed_ms?,
         };
         let written = Written { boot_id, time };
-        let checkpoint = Checkpoint::new(written, self.unchanged.values().map(sum).collect());
+        let checkpoint = Checkpoint::new(written, ages, self.now_ms);
         secret::write_private(tree, checkpoint::PATH, checkpoint.encode())
     }
 
@@ -204,6 +222,6 @@ fn expiring_znodes(tree: &Tree) -> impl Iterator<Item = (&str, Node<'_>)> {
 }
 
 /// Returns whether the leader deletes a znode with this lifetime once it is unused.
-fn is_deleted_when_unused(lifetime: Lifetime) -> bool {
+pub(crate) fn is_deleted_when_unused(lifetime: Lifetime) -> bool {
     matches!(lifetime, Lifetime::Container | Lifetime::Ttl(_))
 }

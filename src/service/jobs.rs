@@ -17,9 +17,12 @@
 //!
 //! Spec: `spec/service/jobs.md`.
 
+use znode::quota::UsageCount;
+use znode::{Tree, Txn};
+
 /// The estimated costs of items. One unit is about a microsecond.
 pub mod cost {
-    use znode::TxnBody;
+    use znode::{SessionId, Tree, Txn, TxnBody};
 
     /// Looking up or changing one entry of a table.
     pub const ENTRY: usize = 1;
@@ -27,17 +30,24 @@ pub mod cost {
     pub const SESSION: usize = 4;
     /// Preparing or applying a small transaction.
     pub const TRANSACTION: usize = 4;
+    /// One [step](znode::quota::UsageCount::advance) of counting a subtree.
+    pub const COUNT: usize = 2;
     /// The number of bytes that can be copied and hashed for one unit.
     const BYTES_PER_UNIT: usize = 1024;
 
-    /// Returns the cost of preparing or applying a transaction.
-    pub fn of(body: &TxnBody) -> usize {
-        let parts = match body {
+    /// Returns the cost of preparing or applying `txn`, which `tree` does not include yet.
+    pub fn of(txn: &Txn, tree: &Tree) -> usize {
+        let parts = match &txn.body {
             TxnBody::Multi(parts) => parts.len(),
-            TxnBody::CloseSession { ephemerals } => 1 + ephemerals.len(),
+            TxnBody::CloseSession { .. } => return of_close(txn.session, tree),
             _ => 0,
         };
-        (1 + parts) * TRANSACTION + body.weight() / BYTES_PER_UNIT
+        (1 + parts) * TRANSACTION + txn.body.weight() / BYTES_PER_UNIT
+    }
+
+    /// Returns the cost of the transaction that closes a session.
+    pub fn of_close(session: SessionId, tree: &Tree) -> usize {
+        SESSION + (1 + tree.owned_count(session)) * TRANSACTION
     }
 }
 
@@ -52,8 +62,12 @@ pub enum Job {
     Watches,
     /// Continues or closes connections after an event that concerns many of them.
     Connections,
-    /// Requests the renewal of active sessions.
+    /// Serves the syncs of a round that is complete.
+    Syncs,
+    /// Requests the renewals for which output waits.
     Renew,
+    /// Reviews the renewals of all active sessions after a session tick.
+    Review,
     /// Starts the timeouts under a new leader, and ends the sessions that have timed out.
     Expire,
     /// Finds unused container and TTL znodes, and records their idle times.
@@ -131,5 +145,32 @@ impl Budget {
     /// that step is for the timer of the jobs.
     pub fn paused(&self) -> Paused {
         self.paused
+    }
+}
+
+/// The progress of counting the subtree for a transaction that creates a quota.
+///
+/// The usage is part of the transaction's effect, so it must be exact at that zxid. The transaction
+/// therefore waits for the count, during which the tree does not change and reads are served.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct QuotaCount(Option<Box<UsageCount>>);
+
+impl QuotaCount {
+    /// Continues the count that `txn` needs, as a part of `job`. Returns whether nothing is left.
+    pub(crate) fn run(&mut self, budget: &mut Budget, job: Job, tree: &Tree, txn: &Txn) -> bool {
+        let earlier = self.0.take().filter(|it| it.is_for(tree, &txn.body));
+        self.0 = earlier.or_else(|| UsageCount::before(tree, &txn.body).map(Box::new));
+        let Some(count) = &mut self.0 else {
+            return true;
+        };
+        while !count.is_complete() && budget.take(job, cost::COUNT) {
+            count.advance(tree);
+        }
+        count.is_complete()
+    }
+
+    /// Removes the count, so that the transaction can be applied with it.
+    pub(crate) fn take(&mut self) -> Option<Box<UsageCount>> {
+        self.0.take()
     }
 }

@@ -81,7 +81,10 @@ const MAX_TOUCHED_SESSIONS: usize = 128;
 impl Service {
     /// Creates a service with a tree that includes the transactions up to `applied`.
     pub fn new(tree: Tree, applied: Zxid) -> Self {
+        let mut clock = clock::Clock::default();
+        clock.restore(&tree);
         Self {
+            clock,
             version: version::of_tree(&tree),
             tree,
             applied,
@@ -94,7 +97,6 @@ impl Service {
     pub fn recover(history: &History<ZooKeeper>) -> Self {
         let Snapshot { zxid, state } = history.snapshot();
         let mut service = Self::new(state.clone(), *zxid);
-        service.clock.restore(state);
         service.digests.recovered = history.last_zxid();
         service
     }
@@ -191,11 +193,10 @@ impl Service {
             proposed = zxid;
         }
         let mut leading = LeaderState::new(env.config, epoch, tree, proposed, last, self);
-        for (&session, &timeout_ms) in self.tree.sessions() {
-            leading.track_session(env.config, session, timeout_ms);
-        }
+        leading.expire_sessions(env, &self.tree);
         mutant!(env.config.hooks, leader_started(&mut leading));
         self.role = ServingRole::Leader(Box::new(leading));
+        self.clean_up(env);
         self.review_addresses(env);
         self.resume(env);
     }
@@ -223,9 +224,9 @@ impl Service {
     fn close_all(&mut self, env: &mut Env) {
         self.close_held_handshakes(env);
         self.hold = None;
-        for &connection in self.connections.keys() {
-            env.send_to_client(connection, ClientOutput::Close);
-        }
+        self.unvisited = None;
+        self.closing.extend(self.connections.keys().copied());
+        self.send_closes(env);
         self.connections.clear();
         self.sessions.clear();
         self.local = LocalSessions::default();
@@ -242,6 +243,7 @@ impl Service {
         self.version = version::of_tree(&self.tree);
         self.clock.restore(&self.tree);
         self.digests.restore();
+        self.quota_count.take();
         mutant!(env.config.hooks, return restored());
         self.suspend(env);
         self.on_gap(env, seen);
@@ -277,7 +279,14 @@ impl Service {
 
     /// Continues the [jobs] that do not need the replicated log.
     pub fn run_jobs(&mut self, env: &mut Env) {
+        self.send_closes(env);
+        self.visit_connections(env);
         self.complete_round(env);
+        self.expire_local_sessions(env);
+        if let ServingRole::Leader(leading) = &mut self.role {
+            leading.expire_sessions(env, &self.tree);
+        }
+        self.clean_up(env);
     }
 
     /// Sends a write that the server makes on behalf of the connection `id`.
@@ -398,13 +407,6 @@ impl Service {
         self.clock.on_time(time);
     }
 
-    /// On the leader, queues the deletion of unused container and TTL znodes.
-    pub fn sweep(&mut self, config: &Config) {
-        if let ServingRole::Leader(leading) = &mut self.role {
-            leading.sweep(config, &self.clock);
-        }
-    }
-
     /// Handles a session tick. The leader expires sessions, and a learner reports its active
     /// sessions to the leader.
     pub fn on_session_timeout(&mut self, env: &mut Env) {
@@ -417,10 +419,13 @@ impl Service {
             self.on_hold_tick(env);
             return self.on_leaderless_tick(env);
         }
-        self.hold = None;
+        self.hold.take_if(|hold| hold.handshakes.is_empty());
         let touched = std::mem::take(&mut self.touched);
         match &mut self.role {
-            ServingRole::Leader(leading) => leading.on_tick(env.config, &self.clock),
+            ServingRole::Leader(leading) => {
+                leading.on_tick(env, &self.tree);
+                self.on_cleanup_tick(env);
+            }
             &mut ServingRole::Learner { leader, .. } => {
                 for touch in self.touches(env.config, &Vec::from_iter(touched)) {
                     env.send_to_peer(leader, PeerMsg::Touch(touch));

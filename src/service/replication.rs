@@ -75,7 +75,12 @@ pub fn settle(
         }
         service.run_jobs(env);
         // A leader that proposed faster than it applies would fall behind without a limit.
-        if has_unapplied(service, replication) || !propose(service, env, replication) {
+        let continues = if has_unapplied(service, replication) {
+            env.budget.paused().is_empty()
+        } else {
+            propose(service, env, replication)
+        };
+        if !continues {
             return;
         }
     }
@@ -148,7 +153,12 @@ fn catch_up(
     if service.applied() < committed {
         let entries = history.after(service.applied());
         for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= committed) {
-            if !env.budget.take(Job::Apply, cost::of(&txn.body)) {
+            let tree = &service.tree;
+            if !service
+                .quota_count
+                .run(&mut env.budget, Job::Apply, tree, txn)
+                || !env.budget.take(Job::Apply, cost::of(txn, tree))
+            {
                 break;
             }
             service.apply(env, *zxid, txn);
@@ -268,7 +278,6 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
         let Some(txn) = service.next_proposal(env, zxid, &ensemble) else {
             break;
         };
-        env.budget.charge(Job::Propose, cost::of(&txn.body));
         // A reconfiguration changes the status of the ensemble, on which the next write may depend.
         let is_last = matches!(txn.body, TxnBody::Reconfigure { .. });
         batch.push(Arc::new(txn));

@@ -1,6 +1,7 @@
 //! The state of the service on one server. The other modules contain its handlers.
 
 use crate::clock::Clock;
+use crate::jobs::QuotaCount;
 use crate::leader::state::{LeaderState, Transfer};
 use crate::message::ClientInput;
 use crate::requests::connection::Connection;
@@ -21,6 +22,8 @@ pub struct Service {
     pub(crate) tree: Tree,
     /// The last transaction that the tree includes.
     pub(crate) applied: Zxid,
+    /// The count for which the next committed transaction waits.
+    pub(crate) quota_count: QuotaCount,
     /// The ensemble version in the tree.
     pub(crate) version: EnsembleVersion,
     /// The versions that each other server has last reported.
@@ -39,6 +42,11 @@ pub struct Service {
     pub(crate) pending_connects: OrdMap<i32, Id>,
     /// The interruption through which the connections are held, if any.
     pub(crate) hold: Option<Hold>,
+    /// The first connection that has not been visited since the serving period began, or since the
+    /// last tick of the hold.
+    pub(crate) unvisited: Option<Id>,
+    /// The connections that the service has forgotten, and that the runtime must still close.
+    pub(crate) closing: Vector<Id>,
     /// The last applied transaction of each session, which the next leader needs.
     pub(crate) last_transactions: LastTransactions,
     pub(crate) watches: Watches,
@@ -120,6 +128,8 @@ pub(crate) struct LastTransactions {
 pub(crate) struct Rounds {
     /// The last round that is complete.
     pub(crate) completed: u64,
+    /// The connections whose syncs of that round have not been served yet.
+    pub(crate) ready: OrdSet<Id>,
     /// The connections that wait for the round in flight. The set is empty if there is none.
     pub(crate) current: OrdSet<Id>,
     /// The read index of that round, once it is known.

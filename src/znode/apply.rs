@@ -13,7 +13,7 @@
 mod fuzzy;
 
 use super::node::{Metadata, Node};
-use super::quota::Growth;
+use super::quota::{Growth, UsageCount};
 use super::tree::CONFIG;
 use super::{AclList, Data, ErrorCode, SessionId, Stat, Tree, Txn, TxnBody, path};
 use types::Zxid;
@@ -104,24 +104,37 @@ struct Header {
     zxid: Zxid,
     session: SessionId,
     time: i64,
+    /// The usage of the quota that the transaction creates, if it was counted in advance.
+    counted: Option<Growth>,
 }
 
 impl Tree {
     /// Applies one transaction. `zxid` must be greater than [`Self::last_zxid`].
     pub fn apply(&mut self, zxid: Zxid, txn: &Txn) -> Applied {
-        self.apply_with(zxid, txn, Events(Some(Vec::new())))
+        self.apply_with(zxid, txn, true, None)
     }
 
     /// Applies one transaction like [`Self::apply`], but returns no events, which is faster.
     pub fn apply_unwatched(&mut self, zxid: Zxid, txn: &Txn) -> Applied {
-        self.apply_with(zxid, txn, Events(None))
+        self.apply_with(zxid, txn, false, None)
     }
 
-    fn apply_with(&mut self, zxid: Zxid, txn: &Txn, mut events: Events) -> Applied {
+    /// Applies one transaction, and returns its events if `is_watched` is set. A complete `count`
+    /// saves time, but does not change the result.
+    pub fn apply_with(
+        &mut self,
+        zxid: Zxid,
+        txn: &Txn,
+        is_watched: bool,
+        count: Option<&UsageCount>,
+    ) -> Applied {
+        let mut events = Events(is_watched.then(Vec::new));
+        let count = count.filter(|it| it.is_complete() && it.is_for(self, &txn.body));
         let header = Header {
             zxid,
             session: txn.session,
             time: txn.time,
+            counted: count.map(|it| it.usage),
         };
         self.last_zxid = self.last_zxid.max(zxid);
         Applied {
@@ -150,7 +163,7 @@ impl Tree {
                     acl,
                     numbers: Metadata::new(header.zxid, header.time, owner),
                 };
-                self.create(path, &node, *parent_cversion, events)
+                self.create(path, &node, *parent_cversion, header.counted, events)
                     .or_else(|error| self.redo_create(error, path, &node, *parent_cversion, events))
             }
             TxnBody::Delete { path } => {
@@ -194,6 +207,7 @@ impl Tree {
         path: &str,
         node: &Node<'_>,
         parent_cversion: i32,
+        counted: Option<Growth>,
         events: &mut Events,
     ) -> Result<Outcome, ErrorCode> {
         let above = path::parent(path).ok_or(ErrorCode::BadArguments)?;
@@ -221,7 +235,7 @@ impl Tree {
         events.push(TreeEventKind::Created, path, node.acl);
         events.push(TreeEventKind::ChildrenChanged, above, &parent_acl);
         let bytes = node.data.len() as i64;
-        self.begin_count(path);
+        self.begin_count(path, counted);
         self.count_growth(path, Growth { count: 1, bytes });
         Ok(Outcome::Created(path.to_owned(), node.stat()))
     }

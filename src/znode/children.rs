@@ -70,6 +70,12 @@ impl ChildList {
         self.pages.iter().flat_map(Page::znodes)
     }
 
+    /// Iterates over the znodes whose names are not less than `first`.
+    pub(super) fn znodes_from(&self, first: &[u8]) -> impl Iterator<Item = Znode<'_>> {
+        let znodes = self.pages.iter_from(first).flat_map(Page::znodes);
+        znodes.skip_while(move |znode| znode.name < first)
+    }
+
     pub(super) fn get(&self, name: &[u8]) -> Option<Znode<'_>> {
         self.pages.at(name)?.find(name).map(|(znode, _)| znode)
     }

@@ -132,6 +132,17 @@ impl<T: Item> Index<T> {
         }
     }
 
+    /// Iterates over the item that [`Self::at`] finds, and all later items.
+    pub(super) fn iter_from(&self, key: &[u8]) -> Iter<'_, T> {
+        let mut iter = self.iter();
+        while let Some(Link::Branch(branch)) = iter.root {
+            let mut entries = branch.entries[branch.position(key)..].iter();
+            iter.root = entries.next().map(|(_, link)| link);
+            iter.ahead.push(entries);
+        }
+        iter
+    }
+
     pub(super) fn iter(&self) -> Iter<'_, T> {
         Iter {
             root: self.0.as_ref(),
@@ -290,7 +301,7 @@ fn head(key: &[u8]) -> u128 {
 
 /// An iterator over the items of an index in key order.
 pub(super) struct Iter<'a, T> {
-    /// The root, until the iterator has entered it.
+    /// The subtree at which the iterator starts, until it has entered it.
     root: Option<&'a Link<T>>,
     /// The remaining entries of each branch on the path to the current item.
     ahead: SmallVec<[slice::Iter<'a, Entry<T>>; 2]>,
@@ -368,6 +379,7 @@ mod tests {
                 let list: Vec<&Vec<u8>> = expected.iter().collect();
                 for key in [key, asked] {
                     let position = list.partition_point(|own| **own <= key).saturating_sub(1);
+                    prop_assert!(index.iter_from(&key).eq(list[position..].iter().copied()));
                     prop_assert_eq!(index.at(&key), list.get(position).copied());
                     prop_assert_eq!(index.at_mut(&key).map(|item| &*item), list.get(position).copied());
                 }

@@ -47,6 +47,14 @@ impl Nodes {
         child_list.into_iter().flat_map(ChildList::znodes)
     }
 
+    /// Like [`Self::below`], but starts at the name `first`.
+    pub(super) fn below_from(&self, parent: &str, first: &[u8]) -> impl Iterator<Item = Znode<'_>> {
+        let child_list = self.child_list(&path::join(parent, ""));
+        child_list
+            .into_iter()
+            .flat_map(move |it| it.znodes_from(first))
+    }
+
     /// Adds a znode unless its path exists. Returns whether it was added.
     pub(super) fn insert(&mut self, path: &str, znode: Znode<'_>) -> bool {
         let (prefix, _) = path::prefix_and_name(path);

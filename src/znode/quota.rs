@@ -8,9 +8,10 @@
 //!
 //! Departs from ZooKeeper: D63 in `spec/deviations.toml`.
 
-use super::{Tree, path};
+use super::{Tree, TxnBody, path};
 use std::collections::BTreeMap;
 use std::fmt;
+use types::Zxid;
 
 /// The root of all quota znodes. The quota for a path is stored below this prefix plus the path.
 pub const QUOTAS: &str = "/zookeeper/quota";
@@ -87,12 +88,88 @@ impl fmt::Display for StatsTrack {
 }
 
 /// The change in quota usage that a write causes. Negative values free capacity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Growth {
     /// The change in the number of znodes.
     pub count: i64,
     /// The change in the number of data bytes.
     pub bytes: i64,
+}
+
+/// Counts the znodes and bytes of a subtree in small steps. The tree must not change in between.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct UsageCount {
+    /// The root of the subtree, and the last transaction of the tree.
+    top: String,
+    zxid: Zxid,
+    /// The parents with children that are not counted yet, each with the first such name.
+    ahead: Vec<(String, Vec<u8>)>,
+    pub(super) usage: Growth,
+}
+
+impl UsageCount {
+    /// The maximum number of znodes that one step counts.
+    const STEP_ZNODES: usize = 64;
+
+    /// Starts the count that applying `body` would perform, if it can be done in advance. That is
+    /// not the case within a multi, or for a subtree that the transaction itself may change.
+    pub fn before(tree: &Tree, body: &TxnBody) -> Option<Self> {
+        counted_by(body).map(|top| Self::new(tree, top))
+    }
+
+    fn new(tree: &Tree, top: &str) -> Self {
+        let node = tree.node(top);
+        Self {
+            top: top.to_owned(),
+            zxid: tree.last_zxid(),
+            ahead: vec![(top.to_owned(), Vec::new())],
+            usage: Growth {
+                count: node.is_some().into(),
+                bytes: node.map_or(0, |node| node.data.len() as i64),
+            },
+        }
+    }
+
+    /// Returns whether this is the count for applying `body` to `tree`.
+    pub fn is_for(&self, tree: &Tree, body: &TxnBody) -> bool {
+        self.zxid == tree.last_zxid() && counted_by(body) == Some(&self.top)
+    }
+
+    /// Returns whether the whole subtree is counted.
+    pub fn is_complete(&self) -> bool {
+        self.ahead.is_empty()
+    }
+
+    /// Counts the next few children of one znode.
+    pub fn advance(&mut self, tree: &Tree) {
+        let Some((parent, first)) = self.ahead.pop() else {
+            return;
+        };
+        let position = self.ahead.len();
+        let mut children = tree.nodes.below_from(&parent, &first);
+        for child in children.by_ref().take(Self::STEP_ZNODES) {
+            let node = child.node();
+            self.usage.count += 1;
+            self.usage.bytes += node.data.len() as i64;
+            if node.num_children > 0 {
+                self.ahead
+                    .push((path::join(&parent, child.name_as_str()), Vec::new()));
+            }
+        }
+        // The remaining siblings come after the descendants, which keeps the stack small.
+        if let Some(next) = children.next() {
+            self.ahead
+                .insert(position, (parent.clone(), next.name.to_vec()));
+        }
+    }
+}
+
+/// Returns the subtree that a transaction counts without changing it.
+fn counted_by(body: &TxnBody) -> Option<&str> {
+    let TxnBody::Create { path, .. } = body else {
+        return None;
+    };
+    shown_by(path, STATS).filter(|top| !path.starts_with(&path::join(top, "")))
 }
 
 /// A quota limit that a write would exceed.
@@ -175,23 +252,20 @@ impl Tree {
         }
     }
 
-    /// If `created` is the usage znode of a quota, counts the whole subtree and stores the result.
-    pub(super) fn begin_count(&mut self, created: &str) {
+    /// If `created` is the usage znode of a quota, stores the usage of the whole subtree. It counts
+    /// the subtree unless `counted` has the result.
+    pub(super) fn begin_count(&mut self, created: &str, counted: Option<Growth>) {
         let Some(prefix) = shown_by(created, STATS) else {
             return;
         };
         let mut track = StatsTrack::default();
-        let mut ahead: Vec<String> = vec![prefix.to_owned()];
-        let mut count = 0;
-        let mut bytes = 0;
-        while let Some(path) = ahead.pop() {
-            if let Some(node) = self.node(&path) {
-                count += 1;
-                bytes += node.data.len() as i64;
-                let children = self.children(&path).unwrap_or_default().into_iter();
-                ahead.extend(children.map(|child| format!("{path}/{child}")));
+        let Growth { count, bytes } = counted.unwrap_or_else(|| {
+            let mut count = UsageCount::new(self, prefix);
+            while !count.is_complete() {
+                count.advance(self);
             }
-        }
+            count.usage
+        });
         track.set(COUNT, count);
         track.set(BYTES, bytes);
         self.replace_data(created, track.to_string().as_bytes());
@@ -204,7 +278,7 @@ impl Tree {
     /// could diverge from a server that does not.
     pub fn recount_quotas(&mut self) {
         for prefix in self.quotas.clone() {
-            self.begin_count(&quota_node(&prefix, STATS));
+            self.begin_count(&quota_node(&prefix, STATS), None);
         }
     }
 }

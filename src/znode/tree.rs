@@ -136,6 +136,11 @@ impl Tree {
         paths.map_or_else(Vec::new, owned)
     }
 
+    /// Returns the number of ephemeral znodes of a session.
+    pub fn owned_count(&self, session: SessionId) -> usize {
+        self.owned.get(&session).map_or(0, |paths| paths.len())
+    }
+
     /// Iterates over sessions that own ephemeral znodes but are not open. keepright never produces
     /// such a tree, but ZooKeeper does if it writes a snapshot while a session is being opened.
     pub fn owners_without_session(&self) -> impl Iterator<Item = SessionId> {

@@ -178,7 +178,7 @@ fn take(
 
         Input::Sweeps(now_ms) => {
             service.on_clock(time(now_ms));
-            service.sweep(env.config);
+            service.sweep(env);
         }
         Input::Clock(now_ms) => service.on_clock(time(now_ms)),
         Input::ReadIndex(index) => {
@@ -192,15 +192,8 @@ fn take(
 
 /// Starts a service at the time `now_ms`. The service measures time from its first clock reading.
 fn start(tree: Tree, applied: Zxid, now_ms: u32) -> Service {
-    // Recovery starts the timers of container and TTL znodes. It also records the recovered zxid,
-    // which would distinguish otherwise equal states, so the model omits it for other trees.
-    let mut service = if tree.containers_and_ttl_znodes().next().is_some() {
-        let zxid = applied;
-        let state = tree;
-        Service::recover(&History::from_snapshot(Snapshot { zxid, state }))
-    } else {
-        Service::new(tree, applied)
-    };
+    // Recovery would also record the recovered zxid, which distinguishes otherwise equal states.
+    let mut service = Service::new(tree, applied);
     service.on_clock(time(now_ms));
     service
 }

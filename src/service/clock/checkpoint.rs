@@ -19,8 +19,8 @@ use znode::Tree;
 pub const PATH: &str = crate::requests::visible::CHECKPOINT_PATH;
 /// The maximum number of groups in a checkpoint.
 const MAX_GROUPS: usize = 64;
-/// The idle time that a znode may lose by grouping. It doubles until the groups fit.
-const PRECISION_MS: i64 = 100;
+/// The idle time that a znode may lose by grouping, unless there are too many groups.
+const PRECISION_MS: i128 = 100;
 
 /// The clocks of the leader when it wrote a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -39,17 +39,17 @@ pub(super) struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// Creates a checkpoint from the mzxid and the `mtime + idle time` of every container and TTL
-    /// znode.
-    pub fn new(written: Written, mut znodes: Vec<(Zxid, i64)>) -> Self {
-        znodes.sort_unstable();
-        let mut precision_ms = PRECISION_MS;
-        loop {
-            if let Some(groups) = group(&znodes, precision_ms) {
-                return Self { written, groups };
-            }
-            precision_ms = precision_ms.saturating_mul(2);
-        }
+    /// Creates the checkpoint for the time `now_ms` of the clock that `ages` refers to.
+    pub fn new(written: Written, ages: &Ages, now_ms: i64) -> Self {
+        // A sum is at least an mtime, so it can only be too high for its type.
+        let sum =
+            |group: &Group| i64::try_from(group.lowest + i128::from(now_ms)).unwrap_or(i64::MAX);
+        let groups = ages
+            .0
+            .iter()
+            .map(|group| (group.last, sum(group)))
+            .collect();
+        Self { written, groups }
     }
 
     /// Returns the checkpoint that is stored in `tree`, if there is a valid one.
@@ -90,24 +90,70 @@ impl Checkpoint {
     }
 }
 
-/// Groups neighbors whose sums differ by at most `precision_ms`. Returns `None` if that results in
-/// too many groups.
-fn group(znodes: &[(Zxid, i64)], precision_ms: i64) -> Option<Vec<(Zxid, i64)>> {
-    let mut groups: Vec<(Zxid, i64)> = Vec::new();
-    let mut highest = 0;
-    for &(mzxid, sum) in znodes {
-        if let Some((last, lowest)) = groups.last_mut()
-            && sum.max(highest).saturating_sub(sum.min(*lowest)) <= precision_ms
+/// The groups for a leader's checkpoints, in the order of mzxids.
+///
+/// The *offset* of a znode is its sum minus the monotonic time. It stays the same until the znode
+/// changes, so the leader adds each change once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Ages(Vec<Group>);
+
+/// The highest mzxid of a group, and the range of its offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Group {
+    last: Zxid,
+    lowest: i128,
+    highest: i128,
+}
+
+impl Ages {
+    /// Returns the offset of a znode that has been idle for `idle_ms` at the time `now_ms`.
+    pub fn offset(mtime: i64, idle_ms: i64, now_ms: i64) -> i128 {
+        i128::from(mtime) + i128::from(idle_ms) - i128::from(now_ms)
+    }
+
+    /// Adds a znode. Any order is safe, but only a new highest mzxid can start a group.
+    pub fn add(&mut self, mzxid: Zxid, offset: i128) {
+        let groups = &mut self.0;
+        let new = Group {
+            last: mzxid,
+            lowest: offset,
+            highest: offset,
+        };
+        let index = groups.partition_point(|group| group.last < mzxid);
+        if let Some(group) = groups.get_mut(index) {
+            *group = group.join(new);
+        } else if let Some(last) = groups
+            .last_mut()
+            .filter(|it| it.join(new).spread() <= PRECISION_MS)
         {
-            (*last, *lowest, highest) = (mzxid, sum.min(*lowest), sum.max(highest));
-        } else if groups.len() < MAX_GROUPS {
-            groups.push((mzxid, sum));
-            highest = sum;
+            *last = last.join(new);
         } else {
-            return None;
+            groups.push(new);
+        }
+        if groups.len() > MAX_GROUPS {
+            let pairs = groups
+                .windows(2)
+                .map(|pair| pair[0].join(pair[1]))
+                .enumerate();
+            if let Some((index, closest)) = pairs.min_by_key(|(_, it)| it.spread()) {
+                groups.splice(index..index + 2, [closest]);
+            }
         }
     }
-    Some(groups)
+}
+
+impl Group {
+    fn join(self, other: Self) -> Self {
+        Self {
+            last: self.last.max(other.last),
+            lowest: self.lowest.min(other.lowest),
+            highest: self.highest.max(other.highest),
+        }
+    }
+
+    fn spread(self) -> i128 {
+        self.highest - self.lowest
+    }
 }
 
 #[cfg(test)]
@@ -118,10 +164,11 @@ mod tests {
     /// Returns a checkpoint of znodes with these mtimes and idle times. Their mzxids start at 1.
     fn checkpoint(znodes: &[(i64, i64)]) -> Checkpoint {
         let (boot_id, time) = Default::default();
-        let sum =
-            |(mzxid, &(mtime, idle)): (u64, &(i64, i64))| (Zxid(mzxid), mtime.saturating_add(idle));
-        let sums = (1..).zip(znodes).map(sum).collect();
-        Checkpoint::new(Written { boot_id, time }, sums)
+        let mut ages = Ages::default();
+        for (mzxid, &(mtime, idle)) in (1..).zip(znodes) {
+            ages.add(Zxid(mzxid), Ages::offset(mtime, idle, 9000));
+        }
+        Checkpoint::new(Written { boot_id, time }, &ages, 9000)
     }
 
     #[test]

@@ -7,6 +7,8 @@ pub enum Condition {
     ServerIsBehind,
     /// A read has no earlier request to wait for.
     ConnectionIsIdle,
+    /// No sync of a complete round waits for a later slice.
+    SyncsAreServed,
     /// The session of a write is open.
     SessionIsOpen,
     /// The connection that sent a write still owns its session.

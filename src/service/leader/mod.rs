@@ -9,6 +9,7 @@
 //! `spec/deviations.toml`.
 
 mod cleanup;
+mod deadlines;
 mod membership;
 mod queue;
 pub(crate) mod state;
@@ -23,6 +24,7 @@ use crate::clock::Clock;
 use crate::hooks::condition::Condition::{
     ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged,
 };
+use crate::jobs::{Job, QuotaCount, cost};
 use crate::leader::queue::Queue;
 use crate::payload::{internal_txn, new_txn};
 use crate::reconfig::{self, EnsembleStatus};
@@ -34,7 +36,7 @@ use crate::sessions::tracker::{self, Expiry};
 use crate::state::{LastTransactions, Service};
 use crate::{Config, Env, PeerMsg};
 use members::Moves;
-use state::{CheckpointTimes, Delayed, Differing, Owner, Queued, Transfer};
+use state::{Delayed, Differing, Owner, Queued, Transfer};
 use std::sync::Arc;
 use types::persistent::OrdMap;
 use types::{Epoch, ServerId, Zxid};
@@ -75,6 +77,12 @@ impl LeaderState {
             owners: OrdMap::new(),
             last_transactions,
             expiry: Expiry::default(),
+            untracked: Some(SessionId(i64::MIN)),
+            deadlines: deadlines::Deadlines::new(),
+            sweep: None,
+            needs_checkpoint: false,
+            prepared: None,
+            quota_count: QuotaCount::default(),
             swept_ms: clock.now_ms(),
             checkpoints: None,
             differing: Differing::default(),
@@ -111,7 +119,9 @@ impl LeaderState {
 
     /// Returns whether the session is open, and its end is neither due nor proposed.
     pub(crate) fn keeps_open(&self, session: SessionId) -> bool {
-        self.expiry.contains(session) && self.tree.sessions().contains_key(&session)
+        let is_untracked = self.untracked.is_some_and(|first| first <= session);
+        (self.expiry.contains(session) || is_untracked)
+            && self.tree.sessions().contains_key(&session)
     }
 
     /// Queues a write from a connection on the server `origin`.
@@ -146,49 +156,35 @@ impl LeaderState {
         PeerMsg::Accepted { stream, through }
     }
 
-    /// Counts a session tick. Queues the closing of expired sessions, and sweeps for unused znodes
-    /// and records their idle times when that is due.
-    pub fn on_tick(&mut self, config: &Config, clock: &Clock) {
+    /// Counts a session tick, and starts to close the sessions that expire.
+    pub(crate) fn on_tick(&mut self, env: &mut Env, committed: &Tree) {
         self.delayed.iter_mut().for_each(Delayed::on_tick);
-        for session in self.expiry.tick() {
-            self.waiting.push(Queued::Expired { session });
-        }
-        if clock.now_ms() - self.swept_ms >= config.container_check_ms {
-            self.sweep(config, clock);
-        }
-        if clock.has_timed_znodes(config.container_never_used_ms) {
-            self.record_ages(config, clock);
-        }
+        self.expiry.tick();
+        self.expire_sessions(env, committed);
     }
 
-    /// Queues an age checkpoint if one is due.
-    fn record_ages(&mut self, config: &Config, clock: &Clock) {
-        let now_ms = clock.now_ms();
-        match &mut self.checkpoints {
-            Some(times) if times.is_due(config, now_ms) => times.last_ms = now_ms,
-            Some(_) => return,
-            None => {
-                self.checkpoints = Some(CheckpointTimes {
-                    first_ms: now_ms,
-                    last_ms: now_ms,
-                });
-                // If each leadership is shorter than the check interval, no regular sweep ever runs.
-                if self.swept_ms < now_ms {
-                    for path in cleanup::overdue(config, clock, &self.tree) {
-                        self.waiting.push(Queued::Unused { path });
-                    }
+    /// Runs one slice that starts the timeouts of the sessions from before this leadership, and
+    /// then queues the closing of expired sessions. A timeout that starts late only ends late.
+    pub(crate) fn expire_sessions(&mut self, env: &mut Env, committed: &Tree) {
+        if let Some(first) = self.untracked.take() {
+            for (&session, &timeout_ms) in committed.sessions().range(first..) {
+                if !env.budget.take(Job::Expire, cost::ENTRY) {
+                    self.untracked = Some(session);
+                    return;
                 }
+                self.track_session(env.config, session, timeout_ms);
             }
         }
-        self.waiting.push(Queued::Checkpoint);
-    }
-
-    /// Queues the deletion of unused container and TTL znodes. The leader's tree decides, because a
-    /// proposed transaction may already use a znode.
-    pub fn sweep(&mut self, config: &Config, clock: &Clock) {
-        self.swept_ms = clock.now_ms();
-        for path in cleanup::unused(config, clock, &self.tree) {
-            self.waiting.push(Queued::Unused { path });
+        // A slice queues no more than a slice can propose, and nothing while proposals wait.
+        // The writes of clients thus do not queue behind a mass expiry.
+        while let Some(session) = self.expiry.first_due()
+            && !env.budget.paused().contains(Job::Apply)
+            && env
+                .budget
+                .take(Job::Expire, cost::of_close(session, &self.tree))
+        {
+            self.expiry.remove(session);
+            self.waiting.push(Queued::Expired { session });
         }
     }
 
@@ -207,7 +203,8 @@ impl LeaderState {
         let config = env.config;
         let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);
-        let mut next = self.initialization(config, ensemble);
+        let prepared = self.prepared.take().map(|txn| *txn);
+        let mut next = prepared.or_else(|| self.initialization(config, ensemble));
         // Skip the items that need no transaction, and the writes that must be dropped.
         while next.is_none() {
             next = match self.next_item(config, zxid, ensemble, moves)? {
@@ -236,7 +233,7 @@ impl LeaderState {
                 Queued::Unused { path } => cleanup::is_unused(config, clock, &self.tree, &path)
                     .then(|| internal(TxnBody::Delete { path })),
                 Queued::Checkpoint => clock
-                    .write_checkpoint(config.boot_id, &self.tree)
+                    .write_checkpoint(config.boot_id, &self.deadlines.ages, &self.tree)
                     .map(internal),
                 Queued::Members => self
                     .update_members(config, zxid, ensemble, moves, lists)
@@ -246,6 +243,14 @@ impl LeaderState {
             };
         }
         let mut txn = next?;
+        if !self
+            .quota_count
+            .run(&mut env.budget, Job::Propose, &self.tree, &txn)
+        {
+            self.prepared = Some(Box::new(txn));
+            return None;
+        }
+        env.budget.charge(Job::Propose, cost::of(&txn, &self.tree));
         if config.enforce_quota {
             self.warn_about_quotas(env, &txn.body);
         }
@@ -257,8 +262,9 @@ impl LeaderState {
 
     /// Applies a proposed transaction, from the service or from Zab, to the leader's tree.
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
+        let count = self.quota_count.take();
         // The outcome is ignored here. The client gets its response after the commit.
-        let _ = self.tree.apply_unwatched(zxid, txn);
+        let _ = self.tree.apply_with(zxid, txn, false, count.as_deref());
         self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
     }

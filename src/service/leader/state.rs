@@ -1,6 +1,8 @@
 //! The state of a leader, which is discarded when its leadership ends.
 
+use super::deadlines::Deadlines;
 use super::queue::Queue;
+use crate::jobs::QuotaCount;
 use crate::requests::{classify::Submission, forward::Inbox};
 use crate::sessions::tracker::Expiry;
 use crate::state::LastTransactions;
@@ -11,7 +13,7 @@ use types::quorum::{Membership, ServerSet};
 use types::small::VecMap;
 use types::version::Build;
 use types::{Epoch, ServerId, Zxid};
-use znode::{SessionId, Tree};
+use znode::{SessionId, Tree, Txn};
 
 /// The state that the service has only while it leads.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,6 +33,9 @@ pub struct LeaderState {
     pub(super) inboxes: OrdMap<ServerId, Inbox>,
     /// The writes and other items that wait for a zxid.
     pub(crate) waiting: Queue<Queued>,
+    /// The transaction that is proposed next, once its count is complete.
+    pub(super) prepared: Option<Box<Txn>>,
+    pub(super) quota_count: QuotaCount,
     /// The reconfiguration request that waits for new voters, if any.
     pub(super) delayed: Option<Delayed>,
     /// The connection that owns each session that was created, resumed or reattached under this
@@ -40,6 +45,14 @@ pub struct LeaderState {
     pub(super) last_transactions: LastTransactions,
     /// The time that each session has left.
     pub expiry: Expiry,
+    /// The first session of an earlier leader whose timeout has not been started yet.
+    pub(super) untracked: Option<SessionId>,
+    /// The container and TTL znodes, by the time at which they become unused.
+    pub(super) deadlines: Deadlines,
+    /// The sweep that is in progress, if any.
+    pub(super) sweep: Option<Sweep>,
+    /// Whether an age checkpoint is due, but not queued yet.
+    pub(super) needs_checkpoint: bool,
     /// The time of the last sweep for unused znodes, according to `Clock::now_ms`.
     pub(super) swept_ms: i64,
     /// When this leader has written age checkpoints, or `None` before the first one.
@@ -102,6 +115,17 @@ pub(crate) struct Transfer {
     pub at: Zxid,
     /// The voters, other than the leader, that must yield.
     pub others: ServerSet,
+}
+
+/// The progress of a sweep for unused znodes.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Sweep {
+    /// The sweep continues after this deadline and path.
+    pub(super) after: (i64, Arc<str>),
+    /// It ends at the first deadline that is not before this time.
+    pub(super) until_ms: i64,
+    /// The number of znodes that it may still delete.
+    pub(super) deletions_left: u64,
 }
 
 /// The times at which a leader has written age checkpoints, according to `Clock::now_ms`.

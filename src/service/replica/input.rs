@@ -195,6 +195,7 @@ impl Input {
                 Timer::Session => format!("server {server}: session tick"),
                 Timer::Retransmit => format!("server {server} retransmits forwarded writes"),
                 Timer::Jobs => format!("server {server} continues its paused jobs"),
+                Timer::Sweep => format!("server {server} looks for unused znodes"),
                 Timer::Accept => format!("server {server} acknowledges forwarded writes"),
                 Timer::Zab(Probe) => format!("server {server} repeats its status after a burst"),
                 Timer::Zab(Fetch) => format!("server {server} checks for missing transactions"),

@@ -99,6 +99,8 @@ pub enum Timer {
     Accept,
     /// The paused [jobs](crate::jobs) get their next slice.
     Jobs,
+    /// The leader's sweep for unused znodes is due between two session ticks.
+    Sweep,
 }
 
 impl State {
@@ -358,10 +360,15 @@ impl Replica {
                 step.replication.lag.on_tick(position, self.lag_limit());
                 step.renew_on_tick();
                 step.service.on_session_timeout(&mut step.env);
+                step.set_sweep_timer();
                 // The clients of a lagging learner have waited long enough, and others can serve.
                 if step.service.is_serving() && step.replication.leader().is_none() {
                     step.service.end(&mut step.env);
                 }
+            }
+            Timer::Sweep => {
+                step.service.sweep_if_due(&mut step.env);
+                step.set_sweep_timer();
             }
             Timer::Retransmit => step.on_retransmit_timeout(),
             Timer::Accept => {
@@ -550,6 +557,19 @@ impl<'a> ActorStep<'a> {
         }
     }
 
+    /// Sets the timer for the leader's next sweep, unless a session tick precedes that.
+    fn set_sweep_timer(&mut self) {
+        let config = self.env.config;
+        if let Some(wait) = self
+            .service
+            .next_sweep(config)
+            .filter(|it| *it < config.session_tick)
+        {
+            let wait = wait.max(Duration::from_millis(1));
+            self.replication.out.set_timer(Timer::Sweep, wait..wait);
+        }
+    }
+
     /// Starts a leadership transfer if this server leads, and the others can continue without it.
     fn on_stopping(&mut self) {
         let zab = self.replication.actor;
@@ -611,6 +631,8 @@ impl<'a> ActorStep<'a> {
             self.logged.update(replication.history());
         }
         self.request_read_index();
+        let due = self.review_renewals();
+        self.send_touches(&due);
         // The effects follow Zab's commands from the same step, so a response never precedes the
         // replication messages for its transaction.
         let mut awaited = Vec::new();
@@ -620,10 +642,11 @@ impl<'a> ActorStep<'a> {
         if stream != self.service.stream() {
             // The requests of the previous serving period may have been lost.
             awaited.extend(self.renewals.due());
+            self.set_sweep_timer();
         } else if self.repeats_renewals {
             awaited = self.leases.awaited();
         }
-        self.renew(awaited);
+        self.renew_in_slices(awaited);
         let paused = self.env.budget.paused();
         if std::mem::replace(self.paused, paused).is_empty() && !paused.is_empty() {
             self.replication

@@ -18,6 +18,7 @@
 //! Spec: `spec/service/leases.md`.
 
 use super::ActorStep;
+use crate::jobs::{Job, cost};
 pub use crate::message::{RenewalId, RenewalStep, Touch};
 use crate::sessions::hold;
 use crate::{Msg, PeerMsg};
@@ -32,8 +33,24 @@ use znode::SessionId;
 pub(super) struct Renewals {
     /// The sessions with activity that no grant covers yet. Each tick requests them again.
     due: OrdMap<SessionId, Due>,
+    /// The review that the last session tick has started, until it is complete.
+    review: Option<Review>,
+    /// The sessions whose renewal a later slice must request.
+    queued: OrdSet<SessionId>,
     /// On the leader, the renewals that wait for confirmations of an epoch.
     open: OrdMap<(Epoch, RenewalId), Open>,
+}
+
+/// A pass over the sessions that are due or have been active, in the order of their ids.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Review {
+    tick_ms: i64,
+    /// The sessions that were active before the tick. The pass makes them due.
+    active: OrdSet<SessionId>,
+    /// The sessions that were due at the tick, and that the pass has not visited.
+    waiting: OrdMap<SessionId, Due>,
+    /// The number of connections that the pass has closed.
+    closed: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -51,13 +68,25 @@ struct Open {
     confirmed: ServerSet,
 }
 
+impl Review {
+    fn next(&self) -> Option<SessionId> {
+        let waiting = self.waiting.get_min().map(|(session, _)| session);
+        waiting
+            .into_iter()
+            .chain(self.active.get_min())
+            .min()
+            .copied()
+    }
+}
+
 impl Renewals {
     pub(super) fn due(&self) -> Vec<SessionId> {
-        self.due.keys().copied().collect()
+        let active = self.review.iter().flat_map(|it| &it.active);
+        self.due.keys().chain(active).copied().collect()
     }
 
     pub(super) fn is_due(&self, session: SessionId) -> bool {
-        self.due.contains_key(&session)
+        self.due.contains_key(&session) || self.review.iter().any(|it| it.active.contains(&session))
     }
 
     /// Stops waiting for the earlier renewals of a session.
@@ -66,12 +95,12 @@ impl Renewals {
     }
 
     fn add_due(&mut self, session: SessionId, now_ms: i64) {
-        let since_ms = self.due.get(&session).map_or(now_ms, |it| it.since_ms);
-        let due = Due {
-            since_ms,
+        let new = Due {
+            since_ms: now_ms,
             latest_ms: now_ms,
         };
-        self.due.insert(session, due);
+        let due = self.due.entry(session).or_insert(new);
+        due.latest_ms = due.latest_ms.max(now_ms);
     }
 }
 
@@ -84,13 +113,39 @@ impl ActorStep<'_> {
         self.send_touches(&sessions);
     }
 
-    /// Prepares the service's session tick, which must also report the sessions that are still due.
-    pub(super) fn renew_on_tick(&mut self) {
-        self.abandon_overdue();
-        for &session in &self.service.touched {
-            self.renewals.add_due(session, self.service.now_ms());
+    /// Queues `sessions` for [`Self::renew`], and requests one slice of the queue.
+    pub(super) fn renew_in_slices(&mut self, sessions: Vec<SessionId>) {
+        let queued = &mut self.renewals.queued;
+        queued.extend(sessions);
+        let mut slice = Vec::new();
+        while !queued.is_empty() && self.env.budget.take(Job::Renew, cost::SESSION) {
+            slice.extend(queued.remove_min());
         }
-        let due = self.renewals.due();
+        self.renew(slice);
+    }
+
+    /// Prepares the service's session tick, which must also report the sessions that are still due.
+    ///
+    /// The tick itself reports all new activity, so a slow review cannot make a session expire.
+    pub(super) fn renew_on_tick(&mut self) {
+        let tick_ms = self.service.now_ms();
+        let max_hold = self.env.config.max_hold;
+        let open = std::mem::take(&mut self.renewals.open).into_iter();
+        let open = open
+            .filter(|(_, it)| Duration::from_millis(tick_ms.abs_diff(it.received_ms)) <= max_hold);
+        self.renewals.open = open.collect();
+        let mut review = Review {
+            tick_ms,
+            active: self.service.touched.clone(),
+            waiting: self.renewals.due.clone(),
+            closed: 0,
+        };
+        if let Some(unfinished) = self.renewals.review.take() {
+            review.active.extend(unfinished.active);
+            review.closed = unfinished.closed;
+        }
+        self.renewals.review = Some(review);
+        let due = self.review_renewals();
         if self.service.leader_state().is_some() {
             // Before the tick is counted, this does not delay the expiry of a session.
             self.send_touches(&due);
@@ -99,36 +154,63 @@ impl ActorStep<'_> {
         }
     }
 
-    /// Closes the connections that have waited too long for a grant, so that their clients can
-    /// reach another server in time.
-    fn abandon_overdue(&mut self) {
-        let config = self.env.config;
-        let now_ms = self.service.now_ms();
-        let elapsed = |since_ms| Duration::from_millis(now_ms.abs_diff(since_ms));
-        let open = std::mem::take(&mut self.renewals.open).into_iter();
-        let open = open.filter(|(_, it)| elapsed(it.received_ms) <= config.max_hold);
-        self.renewals.open = open.collect();
-        let mut closed = 0;
-        for (session, due) in std::mem::take(&mut self.renewals.due) {
-            let Some(timeout_ms) = self.service.timeout_ms(session) else {
-                continue;
-            };
-            if !hold::has_ended(config, elapsed(due.since_ms), timeout_ms) {
-                self.renewals.due.insert(session, due);
-            } else if let Some(&id) = self.service.sessions.get(&session) {
-                self.service.close(&mut self.env, id);
-                closed += 1;
+    /// Runs one slice of the review, and returns the sessions whose renewal must be requested.
+    pub(super) fn review_renewals(&mut self) -> Vec<SessionId> {
+        let mut requests = Vec::new();
+        let Some(mut review) = self.renewals.review.take() else {
+            return requests;
+        };
+        let leads = self.service.leader_state().is_some();
+        while let Some(session) = review.next() {
+            if !self.env.budget.take(Job::Review, cost::SESSION) {
+                self.renewals.review = Some(review);
+                return requests;
+            }
+            if review.waiting.remove(&session).is_some() {
+                review.closed += usize::from(self.abandon_if_overdue(session));
+            }
+            let is_active = review.active.remove(&session).is_some();
+            if is_active {
+                self.renewals.add_due(session, review.tick_ms);
+            }
+            // The tick of a learner has reported the active sessions.
+            if (leads || !is_active) && self.renewals.due.contains_key(&session) {
+                requests.push(session);
             }
         }
-        if closed > 0 {
+        if let closed @ 1.. = review.closed {
             let problem = "closing connections: no leader with a quorum has renewed their sessions";
             let hint = "check the links between the servers";
             self.env
                 .warn(problem, format_args!("{closed} closed; {hint}"));
         }
+        requests
     }
 
-    fn send_touches(&mut self, sessions: &[SessionId]) {
+    /// Closes a connection that has waited too long for a grant, so that its client can reach
+    /// another server in time. Returns whether it did.
+    fn abandon_if_overdue(&mut self, session: SessionId) -> bool {
+        let config = self.env.config;
+        let now_ms = self.service.now_ms();
+        let elapsed = |since_ms| Duration::from_millis(now_ms.abs_diff(since_ms));
+        let due = self.renewals.due.get(&session);
+        let Some((due, timeout_ms)) = due.zip(self.service.timeout_ms(session)) else {
+            self.renewals.forget(session);
+            return false;
+        };
+        let is_overdue = hold::has_ended(config, elapsed(due.since_ms), timeout_ms);
+        if !is_overdue {
+            return false;
+        }
+        self.renewals.forget(session);
+        let Some(&id) = self.service.sessions.get(&session) else {
+            return false;
+        };
+        self.service.close(&mut self.env, id);
+        true
+    }
+
+    pub(super) fn send_touches(&mut self, sessions: &[SessionId]) {
         if let Some(leader) = self.service.leader(self.replication.me) {
             for touch in self.service.touches(self.env.config, sessions) {
                 self.send_to_peer(leader, PeerMsg::Touch(touch));
@@ -196,6 +278,14 @@ impl ActorStep<'_> {
     }
 
     fn on_grant(&mut self, session: SessionId, requested_ms: i64) {
+        if let Some(review) = self
+            .renewals
+            .review
+            .as_mut()
+            .filter(|it| it.tick_ms <= requested_ms)
+        {
+            review.active.remove(&session);
+        }
         match self.renewals.due.get_mut(&session) {
             Some(due) if requested_ms < due.latest_ms => {
                 due.since_ms = due.since_ms.max(requested_ms);

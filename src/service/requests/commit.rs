@@ -36,12 +36,14 @@ impl Service {
         );
         self.serve_syncs_before(env, txn);
         mutant!(env.config.hooks, return before_apply(self, env, zxid, txn));
-        let applied = if self.watches.is_empty() {
-            self.tree.apply_unwatched(zxid, txn)
-        } else {
-            self.tree.apply(zxid, txn)
-        };
+        let affected = self.affected_by(txn);
+        let count = self.quota_count.take();
+        let is_watched = !self.watches.is_empty();
+        let applied = self
+            .tree
+            .apply_with(zxid, txn, is_watched, count.as_deref());
         self.on_applied(env, zxid, txn, applied);
+        self.update_deadlines(env.config, &affected);
     }
 
     /// Performs the steps of [`Self::apply`] that follow the change to the tree.

@@ -9,7 +9,7 @@
 
 use crate::requests::keeper::features::Features;
 use crate::requests::response::{self, Reader};
-use crate::requests::{keeper::listing, visible};
+use crate::requests::{keeper::listing, size, visible};
 use crate::watches::Watches;
 use jute::{KeeperList, KeeperRead, Reply, Request};
 use serde::{Serialize, Serializer};
@@ -19,6 +19,8 @@ use znode::{Identities, Node, SessionId, Stat, Tree};
 
 /// A listing is a long read if its estimated size exceeds this.
 const LONG_LISTING_BYTES: usize = 64 << 10;
+/// A multiRead is a long read if its estimated size exceeds this.
+const LONG_MULTI_BYTES: usize = 256 << 10;
 /// Counting descendants is a long read if the tree has more znodes than this.
 const LONG_COUNT_ZNODES: usize = 10_000;
 
@@ -57,7 +59,7 @@ pub enum Query {
     Count,
     /// One of ClickHouse Keeper's listings.
     Keeper(KeeperList),
-    /// A read of any kind that has been executed once already, so its watches are set.
+    /// A read of any kind whose watches are set already.
     Any {
         /// The read.
         request: Request,
@@ -96,6 +98,29 @@ impl Query {
             _ => None,
         }
     }
+}
+
+/// If `request` is a multiRead or a list of ephemerals that is too long for the event loop, returns
+/// the estimated size of its response.
+pub(crate) fn size_if_long(request: &Request, tree: &Tree, session: SessionId) -> Option<usize> {
+    let of_part = |part: &Request| match part {
+        // The result of a Keeper listing decides whether its watch is set.
+        Request::KeeperRead(KeeperRead { watch: true, .. }) => None,
+        Request::KeeperRead(KeeperRead {
+            list: KeeperList::Recursive { limit },
+            ..
+        }) => Some(tree.znode_count().min(*limit as usize) * response::AVERAGE_NAME_BYTES),
+        Request::KeeperRead(KeeperRead { path, .. }) => Some(response::list_size(tree, path)),
+        _ => Some(size::of_response(tree, part)),
+    };
+    let size = match request {
+        Request::MultiRead(parts) => parts.iter().try_fold(0_usize, |sum, part| {
+            Some(sum.saturating_add(of_part(part)?))
+        })?,
+        Request::GetEphemerals { .. } => tree.owned_count(session) * response::AVERAGE_NAME_BYTES,
+        _ => return None,
+    };
+    (size > LONG_MULTI_BYTES).then_some(size.min(response::MAX_RESPONSE_BYTES))
 }
 
 impl LongRead {

@@ -2,7 +2,7 @@
 //!
 //! A read never changes the tree. A client without read permission can learn that a znode exists,
 //! but not its data, stat or children. A failed read sets no watch, except `exists` on a missing
-//! znode.
+//! znode and a part of a multiRead that exceeds the size limit.
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D96 and D98 in
 //! `spec/deviations.toml`.
@@ -26,7 +26,7 @@ pub(crate) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// Estimated size of one name in a listing. Names from ZooKeeper's recipes are longer, and most
 /// other names are shorter.
-const AVERAGE_NAME_BYTES: usize = 32;
+pub(crate) const AVERAGE_NAME_BYTES: usize = 32;
 
 /// Executes reads against a tree on behalf of one connection.
 pub struct Reader<'a> {
@@ -150,6 +150,22 @@ impl Reader<'_> {
         if let Request::GetChildren { path, watch, .. } = request {
             let is_set = *watch && visible::readable(self.tree, self.auth, path).is_ok();
             self.watch_if(is_set, WatchKind::Children, path);
+        }
+    }
+
+    /// Sets the watches of a multiRead whose response another thread builds. This includes the parts
+    /// that will fail because the response is too large.
+    pub(crate) fn watch_parts(&mut self, request: &Request) {
+        let Request::MultiRead(parts) = request else {
+            return;
+        };
+        for part in parts {
+            match part {
+                Request::Exists { watch: true, .. } | Request::GetData { watch: true, .. } => {
+                    drop(self.read(part))
+                }
+                _ => self.watch_children(part),
+            }
         }
     }
 

@@ -10,11 +10,15 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D18 and D34 in
 //! `spec/deviations.toml`.
 
+#[cfg(feature = "mutants")]
+use crate::hooks::condition::Condition::SyncsAreServed;
+use crate::jobs::{Job, cost};
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::state::Rounds;
 use crate::{Env, Service};
 use stateright::actor::Id;
 use types::Zxid;
+use zab::mutant;
 use znode::Txn;
 
 impl Rounds {
@@ -51,12 +55,23 @@ impl Service {
 
     /// If the tree has reached the read index, serves the syncs of the round and starts the next.
     pub fn complete_round(&mut self, env: &mut Env) {
-        if self.rounds.index.is_none_or(|it| it > self.applied) || !self.is_serving() {
+        if !self.is_serving() {
             return;
         }
+        self.serve_ready_syncs(env);
         let rounds = &mut self.rounds;
-        (rounds.completed, rounds.index) = (rounds.completed + 1, None);
-        for id in std::mem::replace(&mut rounds.current, std::mem::take(&mut rounds.next)) {
+        if rounds.ready.is_empty() && rounds.index.is_some_and(|it| it <= self.applied) {
+            (rounds.completed, rounds.index) = (rounds.completed + 1, None);
+            rounds.ready = std::mem::replace(&mut rounds.current, std::mem::take(&mut rounds.next));
+            self.serve_ready_syncs(env);
+        }
+    }
+
+    fn serve_ready_syncs(&mut self, env: &mut Env) {
+        while let Some(&id) = self.rounds.ready.get_min()
+            && env.budget.take(Job::Syncs, cost::SESSION)
+        {
+            self.rounds.ready.remove(&id);
             let connection = self.connections.get(&id);
             if connection.is_some_and(|it| it.stage == SessionStage::Open) {
                 self.serve_queued_reads(env, id);
@@ -68,7 +83,9 @@ impl Service {
     /// they must not see that write. They need no round: the write was proposed after they arrived,
     /// so it follows everything that was committed before.
     pub(crate) fn serve_syncs_before(&mut self, env: &mut Env, txn: &Txn) {
-        if self.rounds.current.is_empty() {
+        let are_served = self.rounds.ready.is_empty();
+        mutant!(env.config.hooks, are_served = condition(SyncsAreServed));
+        if self.rounds.current.is_empty() && are_served {
             return;
         }
         let Some(&id) = self.sessions.get(&txn.session) else {

@@ -12,7 +12,7 @@ use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{
     Attachment, Connection, Handshake, Pending, SessionStage, Waiting,
 };
-use crate::requests::long_read::{LongRead, Query};
+use crate::requests::long_read::{self, LongRead, Query};
 use crate::requests::response::Reader;
 use crate::requests::size;
 use crate::sessions::secret::{self, Secret};
@@ -376,6 +376,15 @@ impl Service {
                 if let Some(query) = Query::of(&request, &self.tree) {
                     reader.watch_children(&request);
                     return env.send_to_client(id, deferred(query));
+                }
+                if let Some(size) = long_read::size_if_long(&request, &self.tree, session) {
+                    reader.watch_parts(&request);
+                    let query = Query::Any {
+                        request,
+                        features: reader.features,
+                        size,
+                    };
+                    return env.send_to_client(id, deferred((query, "")));
                 }
                 // Executing the read sets exactly the right watches, and gives the exact size.
                 let result = reader.read(&request);

@@ -11,6 +11,7 @@
 //! Spec: `spec/service/elections-and-clients.md`. Deviations from ZooKeeper: D160 in
 //! `spec/deviations.toml`.
 
+use crate::jobs::{Job, cost};
 use crate::requests::connection::{Attachment, SessionStage};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, reconfig};
 use stateright::actor::Id;
@@ -42,7 +43,8 @@ impl Service {
             let members = reconfig::agreed(&self.tree);
             members.is_some_and(|members| !members.servers().contains_key(&config.sid))
         };
-        let has_clients = self.is_serving() || self.is_holding();
+        let was_serving = self.is_serving();
+        let has_clients = was_serving || self.is_holding();
         // ZooKeeper does not log that a session has moved, so a reattachment could not detect that.
         if self.may_follow_zookeeper(config) {
             return self.end(env);
@@ -54,6 +56,10 @@ impl Service {
         self.leaderless = 0;
         self.hold.get_or_insert_default();
         self.pending_connects.clear();
+        self.unvisited = None;
+        if !was_serving {
+            return self.local.retain_upgrades(&self.sessions); // All are detached already.
+        }
         for id in self.connection_ids() {
             match self.connections.get_mut(&id) {
                 Some(connection) if connection.stage == SessionStage::Open => {
@@ -68,14 +74,55 @@ impl Service {
 
     /// Continues with the held connections at the start of a serving period.
     pub(crate) fn resume(&mut self, env: &mut Env) {
-        for id in self.connection_ids() {
-            self.serve_queued_reads(env, id);
-            self.reattach(env, id);
+        self.unvisited = Some(Id::default());
+        self.visit_connections(env);
+    }
+
+    /// Visits one slice of the connections. A server that serves continues their requests, and then
+    /// the held handshakes. A server that holds them closes those whose time has run out.
+    pub(crate) fn visit_connections(&mut self, env: &mut Env) {
+        let Some(mut first) = self.unvisited else {
+            return;
+        };
+        let ticks = self.hold.as_ref().map_or(0, |hold| hold.ticks);
+        let held = env.config.session_tick.saturating_mul(ticks);
+        while let Some((&id, connection)) = self.connections.get_next(&first) {
+            if !env.budget.take(Job::Connections, cost::SESSION) {
+                return;
+            }
+            first = Id::from(usize::from(id) + 1);
+            self.unvisited = Some(first);
+            if !self.is_serving() {
+                let timeout_ms = self.timeout_ms(connection.session).unwrap_or(0);
+                if has_ended(env.config, held, timeout_ms) {
+                    self.close(env, id);
+                }
+            } else if connection.attachment != Attachment::Attached {
+                env.budget
+                    .charge(Job::Connections, connection.pending.len() * cost::ENTRY);
+                self.serve_queued_reads(env, id);
+                self.reattach(env, id);
+            }
         }
-        let handshakes = self.hold.as_mut().map(|hold| &mut hold.handshakes);
-        for (id, inputs) in handshakes.map(std::mem::take).unwrap_or_default() {
-            for input in inputs {
+        while self.is_serving()
+            && let Some(hold) = &mut self.hold
+            && let Some(&(id, _)) = hold.handshakes.get_min()
+        {
+            if !env
+                .budget
+                .take(Job::Connections, cost::SESSION + cost::TRANSACTION)
+            {
+                return;
+            }
+            for input in hold.handshakes.remove(&id).unwrap_or_default() {
                 self.on_client(env, id, input);
+            }
+        }
+        self.unvisited = None;
+        if self.is_holding() && ticks >= HANDSHAKE_TICKS {
+            self.close_held_handshakes(env);
+            if self.connections.is_empty() {
+                self.close_all(env);
             }
         }
     }
@@ -86,8 +133,10 @@ impl Service {
     /// failed leader, but it will have caught up when it serves again.
     pub(crate) fn hold_handshake(&mut self, id: Id, input: ClientInput) -> Option<ClientInput> {
         let is_new = self.is_holding() && !self.connections.contains_key(&id);
-        let hold = self.hold.as_mut();
-        let Some(hold) = hold.filter(|hold| is_new && hold.ticks < HANDSHAKE_TICKS) else {
+        let hold = self.hold.as_mut().filter(|hold| {
+            is_new && hold.ticks < HANDSHAKE_TICKS || hold.handshakes.contains_key(&id)
+        });
+        let Some(hold) = hold else {
             return Some(input);
         };
         if input == ClientInput::Disconnected {
@@ -103,28 +152,26 @@ impl Service {
     pub(crate) fn on_hold_tick(&mut self, env: &mut Env) {
         let Some(hold) = &mut self.hold else { return };
         hold.ticks += 1;
-        let ticks = hold.ticks;
-        let held = env.config.session_tick.saturating_mul(ticks);
-        for (id, connection) in self.connections.clone() {
-            let timeout_ms = self.timeout_ms(connection.session).unwrap_or(0);
-            if has_ended(env.config, held, timeout_ms) {
-                self.close(env, id);
-            }
-        }
-        if ticks >= HANDSHAKE_TICKS {
-            self.close_held_handshakes(env);
-            if self.connections.is_empty() {
-                self.close_all(env);
-            }
-        }
+        self.unvisited.get_or_insert_default();
+        self.visit_connections(env);
     }
 
     /// Closes the connections that began during the hold.
     pub(crate) fn close_held_handshakes(&mut self, env: &mut Env) {
         if let Some(hold) = &mut self.hold {
-            for (id, _) in std::mem::take(&mut hold.handshakes) {
-                env.send_to_client(id, ClientOutput::Close);
-            }
+            self.closing
+                .extend(std::mem::take(&mut hold.handshakes).keys().copied());
+        }
+        self.send_closes(env);
+    }
+
+    /// Asks the runtime to close one slice of the connections that were forgotten together.
+    pub(crate) fn send_closes(&mut self, env: &mut Env) {
+        while let Some(&id) = self.closing.front()
+            && env.budget.take(Job::Connections, cost::SESSION)
+        {
+            self.closing.pop_front();
+            env.send_to_client(id, ClientOutput::Close);
         }
     }
 

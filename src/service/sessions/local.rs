@@ -10,6 +10,7 @@
 
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::MayUpgradeSession;
+use crate::jobs::{Job, cost};
 use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage};
@@ -182,7 +183,15 @@ impl Service {
 
     /// Counts a session tick and expires local sessions that have timed out.
     pub(crate) fn on_local_tick(&mut self, env: &mut Env) {
-        for session in self.local.expiry.tick() {
+        self.local.expiry.tick();
+        self.expire_local_sessions(env);
+    }
+
+    /// Expires one slice of the local sessions that have timed out.
+    pub(crate) fn expire_local_sessions(&mut self, env: &mut Env) {
+        while let Some(session) = self.local.expiry.first_due()
+            && env.budget.take(Job::Expire, cost::SESSION)
+        {
             self.expire_local(env, session);
         }
     }

@@ -9,6 +9,11 @@ use std::time::Duration;
 use types::persistent::{OrdMap, OrdSet};
 use znode::SessionId;
 
+/// Growing a wheel moves every session, so a wheel with this many sessions grows to its final size.
+const MANY_SESSIONS: usize = 1024;
+/// That size, in ticks. Empty slots take no memory.
+const FINAL_SIZE: u32 = 1 << 30;
+
 /// Returns the id of the `counter`th session that a server creates in one incarnation.
 ///
 /// The top 8 bits are the session prefix of the server. The next bit is always set, so that no id
@@ -31,16 +36,18 @@ pub fn timeout_ticks(tick: Duration, timeout_ms: i32) -> u32 {
 
 /// A timing wheel that tracks the remaining ticks of each session.
 ///
-/// A tick visits only the sessions that expire. All counters wrap around, which keeps the model
+/// A tick only marks the sessions of one slot as due. All counters wrap around, which keeps the model
 /// checker's state space finite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Expiry {
     /// The current slot, which is less than `size`.
     now: u32,
-    /// The number of slots, which is one more than the longest timeout so far.
+    /// The number of slots, which is more than the longest timeout so far.
     size: u32,
     slots: OrdMap<u32, OrdSet<SessionId>>,
     sessions: OrdMap<SessionId, Position>,
+    /// The sessions that have timed out and are not removed yet. They are in no slot.
+    due: OrdSet<SessionId>,
 }
 
 /// A session's slot in the wheel, and its timeout in ticks.
@@ -53,6 +60,9 @@ struct Position {
 impl Expiry {
     /// Starts tracking a session that expires after `timeout` ticks.
     pub fn insert(&mut self, session: SessionId, timeout: u32) {
+        if self.len() >= MANY_SESSIONS {
+            self.grow(FINAL_SIZE);
+        }
         self.grow(timeout.saturating_add(1));
         self.remove(session);
         let slot = (self.now + timeout) % self.size;
@@ -83,7 +93,7 @@ impl Expiry {
         let Some(&Position { slot, timeout }) = self.sessions.get(&session) else {
             return;
         };
-        if timeout > self.left(slot) {
+        if timeout > self.left(slot) || self.due.contains(&session) {
             self.leave(session, slot);
             let slot = (self.now + timeout) % self.size;
             self.put(session, Position { slot, timeout });
@@ -94,19 +104,26 @@ impl Expiry {
     pub(crate) fn is_fresh(&self, session: SessionId) -> bool {
         let position = self.sessions.get(&session);
         position.is_none_or(|position| self.left(position.slot) >= position.timeout)
+            && !self.due.contains(&session)
     }
 
-    /// Advances by one tick, and removes and returns the sessions that expire.
-    pub fn tick(&mut self) -> OrdSet<SessionId> {
+    /// Advances by one tick.
+    pub fn tick(&mut self) {
         if self.size == 0 {
-            return OrdSet::new();
+            return;
         }
         self.now = (self.now + 1) % self.size;
-        let expired = self.slots.remove(&self.now).unwrap_or_default();
-        for session in &expired {
-            self.sessions.remove(session);
+        if let Some(mut expired) = self.slots.remove(&self.now) {
+            if expired.len() > self.due.len() {
+                std::mem::swap(&mut expired, &mut self.due);
+            }
+            self.due.extend(expired);
         }
-        expired
+    }
+
+    /// Returns a session that has timed out. It stays due until it is removed or touched.
+    pub fn first_due(&self) -> Option<SessionId> {
+        self.due.get_min().copied()
     }
 
     /// Returns the number of ticks until `slot` is the current slot.
@@ -120,6 +137,7 @@ impl Expiry {
     }
 
     fn leave(&mut self, session: SessionId, slot: u32) {
+        self.due.remove(&session);
         if let Some(sessions) = self.slots.get_mut(&slot) {
             sessions.remove(&session);
             if sessions.is_empty() {
@@ -140,6 +158,10 @@ impl Expiry {
             // full rotation away.
             let slot = old.left(slot);
             self.put(session, Position { slot, timeout });
+            if old.due.contains(&session) {
+                self.leave(session, slot);
+                self.due.insert(session);
+            }
         }
     }
 }
@@ -150,19 +172,37 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
+    /// Advances by one tick, and removes and returns the sessions that are due.
+    fn expire(expiry: &mut Expiry) -> OrdSet<SessionId> {
+        expiry.tick();
+        std::iter::from_fn(|| expiry.first_due().inspect(|it| expiry.remove(*it))).collect()
+    }
+
+    #[test]
+    fn due_session_stays_due_until_it_is_touched() {
+        let mut expiry = Expiry::default();
+        (1..=2).for_each(|id| expiry.insert(SessionId(id), 2));
+        (0..3).for_each(|_| expiry.tick());
+        assert!(!expiry.is_fresh(SessionId(1)));
+        expiry.touch(SessionId(1));
+        expiry.insert(SessionId(3), 9);
+        assert_eq!(expire(&mut expiry), OrdSet::from_iter([SessionId(2)]));
+        assert_eq!(expire(&mut expiry), OrdSet::from_iter([SessionId(1)]));
+    }
+
     #[test]
     fn inactive_session_expires_exactly_at_its_timeout() {
         let mut expiry = Expiry::default();
         expiry.insert(SessionId(1), 2);
-        assert!(expiry.tick().is_empty());
+        assert!(expire(&mut expiry).is_empty());
         expiry.insert(SessionId(2), 5);
-        assert_eq!(expiry.tick(), OrdSet::from_iter([SessionId(1)]));
+        assert_eq!(expire(&mut expiry), OrdSet::from_iter([SessionId(1)]));
         for _ in 0..3 {
-            assert!(expiry.tick().is_empty());
+            assert!(expire(&mut expiry).is_empty());
         }
-        assert_eq!(expiry.tick(), OrdSet::from_iter([SessionId(2)]));
+        assert_eq!(expire(&mut expiry), OrdSet::from_iter([SessionId(2)]));
         for _ in 0..20 {
-            assert!(expiry.tick().is_empty());
+            assert!(expire(&mut expiry).is_empty());
         }
     }
 
@@ -171,14 +211,14 @@ mod tests {
         let mut expiry = Expiry::default();
         expiry.insert(SessionId(1), 3);
         for _ in 0..50 {
-            assert!(expiry.tick().is_empty());
-            assert!(expiry.tick().is_empty());
+            assert!(expire(&mut expiry).is_empty());
+            assert!(expire(&mut expiry).is_empty());
             expiry.touch(SessionId(1));
         }
         expiry.remove(SessionId(1));
         expiry.touch(SessionId(1));
         for _ in 0..50 {
-            assert!(expiry.tick().is_empty());
+            assert!(expire(&mut expiry).is_empty());
         }
     }
 
@@ -232,7 +272,7 @@ mod tests {
                         left.values_mut().for_each(|(left, _)| *left -= 1);
                         let expired = left.extract_if(.., |_, (left, _)| *left == 0);
                         let expired: OrdSet<SessionId> = expired.map(|(session, _)| session).collect();
-                        prop_assert_eq!(expiry.tick(), expired);
+                        prop_assert_eq!(expire(&mut expiry), expired);
                     }
                 }
                 prop_assert_eq!(expiry.len(), left.len());

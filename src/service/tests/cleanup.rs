@@ -88,6 +88,10 @@ fn never_used_container_stays_unless_a_timeout_is_configured() {
         .unwrap()
         .0
         .container_never_used_ms = 101 * MINUTE;
+    // A new configuration takes effect with a new leadership.
+    harness.at(LEADER, |service, env| {
+        service.begin_leading(env, Epoch(1), std::iter::empty())
+    });
     advance(&mut harness, MINUTE);
     assert!(
         exists_everywhere(&harness, "/c"),
@@ -195,7 +199,7 @@ fn znode_used_after_the_sweep_is_not_deleted() {
     harness.send(client.id, 5, set("/t", "again", -1));
     harness.send(client.id, 6, create("/c/y", CreateMode::Persistent));
     // The leader sweeps before it has proposed these writes.
-    harness.at(LEADER, |service, env| service.sweep(env.config));
+    harness.at(LEADER, Service::sweep);
     harness.settle();
     assert!(exists_everywhere(&harness, "/t") && exists_everywhere(&harness, "/c"));
 }
@@ -256,7 +260,7 @@ fn first_sweep_runs_one_interval_after_the_leader_starts() {
     );
     let mut actual = harness.service(1).clone();
     let config = &harness.servers[&1].0;
-    actual.sweep(config);
+    actual.sweep(&mut Env::new(config));
     let next = Zxid(actual.applied().0 + 1);
     let deletion = actual.next_proposal(&mut Env::new(config), next, &|| harness.ensemble.clone());
     assert!(deletion.is_some(), "an explicit sweep runs immediately");

@@ -48,7 +48,7 @@ impl Tree {
             return Err(error);
         }
         self.discard(vec![path.to_owned()]);
-        self.create(path, node, parent_cversion, events)
+        self.create(path, node, parent_cversion, None, events)
     }
 
     /// Replays a delete that has failed with `error`.

@@ -167,7 +167,7 @@ impl Run for Ages {
         limits.sort_unstable();
         for (since_ms, must_exist, path) in limits {
             self.alone.wait(since_ms + LIMIT_MS - self.alone.now_ms);
-            self.alone.run(&|service, env| service.sweep(env.config));
+            self.alone.run(&|service, env| service.sweep(env));
             let when = if must_exist { "early" } else { "late" };
             ensure!(
                 self.alone.service.tree().contains(path) == must_exist,
