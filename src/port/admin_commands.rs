@@ -1,8 +1,8 @@
 //! The read-only commands of ZooKeeper's AdminServer.
 //!
 //! The JSON format is ZooKeeper's, without the fields that have no meaning in keepright. Commands
-//! change nothing and reveal no secrets. Commands that traverse the tree or all watches run on a
-//! blocking thread, so that they do not stall the event loop.
+//! change nothing and reveal no secrets. A blocking thread builds, formats and frees every list of
+//! connections, sessions or watches, so that they do not stall the event loop.
 //!
 //! Spec: `spec/server/server.md`.
 //!
@@ -10,6 +10,7 @@
 
 use super::collector::collect_metrics;
 use super::handle::Handle;
+use super::listings::{elapsed_ms, off_loop};
 use super::status::Status;
 use super::{ClientPort, NOT_SERVING, VERSION, environment};
 use members::{Endpoint, PeerAddress};
@@ -20,8 +21,9 @@ use service::quorum::ServerRole;
 use service::stats::Mode;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
 use storage::Layout;
-use tokio::task::spawn_blocking;
 
 /// The names of each command. Responses use the first name.
 const COMMANDS: [&[&str]; 20] = [
@@ -67,10 +69,10 @@ pub(super) enum CommandError {
 
 /// A response. As in ZooKeeper, `command` and `error` are serialized last.
 #[derive(Serialize)]
-struct CommandResponse<'a> {
+struct CommandResponse {
     #[serde(flatten)]
     fields: Option<Value>,
-    command: &'a str,
+    command: String,
     error: Option<String>,
 }
 
@@ -87,10 +89,10 @@ impl ClientPort {
         let response = CommandResponse {
             error: outcome.as_ref().err().map(CommandError::to_string),
             fields: outcome.ok(),
-            command: primary_name(name).unwrap_or(name),
+            command: primary_name(name).unwrap_or(name).to_owned(),
         };
         // Serializing strings, numbers and maps with string keys cannot fail.
-        serde_json::to_string_pretty(&response).unwrap_or_default()
+        off_loop(move || serde_json::to_string_pretty(&response).unwrap_or_default()).await
     }
 
     /// Runs a command and returns the fields of its response as a JSON object.
@@ -104,7 +106,7 @@ impl ClientPort {
             "zabstate" => zab_state(&status),
             _ if status.stats.mode == Mode::Looking => return Err(CommandError::NotServing),
             "configuration" => self.configuration(),
-            "connections" => self.connections(true),
+            "connections" => self.connections(true).await,
             "dirs" => {
                 let [data, log] = self.sizes().await;
                 json!({"datadir_size": data, "logdir_size": log})
@@ -118,7 +120,10 @@ impl ClientPort {
             "observers" => observers(&status),
             "ruok" => json!({}),
             "server_stats" => self.server_stats(&status).await,
-            "stats" => merged(self.server_stats(&status).await, self.connections(false)),
+            "stats" => merged(
+                self.server_stats(&status).await,
+                self.connections(false).await,
+            ),
             "voting_view" => voting_view(&status),
             "watch_summary" | "watches" | "watches_by_path" => self.watches(command, status).await,
             _ => return Err(unknown()),
@@ -141,18 +146,31 @@ impl ClientPort {
     }
 
     /// Lists the connections of both ports, with session details if `is_detailed` is set.
-    fn connections(&self, is_detailed: bool) -> Value {
-        let connections = self.connections.lock();
-        let shown = |is_secure: bool| -> Value {
-            let all = connections.values();
-            let own = all.filter(|handle| handle.is_secure == is_secure);
-            own.map(|handle| self.connection(handle, is_detailed))
+    async fn connections(&self, is_detailed: bool) -> Value {
+        let handles = self.handles();
+        let created_at = self.created_at;
+        let shown = move |is_secure: bool| -> Value {
+            let own = handles
+                .iter()
+                .filter(|handle| handle.is_secure == is_secure);
+            own.map(|handle| Self::connection(handle, created_at, is_detailed))
                 .collect()
         };
-        json!({"connections": shown(false), "secure_connections": shown(true)})
+        off_loop(move || {
+            Value::from_iter([
+                ("connections", shown(false)),
+                ("secure_connections", shown(true)),
+            ])
+        })
+        .await
     }
 
-    fn connection(&self, handle: &Handle, is_detailed: bool) -> Value {
+    /// Returns the connections that have requested a session.
+    pub(super) fn handles(&self) -> Vec<Arc<Handle>> {
+        self.connections.lock().values().cloned().collect()
+    }
+
+    fn connection(handle: &Handle, created_at: Instant, is_detailed: bool) -> Value {
         let stats = handle.stats.lock();
         let summary = json!({
             "remote_socket_address": handle.address.to_string(),
@@ -171,7 +189,7 @@ impl ClientPort {
             "session_timeout": stats.timeout_ms,
             "last_cxid": stats.last_xid,
             "last_zxid": stats.last_zxid.0,
-            "last_response_time": self.elapsed(stats.last_response),
+            "last_response_time": elapsed_ms(created_at, stats.last_response),
             "last_latency": stats.last_latency,
             "min_latency": stats.latency.min,
             "avg_latency": stats.latency.average().round() as u64,
@@ -183,15 +201,13 @@ impl ClientPort {
     /// Returns the total file sizes of `dataDir` and `dataLogDir`, in bytes.
     pub(super) async fn sizes(&self) -> [u64; 2] {
         let layout = Layout::from(&self.config);
-        let sizes = spawn_blocking(move || layout.sizes()).await;
-        // The task fails only during shutdown.
-        sizes.unwrap_or_default()
+        off_loop(move || layout.sizes()).await
     }
 
     async fn last_snapshot(&self) -> Result<Value, CommandError> {
         let layout = Layout::from(&self.config);
-        let newest = spawn_blocking(move || layout.newest_snapshot()).await;
-        let (zxid, seconds) = newest.ok().flatten().ok_or(CommandError::NoSnapshot)?;
+        let newest = off_loop(move || layout.newest_snapshot()).await;
+        let (zxid, seconds) = newest.ok_or(CommandError::NoSnapshot)?;
         Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds}))
     }
 
@@ -238,7 +254,7 @@ impl ClientPort {
         for (id, handle) in self.connections.lock().iter() {
             sessions.insert(Id::from(*id), handle.stats.lock().session.0);
         }
-        let sorted = spawn_blocking(move || {
+        let sorted = off_loop(move || {
             let mut by_session = BTreeMap::<i64, BTreeSet<&str>>::new();
             let mut by_path = BTreeMap::<&str, BTreeSet<i64>>::new();
             for (path, connection) in status.watches.iter() {
@@ -257,7 +273,7 @@ impl ClientPort {
                 }),
             }
         });
-        sorted.await.unwrap_or_default()
+        sorted.await
     }
 }
 
@@ -284,7 +300,7 @@ fn digests(status: &Status) -> Value {
 
 /// Lists the timeout and the ephemeral znodes of each session.
 async fn ephemerals(status: Status) -> Value {
-    let found = spawn_blocking(move || {
+    let found = off_loop(move || {
         let sessions = status.tree.sessions().keys();
         let owned = sessions.map(|session| (session.0, status.tree.ephemerals(*session)));
         let owned = owned.filter(|(_, paths)| !paths.is_empty());
@@ -295,7 +311,7 @@ async fn ephemerals(status: Status) -> Value {
             "session_id_to_ephemeral_paths": owned.collect::<BTreeMap<_, _>>(),
         })
     });
-    found.await.unwrap_or_default()
+    found.await
 }
 
 fn leader(status: &Status) -> Result<Value, CommandError> {

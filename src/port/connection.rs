@@ -186,7 +186,18 @@ async fn serve_stream(
 }
 
 async fn respond_and_close(write: &mut (impl AsyncWrite + Unpin), response: &str) {
-    if let Ok(Ok(())) = timeout(STALL_TIMEOUT, write.write_all(response.as_bytes())).await {
+    /// The size of the parts of a long response, between which other tasks run.
+    const PART_BYTES: usize = 1 << 20;
+    let write_parts = async {
+        for part in response.as_bytes().chunks(PART_BYTES) {
+            write.write_all(part).await?;
+            if part.len() == PART_BYTES {
+                tokio::task::yield_now().await;
+            }
+        }
+        io::Result::Ok(())
+    };
+    if let Ok(Ok(())) = timeout(STALL_TIMEOUT, write_parts).await {
         let _ = write.shutdown().await;
     }
 }

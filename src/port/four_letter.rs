@@ -8,13 +8,16 @@
 //! Departs from ZooKeeper: D24 and D53 in `spec/deviations.toml`.
 
 use super::collector::collect_metrics;
-use super::listings;
+use super::handle::Handle;
+use super::listings::{self, elapsed_ms, off_loop};
 use super::quorum::quor;
 use super::status::Status;
 use super::{ClientPort, ConnectionId, NOT_SERVING, VERSION, environment};
 use config::{LISTING_COMMANDS, all_commands};
 
 use service::stats::Mode;
+use std::sync::Arc;
+use std::time::Instant;
 use znode::CONFIG;
 
 /// The unsupported ZooKeeper commands. They are recognized so that they are not mistaken for a
@@ -63,7 +66,9 @@ pub(super) async fn run(port: &ClientPort, requester: ConnectionId, word: &str) 
 /// down, or if the command needs a server that serves clients and this one does not.
 async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str) -> Option<String> {
     if LISTING_COMMANDS.contains(&word) {
-        return Some(listings::text(word, &port.command_fields(word).await.ok()?));
+        let fields = port.command_fields(word).await.ok()?;
+        let word = word.to_owned();
+        return Some(off_loop(move || listings::text(&word, &fields)).await);
     }
     let status = port.status().await?;
     let serves = status.stats.mode != Mode::Looking;
@@ -91,9 +96,17 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
             port.stats.lock().reset();
             "Server stats reset.\n".to_owned()
         }
-        "cons" => cons(port, requester),
-        "stat" => stat(port, &status, Some(requester)),
-        "srvr" => stat(port, &status, None),
+        "cons" => {
+            let handles = port.handles();
+            let created_at = port.created_at;
+            sessionless(port, requester) + &off_loop(move || cons(&handles, created_at)).await
+        }
+        "stat" => {
+            let handles = port.handles();
+            let lines = sessionless(port, requester) + &off_loop(move || clients(&handles)).await;
+            stat(port, &status, &format!("Clients:\n{lines}\n"))
+        }
+        "srvr" => stat(port, &status, ""),
         _ => return None,
     })
 }
@@ -127,21 +140,22 @@ fn threads() -> String {
     format!("Threads: {}\n", stats.join(", "))
 }
 
-fn stat(port: &ClientPort, status: &Status, requester: Option<ConnectionId>) -> String {
-    let mut text = format!("Zookeeper version: {VERSION}\n");
-    if let Some(requester) = requester {
-        text += "Clients:\n";
-        text += &sessionless(port, requester);
-        for handle in port.connections.lock().values() {
-            let stats = handle.stats.lock();
-            let queued = stats.queued();
-            let received = stats.received;
-            let sent = stats.sent;
-            let address = handle.address;
-            text += &format!(" /{address}[1](queued={queued},recved={received},sent={sent})\n");
-        }
-        text += "\n";
+/// Formats the connections for `stat`.
+fn clients(handles: &[Arc<Handle>]) -> String {
+    let mut text = String::new();
+    for handle in handles {
+        let stats = handle.stats.lock();
+        let queued = stats.queued();
+        let received = stats.received;
+        let sent = stats.sent;
+        let address = handle.address;
+        text += &format!(" /{address}[1](queued={queued},recved={received},sent={sent})\n");
     }
+    text
+}
+
+fn stat(port: &ClientPort, status: &Status, clients: &str) -> String {
+    let mut text = format!("Zookeeper version: {VERSION}\n{clients}");
     let stats = port.stats.lock();
     let latency = &stats.latency;
     text += &format!(
@@ -221,9 +235,9 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
     text
 }
 
-fn cons(port: &ClientPort, requester: ConnectionId) -> String {
-    let mut text = sessionless(port, requester);
-    for handle in port.connections.lock().values() {
+fn cons(handles: &[Arc<Handle>], created_at: Instant) -> String {
+    let mut text = String::new();
+    for handle in handles {
         let stats = handle.stats.lock();
         let latency = stats.latency;
         text += &format!(
@@ -239,7 +253,7 @@ fn cons(port: &ClientPort, requester: ConnectionId) -> String {
             stats.timeout_ms,
             stats.last_xid,
             stats.last_zxid.0,
-            port.elapsed(stats.last_response),
+            elapsed_ms(created_at, stats.last_response),
             stats.last_latency,
             latency.min,
             latency.average(),

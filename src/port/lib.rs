@@ -485,11 +485,6 @@ impl ClientPort {
         self.socket_count.load(Relaxed)
     }
 
-    /// Returns the milliseconds from the creation of the port to `moment`, or 0 for `None`.
-    fn elapsed(&self, moment: Option<Instant>) -> u64 {
-        moment.map_or(0, |moment| (moment - self.created_at).as_millis() as u64)
-    }
-
     /// Requests the server's status from the event loop. Returns `None` during shutdown.
     pub async fn status(&self) -> Option<Status> {
         let (sender, status) = oneshot::channel();

@@ -6,6 +6,19 @@
 //! Spec: `spec/server/server.md`.
 
 use serde_json::{Map, Value};
+use std::time::Instant;
+
+/// Runs `work` on a blocking thread. Returns the default value if the server is shutting down.
+pub(super) async fn off_loop<T: Default + Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    tokio::task::spawn_blocking(work).await.unwrap_or_default()
+}
+
+/// Returns the milliseconds from `start` to `moment`, or 0 if there is no such moment.
+pub(super) fn elapsed_ms(start: Instant, moment: Option<Instant>) -> u64 {
+    moment.map_or(0, |moment| (moment - start).as_millis() as u64)
+}
 
 /// Formats the response to `word` from the fields of the corresponding AdminServer command.
 pub(super) fn text(word: &str, fields: &Value) -> String {
