@@ -22,6 +22,7 @@ pub mod encoding;
 pub mod identity;
 pub mod link_layer;
 pub mod network;
+pub mod stall;
 pub mod status;
 #[cfg(test)]
 mod tests;

@@ -5,13 +5,14 @@
 //! Background tasks read the sockets, resolve names and reload the credentials. A name that cannot
 //! be resolved never stops the server, not even its own.
 //!
-//! A snapshot or a long request may block the event loop for longer than peers wait for a
+//! A snapshot or a large transaction may occupy the event loop for longer than peers wait for a
 //! heartbeat. Replacing a busy leader would not help, because its successor would have the same
-//! work. A thread therefore keeps the connections alive for a limited time. It neither delivers
-//! messages nor sends those of the unfinished iteration.
+//! work. A thread therefore keeps the connections alive, unless the loop has
+//! [stalled](crate::stall). It neither delivers messages nor sends those of the unfinished iteration.
 //!
 //! Spec: `spec/server/server.md`.
 
+use crate::stall::{Iteration, StallDetector};
 use crate::status::Problem;
 use crate::transport::{Datagrams, HEARTBEAT_INTERVAL, Socket, Transport};
 use crate::{encoding::Wire, identity::Identity, link_layer::LinkLayer};
@@ -59,8 +60,8 @@ pub enum OpenError {
 pub struct Network {
     /// Signals that the event loop should process peer messages and end an iteration.
     pub wake: Notify,
-    /// The time at which the event loop last ended an iteration. The loop must keep it up to date.
-    pub last_iteration: Mutex<Instant>,
+    /// The last iteration that the event loop has ended. The loop must keep it up to date.
+    pub last_iteration: Mutex<Iteration>,
     me: ServerId,
     /// Whether this server listens on all addresses, because of `quorumListenOnAllIPs` or a
     /// wildcard in its own line. A reconfiguration replaces a wildcard with an address that may not
@@ -123,7 +124,10 @@ impl Network {
         let is_wildcard = own.is_some_and(|own| own.peer().is_wildcard());
         let network = Arc::new(Self {
             wake: Notify::new(),
-            last_iteration: Mutex::new(Instant::now()),
+            last_iteration: Mutex::new(Iteration {
+                ended_at: Instant::now(),
+                cpu_limit: None,
+            }),
             me: config.my_id,
             listen_on_all_ips: config.peers.listen_on_all_ips || is_wildcard,
             transport: Arc::clone(&link_layer.transport),
@@ -150,7 +154,8 @@ impl Network {
         let shared = Arc::clone(&network);
         let limit = config.tick_time * config.sync_limit;
         let thread = thread::Builder::new().name("keepalive".to_owned());
-        thread.spawn(move || shared.keep_alive(limit))?;
+        let detector = StallDetector::new();
+        thread.spawn(move || shared.keep_alive(limit, detector))?;
         let files = config.peers.credentials.iter().flat_map(|it| it.files());
         let files = files.collect();
         let config = config.clone();
@@ -382,8 +387,8 @@ impl Network {
     }
 
     /// Closes unused sockets, and runs the transport while the event loop is late by less than
-    /// `limit`. Returns when no other reference to this network is left.
-    fn keep_alive(self: Arc<Self>, limit: Duration) {
+    /// `limit` and has not stalled. Returns when no other reference to this network is left.
+    fn keep_alive(self: Arc<Self>, limit: Duration, mut detector: StallDetector) {
         while Arc::strong_count(&self) > 1 {
             let transport = self.transport.lock();
             let mut sockets = self.sockets.lock();
@@ -392,7 +397,11 @@ impl Network {
             let due = transport.next_tick.map(|at| at + KEEPALIVE_DELAY);
             drop((transport, sockets));
             let wait = due.map(|due| due.saturating_duration_since(Instant::now()));
-            if wait == Some(Duration::ZERO) && self.last_iteration.lock().elapsed() < limit {
+            let last = *self.last_iteration.lock();
+            if wait == Some(Duration::ZERO)
+                && last.ended_at.elapsed() < limit
+                && !detector.has_stalled(last)
+            {
                 for (id, udp) in &open {
                     (0..8).all(|_| self.receive(*id, udp));
                 }

@@ -7,6 +7,7 @@
 
 use crate::event_loop::{Application, Context, EventLoop};
 use peer::network::Network;
+use peer::stall::Iteration;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
@@ -36,6 +37,11 @@ pub trait Process: Application {
     fn on_control(event_loop: &mut EventLoop<Self>, control: Self::Control) -> ControlFlow<Exit>;
     /// Observes that a number of saves became durable at the given time, for metrics.
     fn on_flush(&mut self, _: Instant, _: usize) {}
+    /// Returns the processor time after which the next iteration counts as stalled, or `None` if
+    /// the heartbeats should continue for syncLimit.
+    fn cpu_limit(&self) -> Option<Duration> {
+        None
+    }
     /// Returns whether to stop after the iteration that has just ended.
     fn should_stop(&self) -> bool;
 }
@@ -86,7 +92,10 @@ pub async fn run<P: Process>(
             spawn_blocking(move || encoding.run(|| network.wake.notify_one()));
         }
         let now = Instant::now();
-        *network.last_iteration.lock() = now;
+        *network.last_iteration.lock() = Iteration {
+            ended_at: now,
+            cpu_limit: event_loop.app.cpu_limit(),
+        };
         if event_loop.app.should_stop() {
             return Ok(Exit::Stop);
         }

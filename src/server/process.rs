@@ -50,6 +50,10 @@ use zab::{StepOutcome, Zab};
 
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
+/// The processor time that one iteration of a leader may use with an empty tree.
+const ITERATION_CPU_LIMIT: Duration = Duration::from_secs(1);
+/// The additional time for each znode, because one transaction can delete all of them.
+const CPU_LIMIT_PER_ZNODE: Duration = Duration::from_micros(4);
 /// The longest time for which a leader that is stopping waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which a server looks whether a background thread has found corrupt memory.
@@ -629,6 +633,14 @@ impl Process for App<Machine> {
                 "slow fsync of transaction log"
             );
         }
+    }
+
+    /// Limits only a leader. A learner delays no other server, and may be installing a snapshot.
+    fn cpu_limit(&self) -> Option<Duration> {
+        let service = self.state().service();
+        let znodes = u32::try_from(service.tree().znode_count()).unwrap_or(u32::MAX);
+        let leads = service.proposed().is_some() && self.servers().len() > 1;
+        leads.then(|| ITERATION_CPU_LIMIT + CPU_LIMIT_PER_ZNODE * znodes)
     }
 
     fn should_stop(&self) -> bool {
