@@ -81,6 +81,13 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The interval between purges in hours; 0 for never.
         "autopurge.purgeInterval": Clamped(0, 1_000_000) => config.purge,
             default "after each snapshot", zookeeper "file (default: never)";
+        /// The most space for snapshots and logs on each volume. It determines the [limit on
+        /// data](../operators/overload.md#the-limit-on-data); 0 ignores the disk.
+        "admission.diskBytes": LONG => config.disk_bytes,
+            default "the available space", zookeeper "no";
+        /// The memory of the server, of which the data may take a quarter; 0 ignores the memory.
+        "admission.memoryBytes": LONG => config.memory_bytes,
+            default "the limit of the cgroup, or the memory of the machine", zookeeper "no";
         /// The flush duration above which the server logs a warning.
         "fsync.warningthresholdms": NOT_NEGATIVE => config.slow_fsync_threshold,
             default "1000 ms", zookeeper "property";

@@ -110,6 +110,10 @@ pub struct Config {
     pub scrub_bytes_per_second: u64,
     /// The pause before each pass of the scrubber (`scrub.intervalMs`).
     pub scrub_interval: Option<Duration>,
+    /// The most space on each volume, or 0 to ignore the disk (`admission.diskBytes`).
+    pub disk_bytes: Option<u64>,
+    /// The memory of the server, or 0 to ignore it (`admission.memoryBytes`).
+    pub memory_bytes: Option<u64>,
     /// Whether the server creates missing data directories (`datadir.autocreate`).
     pub create_directories: bool,
     /// Whether the server writes an audit log of changes (`audit.enable`).
@@ -155,6 +159,8 @@ impl Config {
             purge: Purge::WithSnapshots,
             scrub_bytes_per_second: 2 << 20,
             scrub_interval: None,
+            disk_bytes: None,
+            memory_bytes: None,
             create_directories: true,
             audit: false,
             slow_fsync_threshold: Duration::from_secs(1),

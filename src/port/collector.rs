@@ -94,6 +94,23 @@ fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.gauge("znode_count", stats.znodes);
     out.gauge("ephemerals_count", stats.ephemerals);
     out.gauge("approximate_data_size", stats.data_size);
+    let capacities = &status.quorum.capacities;
+    let resources = capacities.resources;
+    out.gauge("logical_data_size", status.quorum.logical_size);
+    for (name, bytes) in [
+        (
+            "logical_data_limit",
+            capacities.limit.map(|it| it.data_bytes),
+        ),
+        ("memory_data_capacity", resources.data_bytes_in_memory()),
+        ("disk_data_capacity", resources.data_bytes_on_disk()),
+    ] {
+        out.gauge(
+            name,
+            bytes.and_then(|it| i64::try_from(it).ok()).unwrap_or(-1),
+        );
+    }
+    out.counter("admission_rejected_count", capacities.rejections);
     out.counter("digest_mismatches_count", stats.digest_mismatches);
     let is_alarm = status.quorum.zookeeper_tree.is_some_and(|it| it.is_alarm());
     out.gauge("zookeeper_tree_alarm", u64::from(is_alarm));

@@ -168,6 +168,9 @@ mod tests {
         let now = Membership::weighted([vec![(one, 3), (two, 1)], vec![(three, 1)]]);
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
         let quorum = QuorumStatus {
+            capacities: Default::default(),
+            logical_size: 0,
+            sessions: 0,
             migration: None,
             version: types::version::EnsembleVersion(1),
             latest_version: types::version::EnsembleVersion(2),

@@ -17,6 +17,7 @@ pub mod embedded;
 mod fsync;
 pub mod journal;
 mod member_files;
+mod memory;
 pub mod process;
 mod recovery;
 mod signals;

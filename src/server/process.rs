@@ -10,6 +10,7 @@ use crate::clock::Clock;
 use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
+use crate::memory;
 use crate::recovery::{Examined, Recovered, examine};
 use crate::signals::{SignalAction, Signals};
 use crate::systemd;
@@ -29,6 +30,7 @@ use runtime::driver::{self, Exit, LogError, Process, TimedLogEvent};
 use runtime::setup::{random, transport, zab_config};
 use runtime::{Application, Context};
 use service::Input;
+use service::capacity::Resources;
 use service::clock::Time;
 use service::replica::State;
 use service::sessions::secret::SECRET_BYTES;
@@ -58,6 +60,8 @@ const CPU_LIMIT_PER_ZNODE: Duration = Duration::from_micros(4);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which a server looks whether a background thread has found corrupt memory.
 const CORRUPTION_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which a server reads its memory limit, which an operator can change.
+const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -220,6 +224,31 @@ fn current_tree(controls: mpsc::UnboundedSender<Control>) -> storage::CurrentTre
     })
 }
 
+/// Returns the event that applies `change` to the resources which the actor knows.
+fn update_resources(change: impl FnOnce(&mut Resources) + Send + 'static) -> Control {
+    Control::Call(Box::new(|server| {
+        let before = server.state().service().resources();
+        let mut resources = before;
+        change(&mut resources);
+        if resources != before {
+            server.update_clock();
+            server.step(Input::Resources(resources));
+        }
+        ControlFlow::Continue(())
+    }))
+}
+
+/// Reports the memory limit periodically.
+async fn watch_memory(configured: Option<u64>, controls: mpsc::UnboundedSender<Control>) {
+    while !controls.is_closed() {
+        tokio::time::sleep(MEMORY_INTERVAL).await;
+        // A process without a free file descriptor cannot read the limit, and keeps the last one.
+        if let Some(bytes) = memory::limit(configured) {
+            let _ = controls.send(update_resources(move |it| it.memory_bytes = Some(bytes)));
+        }
+    }
+}
+
 /// A server whose event loop runs on the current `LocalSet`.
 pub(crate) struct Running {
     port: Arc<ClientPort>,
@@ -259,6 +288,10 @@ pub(crate) async fn start(
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let current_tree = current_tree(queue.clone());
+    spawn_local(watch_memory(config.memory_bytes, queue.clone()));
+    let controls = queue.clone();
+    let on_space =
+        move |space| drop(controls.send(update_resources(move |it| it.disk = Some(space))));
     let (log_sender, log_events) = mpsc::unbounded_channel();
     let mut zookeeper = None;
     if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
@@ -305,8 +338,9 @@ pub(crate) async fn start(
         end,
         files,
         times: start,
+        space,
         spawn_log,
-    } = examined.recover(&config)?;
+    } = examined.recover(&config, Box::new(on_space))?;
     // Zero disables epoch ids.
     if zookeeper.is_some() {
         // ZooKeeper does not identify its epochs, and may have written to this directory since the
@@ -316,7 +350,12 @@ pub(crate) async fn start(
         storage = storage.for_process(u64::from_ne_bytes(random()?));
     }
     log_start(&config, &storage, &listeners);
-    let (zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
+    let (mut zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
+    let resources = Resources {
+        memory_bytes: memory::limit(config.memory_bytes),
+        disk: space,
+    };
+    resources.restrict(&mut zab);
     let clock = Clock::since_boot();
     let boot_id = clock.boot_id;
     let replica = Replica::new(
@@ -361,6 +400,7 @@ pub(crate) async fn start(
     let seed = u64::from_ne_bytes(random()?);
     let mut server = App::start(replica, journal, storage, link_layer, seed, machine);
     server.app.set_recovered_state(end);
+    server.step(Input::Resources(resources));
     port.watch_certificates();
     for listener in listeners {
         port.open(listener);

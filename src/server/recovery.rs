@@ -15,6 +15,7 @@ use storage::{
     ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
 };
 use tokio::sync::mpsc::UnboundedSender;
+use types::storage::DiskSpace;
 use zab::{DiskState, History, Snapshot, Storage};
 use znode::Tree;
 
@@ -33,6 +34,8 @@ pub(crate) struct Recovered {
     pub(crate) end: Option<Snapshot<Tree>>,
     pub(crate) files: Option<MemberFiles>,
     pub(crate) times: StartupTimes,
+    /// The space for the files, unless it is ignored.
+    pub(crate) space: Option<DiskSpace>,
     /// Starts the log writer.
     pub(crate) spawn_log: Box<dyn FnOnce(LogEvents) -> io::Result<LogWriter<ZooKeeper>>>,
 }
@@ -84,7 +87,12 @@ pub fn on_corruption(config: &Config) -> OnCorruption {
 
 impl Examined {
     /// Locks and recovers the data directory. Call this only after all ports are bound.
-    pub(crate) fn recover(self, config: &Config) -> Result<Recovered, StorageError> {
+    /// `on_space` receives the later changes of the disk space.
+    pub(crate) fn recover(
+        self,
+        config: &Config,
+        on_space: Box<dyn Fn(DiskSpace) + Send>,
+    ) -> Result<Recovered, StorageError> {
         drop(self.history);
         let begin = Instant::now();
         let (mut dir, reading) = match self.source {
@@ -107,7 +115,12 @@ impl Examined {
         if config.snapshots_by_size {
             dir.defer_snapshots(MAX_REPLAY_BYTES);
         }
+        let space = match config.disk_bytes {
+            Some(0) => None,
+            max_bytes => dir.monitor_space(max_bytes.unwrap_or(u64::MAX), on_space),
+        };
         Ok(Recovered {
+            space,
             storage: dir.storage().clone(),
             end: dir.take_final_state(),
             files: self.files,
@@ -153,6 +166,7 @@ impl Memory {
         Recovered {
             storage,
             end: None,
+            space: None,
             files: None,
             times: StartupTimes {
                 opened: Duration::ZERO,

@@ -12,6 +12,7 @@
 //! | [`watches`] | watches and the events that they fire |
 //! | [`leader`] | work that only the leader does |
 //! | [`jobs`] | long work, which runs in slices |
+//! | [`capacity`] | the amount of data that the ensemble can hold |
 //! | [`replication`] | the interface to the replicated log |
 //!
 //! The service has no hidden inputs: no clock, I/O, randomness or hash map iteration. The model
@@ -28,6 +29,7 @@
     allow(unused_variables, unused_mut, clippy::let_and_return)
 )]
 
+pub mod capacity;
 pub mod clock;
 pub mod digest;
 #[cfg(feature = "mutants")]
@@ -61,6 +63,7 @@ pub use replica::Replica;
 pub use state::Service;
 pub use stats::Stats;
 
+use crate::capacity::{Capacities, Resources};
 use crate::clock::Time;
 use crate::leader::LeaderState;
 use crate::message::{RenewalId, Touch};
@@ -109,6 +112,16 @@ impl Service {
     /// Returns the sessions that are local to this server.
     pub fn local_sessions(&self) -> &LocalSessions {
         &self.local
+    }
+
+    /// Returns the known capacities, or `None` if the runtime reports no resources.
+    pub fn capacities(&self) -> Option<&Capacities> {
+        self.capacities.as_deref()
+    }
+
+    /// Returns the resources that the runtime has last reported.
+    pub fn resources(&self) -> Resources {
+        self.capacities().map(|it| it.resources).unwrap_or_default()
     }
 
     /// Returns the zxid of the last applied transaction.
@@ -264,8 +277,14 @@ impl Service {
         let config = env.config;
         mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
         leading.waiting.on_committed(self.applied);
+        if let Some(capacities) = &self.capacities {
+            leading.limit = capacities.limit?; // The writes wait for the reports of a quorum.
+        }
         let lists = self.zookeeper_lists.as_deref();
         let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves, lists)?;
+        if let Some(capacities) = &mut self.capacities {
+            capacities.rejections += std::mem::take(&mut leading.rejections);
+        }
         self.announce_transfer(env, zxid);
         Some(txn)
     }

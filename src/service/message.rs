@@ -4,6 +4,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+use crate::capacity::{Capacity, Resources};
 use crate::clock::Time;
 use crate::payload::ZooKeeper;
 use crate::requests::forward::{Forward, StreamId};
@@ -41,6 +42,8 @@ pub enum Msg {
     Transferring(ServerSet),
     /// From the runtime: the servers to which it is still sending a large amount of earlier data.
     Congested(ServerSet),
+    /// From the runtime: its memory and disk space. The first report directly follows the start.
+    Resources(Resources),
     /// From the runtime: the server is about to stop.
     Stopping,
     /// From the runtime: the limit on this server's leadership during a migration.
@@ -80,6 +83,7 @@ macro_rules! input_message {
             | $crate::Msg::Transferring(_)
             | $crate::Msg::Congested(_)
             | $crate::Msg::Summary(..)
+            | $crate::Msg::Resources(_)
             | $crate::Msg::Stopping
             | $crate::Msg::Renew(_)
             | $crate::Msg::Restrict(_)
@@ -150,6 +154,8 @@ pub enum PeerMsg {
     ReadIndex(RoundId, RoundStep),
     /// A step of the renewal that a Touch has requested.
     Renewal(RenewalId, RenewalStep),
+    /// To all peers: the amount of data that the sender can hold.
+    Capacity(Capacity),
 }
 
 impl Display for PeerMsg {
@@ -165,6 +171,7 @@ impl Display for PeerMsg {
             Self::DigestMismatch { zxid } => write!(f, "DigestMismatch(since {zxid})"),
             Self::Touch(touch) => write!(f, "Touch({} sessions)", touch.sessions.len()),
             Self::Renewal(id, step) => write!(f, "Renewal(for server {}, {step})", id.origin),
+            Self::Capacity(it) => write!(f, "Capacity({} bytes)", it.data_bytes),
             Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
             Self::ReadIndex(RoundId { origin, number, .. }, step) => {
                 write!(f, "ReadIndex(round {number} of server {origin}, {step})")

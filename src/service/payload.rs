@@ -10,7 +10,7 @@ use znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
 pub const NO_CXID: i32 = i32::MIN;
 
 /// The approximate size in bytes of a transaction without its paths and data.
-const TXN_OVERHEAD_BYTES: usize = 128;
+pub(crate) const TXN_OVERHEAD_BYTES: usize = 128;
 /// Returns a transaction that no client has requested.
 pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
     new_txn(SessionId::default(), NO_CXID, time, body)

@@ -3,6 +3,7 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::Replica;
+use crate::capacity::Capacities;
 use crate::digest::{Comparison, Mismatch};
 use crate::replica::State;
 use types::quorum::{Membership, ServerSet};
@@ -44,6 +45,12 @@ pub struct QuorumStatus {
     pub lost: Vec<Gap>,
     /// How quickly the disk completes saves.
     pub disk_health: DiskHealth,
+    /// The capacities of this server and of the ensemble.
+    pub capacities: Capacities,
+    /// The [logical size](znode::Tree::logical_size) of the tree in bytes.
+    pub logical_size: u64,
+    /// The number of global sessions.
+    pub sessions: u64,
     /// The search for an existing ensemble, until this server has joined one.
     pub search: Option<Search>,
     /// The last transaction that is applied to the tree.
@@ -160,6 +167,9 @@ impl Replica {
             missing: zab.repair().map(|it| it.gaps()).unwrap_or_default(),
             lost: self.zab().lost(self.config().sid, zab).unwrap_or_default(),
             disk_health: zab.disk_health,
+            capacities: state.service().capacities().cloned().unwrap_or_default(),
+            logical_size: state.service().tree().logical_size(),
+            sessions: state.service().tree().sessions().len() as u64,
             search: zab.search(),
             applied: state.service().applied(),
             digest: state.service().tree().digest(),

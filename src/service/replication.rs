@@ -7,7 +7,7 @@
 
 use crate::jobs::{Job, cost};
 use crate::leader::LeaderState;
-use crate::payload::ZooKeeper;
+use crate::payload::{TXN_OVERHEAD_BYTES, ZooKeeper};
 use crate::reconfig::EnsembleStatus;
 use crate::{Config, Env, Service, ServingRole};
 use std::sync::Arc;
@@ -121,7 +121,9 @@ pub fn skip_to_recovered(
     let continues = history.start() <= service.applied() && committed >= end.zxid;
     if is_its_end && continues && !service.is_serving() && service.connections.is_empty() {
         let size = size_of_tree(history);
-        let shares = entries().map(|entry| snapshot_progress(env.config, size, &entry.txn));
+        let max_bytes = service.resources().max_interval_bytes();
+        let shares =
+            entries().map(|entry| snapshot_progress(env.config, size, max_bytes, &entry.txn));
         *since_snapshot = shares.fold(*since_snapshot, u64::saturating_add);
         service.skip(history, end);
     }
@@ -151,6 +153,7 @@ fn catch_up(
     }
     // Most steps commit nothing, and searching the history would dominate their cost.
     if service.applied() < committed {
+        let max_bytes = service.resources().max_interval_bytes();
         let entries = history.after(service.applied());
         for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= committed) {
             let tree = &service.tree;
@@ -162,7 +165,7 @@ fn catch_up(
                 break;
             }
             service.apply(env, *zxid, txn);
-            let share = snapshot_progress(env.config, size_of_tree(history), txn);
+            let share = snapshot_progress(env.config, size_of_tree(history), max_bytes, txn);
             *since_snapshot = since_snapshot.saturating_add(share);
         }
     }
@@ -182,14 +185,16 @@ fn catch_up(
 /// half of a limit and the full limit.
 ///
 /// All transactions since the last snapshot stay in memory, so the size limit is the size of the
-/// tree, capped by `snap_size`.
-fn snapshot_progress(config: &Config, tree: u64, txn: &Txn) -> u64 {
+/// tree, capped by `snap_size`. With their overhead, they also must not exceed `max_bytes`, which
+/// the memory and the disk of the server determine.
+fn snapshot_progress(config: &Config, tree: u64, max_bytes: u64, txn: &Txn) -> u64 {
     let limit = match config.snap_size {
         0 => tree.max(MIN_SNAPSHOT_INTERVAL_BYTES),
         limit => tree.max(MIN_SNAPSHOT_INTERVAL_BYTES).min(limit),
     };
-    let by_size = (txn.body.weight() as u64).saturating_mul(config.snap_count);
-    by_size / limit + 1
+    let weight = txn.body.weight();
+    let share = |bytes: usize, limit: u64| (bytes as u64).saturating_mul(config.snap_count) / limit;
+    share(weight, limit).max(share(weight + TXN_OVERHEAD_BYTES, max_bytes)) + 1
 }
 
 /// Returns the initial progress toward the first snapshot. It depends on the server id, so that the
@@ -332,7 +337,8 @@ mod tests {
     #[test]
     fn snapshot_is_due_by_count_or_by_size() {
         let config = Config::new(ServerId(1), 1, Duration::from_secs(1));
-        let share = |config: &Config, tree, bytes| snapshot_progress(config, tree, &txn(bytes));
+        let share =
+            |config: &Config, tree, bytes| snapshot_progress(config, tree, u64::MAX, &txn(bytes));
         assert_eq!(share(&config, 0, 10), 1);
         // 32 MiB divided by 100,000 transactions is 335 bytes.
         assert_eq!(share(&config, 0, 400), 2);

@@ -1,5 +1,6 @@
 //! The state of the service on one server. The other modules contain its handlers.
 
+use crate::capacity::Capacities;
 use crate::clock::Clock;
 use crate::jobs::QuotaCount;
 use crate::leader::state::{LeaderState, Transfer};
@@ -28,6 +29,8 @@ pub struct Service {
     pub(crate) version: EnsembleVersion,
     /// The versions that each other server has last reported.
     pub(crate) builds: VecMap<ServerId, Build>,
+    /// The capacities of the servers. Without them, nothing limits the data.
+    pub(crate) capacities: Option<Box<Capacities>>,
     pub(crate) role: ServingRole,
     /// The current epoch of this server.
     pub(crate) epoch: Epoch,

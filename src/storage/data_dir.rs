@@ -6,16 +6,19 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::metadata::{Metadata, MetadataFile};
 use crate::recovery::{self, LoadStats, OnCorruption, Recovered};
+use crate::space::{SpaceMonitor, Usage};
 use crate::store::Store;
 use crate::{files, pairing, purge};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
+use types::storage::DiskSpace;
 use zab::{DiskState, Payload, Snapshot, Storage};
 
 /// A data directory that this process has locked and recovered.
 pub struct DataDir<P: Payload, C> {
     pub(crate) store: Store<P, C>,
     pub(crate) locks: Vec<File>,
+    pub(crate) space: Option<SpaceMonitor>,
     warnings: Vec<String>,
     loading: LoadStats,
     end: Option<Snapshot<P::Snapshot>>,
@@ -76,6 +79,7 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         store.corrupt = corrupt;
         Ok(Self {
             rebuilt,
+            space: None,
             store,
             locks,
             warnings: recovered.warnings,
@@ -90,6 +94,28 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     /// first one after a start is always written.
     pub fn defer_snapshots(&mut self, max_bytes: usize) {
         self.store.max_deferred_bytes = max_bytes;
+    }
+
+    /// Makes the log writer monitor the space, and purge early if it is tight. The files may take
+    /// at most `max_bytes` of each volume. Returns the current space, and passes changes to `report`.
+    pub fn monitor_space(
+        &mut self,
+        max_bytes: u64,
+        report: Box<dyn Fn(DiskSpace) + Send>,
+    ) -> Option<DiskSpace> {
+        self.store.disk.max_volume_bytes = Some(max_bytes);
+        self.space = Some(SpaceMonitor::new(report));
+        let Store {
+            layout,
+            codec,
+            disk,
+            ..
+        } = &self.store;
+        let usage = match self.storage().corruption {
+            Some(_) => Usage::measure(layout, Some(max_bytes)),
+            None => purge::reclaim(layout, codec, disk),
+        };
+        Some(usage?.summarize(layout.purge))
     }
 
     /// Takes the state after the last transaction, if recovery computed it while checking digests.

@@ -40,6 +40,8 @@ pub(crate) struct Disk {
     /// The log whose progress [paces](crate::pacing) large files, and the factor for their pauses.
     pacing: Option<(LogProgress, usize)>,
     pub(crate) limits: Limits,
+    /// The most that the files may take of each volume, if the [space](crate::space) is monitored.
+    pub(crate) max_volume_bytes: Option<u64>,
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) faults: Option<Arc<Faults>>,
 }

@@ -67,6 +67,7 @@ mod scrub;
 mod segment;
 mod sequence;
 mod snapshots;
+mod space;
 mod store;
 #[cfg(any(test, feature = "simulation"))]
 pub mod testing;

@@ -2,6 +2,7 @@
 //!
 //! A purge keeps at least the three newest snapshots, and every log that the oldest retained
 //! snapshot needs. It first reads the newest snapshot back, and never removes the last intact one.
+//! If the [space](crate::space) is tight, it keeps fewer snapshots.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
 
@@ -10,6 +11,7 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge_lock::PurgeLock;
+use crate::space::Usage;
 use crate::{metadata, snapshots};
 use types::storage::Purge;
 use zab::Payload;
@@ -21,6 +23,43 @@ pub(crate) fn free_space<P: Payload>(layout: &Layout, codec: &impl Codec<P>, dis
     if layout.purge != Purge::Never && is_settled {
         purge_or_log(layout, codec, disk);
     }
+}
+
+/// Purges more and more snapshots while the space is tight, unless purging is disabled. Returns the
+/// usage afterwards. No replacement of the history may be in progress.
+pub(crate) fn reclaim<P: Payload>(
+    layout: &Layout,
+    codec: &impl Codec<P>,
+    disk: &Disk,
+) -> Option<Usage> {
+    let measure = || Usage::measure(layout, disk.max_volume_bytes);
+    let mut usage = measure()?;
+    if !usage.is_tight() || layout.purge == Purge::Never || PurgeLock::for_purge(layout).is_none() {
+        return Some(usage);
+    }
+    let snapshots = layout.list_snapshots().unwrap_or_default();
+    let mut retain = layout.retain.min(snapshots.len());
+    while retain > 0 && usage.is_tight() {
+        // A purge reads a whole snapshot, so it runs only if it can remove something.
+        let logs = layout.list_logs().unwrap_or_default();
+        let has_old_log = logs
+            .get(1)
+            .is_some_and(|(first, _)| *first <= snapshots[0].0);
+        if retain < snapshots.len() || has_old_log {
+            tracing::warn!(kept_snapshots = retain, "purging early: disk space is low");
+            purge_or_log(
+                &Layout {
+                    retain,
+                    ..layout.clone()
+                },
+                codec,
+                disk,
+            );
+            usage = measure()?;
+        }
+        retain = retain * 3 / 4;
+    }
+    Some(usage)
 }
 
 /// Purges, and logs a failure.

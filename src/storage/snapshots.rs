@@ -13,12 +13,13 @@ use crate::files;
 use crate::format::Codec;
 use crate::layout::Layout;
 use crate::pacing::LogProgress;
-use crate::purge::{free_space, purge_or_log};
+use crate::purge::{free_space, purge_or_log, reclaim};
+use crate::space::GuardedFile;
 use crate::worker::Worker;
 use metrics::Distribution;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -129,7 +130,16 @@ pub(crate) fn write_and_purge<P: Payload, C: Codec<P>>(
 ) -> Result<Duration, StorageError> {
     let path = layout.snapshot(snapshot.zxid);
     let begin = Instant::now();
-    if let Err(error) = write(layout, codec, disk, snapshot, &path) {
+    let reclaim = || reclaim(layout, codec, disk);
+    let content = |file: &mut dyn Write| {
+        encode(
+            layout,
+            codec,
+            snapshot,
+            &mut GuardedFile::new(file, &reclaim),
+        )
+    };
+    if let Err(error) = disk.write_file(&path, content) {
         tracing::error!(%error, "failed to write snapshot");
         if error.is_disk_full() {
             free_space(layout, codec, disk);
@@ -141,6 +151,7 @@ pub(crate) fn write_and_purge<P: Payload, C: Codec<P>>(
     if layout.purge == Purge::WithSnapshots {
         purge_or_log(layout, codec, disk);
     }
+    reclaim();
     Ok(took)
 }
 
@@ -164,6 +175,8 @@ pub(crate) struct Status {
     pub(crate) errors: AtomicU64,
     /// The first corruption that was found in the state in memory.
     pub(crate) corruption: OnceLock<String>,
+    /// Whether a [`Job::Reclaim`] is queued.
+    is_reclaiming: AtomicBool,
 }
 
 impl Status {
@@ -190,6 +203,8 @@ type Pending<S> = Mutex<Option<Snapshot<S>>>;
 enum Job {
     /// Writes the pending snapshot.
     Write,
+    /// Purges if the space is tight.
+    Reclaim,
     /// Runs a function while no snapshot is written and no purge runs.
     Run(Box<dyn FnOnce() + Send>),
     /// Signals when all earlier jobs are done.
@@ -224,6 +239,13 @@ impl<S: Send + 'static> SnapshotWriter<S> {
         match slot.replace(snapshot) {
             Some(skipped) => self.drop_in_background(skipped),
             None => self.worker.send(Job::Write),
+        }
+    }
+
+    /// Queues a purge because the space is tight, unless one is queued already.
+    pub(crate) fn reclaim(&self) {
+        if !self.status.is_reclaiming.swap(true, Ordering::Relaxed) {
+            self.worker.send(Job::Reclaim);
         }
     }
 
@@ -281,6 +303,10 @@ fn work<P: Payload, C: Codec<P>>(
                 if let Some(snapshot) = snapshot {
                     status.record(write_and_purge(layout, codec, disk, &snapshot));
                 }
+            }
+            Ok(Job::Reclaim) => {
+                reclaim(layout, codec, disk);
+                status.is_reclaiming.store(false, Ordering::Relaxed);
             }
             Ok(Job::Run(function)) => function(),
             // The receiver may have been dropped.

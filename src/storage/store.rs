@@ -77,6 +77,8 @@ pub(crate) struct Store<P: Payload, C> {
     pub(crate) provisional_snapshots: bool,
     /// The limit of [`DataDir::defer_snapshots`](crate::DataDir::defer_snapshots), in bytes.
     pub(crate) max_deferred_bytes: usize,
+    /// The lower limit that applies if the disk is small.
+    pub(crate) affordable_deferred_bytes: usize,
     /// The size of the transactions since the last snapshot file, or `usize::MAX` if it is unknown.
     logged_bytes: usize,
     /// The size of all records that this store has written.
@@ -108,6 +110,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             outdated: None,
             provisional_snapshots: false,
             max_deferred_bytes: 0,
+            affordable_deferred_bytes: usize::MAX,
             logged_bytes: usize::MAX,
             written_bytes: 0,
         }
@@ -326,7 +329,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if let Some(ended) = self.log.take() {
             ended.file.ensure_at(&ended.path)?;
         }
-        if self.logged_bytes < P::snapshot_weight(&due.state).min(self.max_deferred_bytes) {
+        let max_bytes = self.max_deferred_bytes.min(self.affordable_deferred_bytes);
+        if self.logged_bytes < P::snapshot_weight(&due.state).min(max_bytes) {
             return Ok(None);
         }
         self.logged_bytes = 0;

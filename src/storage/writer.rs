@@ -12,6 +12,7 @@ use crate::purge::free_space;
 use crate::save::Save;
 use crate::scrub::{self, CurrentTree, Repair, ScrubReport, Scrubber, Survey};
 use crate::snapshots::{SnapshotWriter, Status};
+use crate::space::SpaceMonitor;
 use crate::store::Store;
 use crate::worker::Worker;
 use metrics::Distribution;
@@ -81,7 +82,8 @@ where
         let scrub = Arc::default();
         let shared = Arc::clone(&scrub);
         let committed = Arc::clone(&store.committed);
-        let run = move |saves| write_log(&mut store, &saves, &snapshots, &shared, report);
+        let space = dir.space;
+        let run = move |saves| write_log(&mut store, &saves, &snapshots, space, &shared, report);
         Ok(Self {
             worker: Worker::spawn("log", run)?,
             scrubber: None,
@@ -205,22 +207,52 @@ where
 }
 
 /// Waits for the next saves. Returns `None` when the queue is closed. Commits the durable end
-/// if no save arrives for a while.
+/// if no save arrives for a while. Calls `poll` before each wait.
 fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
+    poll: &mut dyn FnMut(&mut Store<P, C>),
 ) -> Option<Vec<Save<P>>> {
+    let mut is_recorded = false;
     loop {
+        poll(store);
         match saves.recv_timeout(IDLE_INTERVAL) {
             Ok(save) => return Some(save),
             Err(RecvTimeoutError::Disconnected) => return None,
+            Err(RecvTimeoutError::Timeout) if is_recorded => {}
             Err(RecvTimeoutError::Timeout) => log_end_failure(store.commit_end()),
         }
         // The last transactions may still become committed.
         let metadata = store.metadata.content();
-        if metadata.committed >= metadata.end {
-            return saves.recv().ok();
-        }
+        is_recorded = metadata.committed >= metadata.end;
+    }
+}
+
+/// Measures the space if that is due, and adapts the snapshots and purges to it.
+fn check_space<P: Payload, C: Codec<P>>(
+    store: &mut Store<P, C>,
+    monitor: &mut SpaceMonitor,
+    snapshots: &SnapshotWriter<P::Snapshot>,
+) where
+    P::Snapshot: Send,
+{
+    let Some(usage) = monitor.poll(
+        &store.layout,
+        store.disk.max_volume_bytes,
+        store.written_bytes,
+    ) else {
+        return;
+    };
+    let space = usage.summarize(store.layout.purge);
+    let affordable = if space.needs_snapshot {
+        0
+    } else {
+        space.max_interval_bytes() / 2
+    };
+    store.affordable_deferred_bytes = usize::try_from(affordable).unwrap_or(usize::MAX);
+    // A corrupt directory must keep all its files until it is repaired.
+    if usage.is_tight() && store.saved().corruption.is_none() {
+        snapshots.reclaim();
     }
 }
 
@@ -237,6 +269,7 @@ fn write_log<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
     snapshots: &SnapshotWriter<P::Snapshot>,
+    mut space: Option<SpaceMonitor>,
     scrub: &Arc<scrub::Shared>,
     mut report: impl FnMut(LogEvent),
 ) where
@@ -244,7 +277,12 @@ fn write_log<P: Payload, C: Codec<P>>(
     P::Snapshot: Send + Sync,
 {
     let mut recorded = Instant::now();
-    while let Some(mut batch) = next(store, saves) {
+    let mut poll = |store: &mut Store<P, C>| {
+        if let Some(monitor) = &mut space {
+            check_space(store, monitor, snapshots);
+        }
+    };
+    while let Some(mut batch) = next(store, saves, &mut poll) {
         while batch.len() < MAX_GROUP_SAVES
             && let Ok(more) = saves.try_recv()
         {
@@ -323,6 +361,7 @@ mod tests {
             &mut store,
             &queued,
             &snapshots.unwrap(),
+            None,
             &Arc::default(),
             drop,
         );
@@ -342,9 +381,14 @@ mod tests {
         drop(queue);
         let snapshots = SnapshotWriter::spawn(layout(&dir), Plain, store.disk.clone()).unwrap();
         let mut reported = Vec::new();
-        write_log(&mut store, &queued, &snapshots, &Arc::default(), |event| {
-            reported.push(event)
-        });
+        write_log(
+            &mut store,
+            &queued,
+            &snapshots,
+            None,
+            &Arc::default(),
+            |event| reported.push(event),
+        );
         assert!(matches!(
             reported[..],
             [LogEvent::Saved(MAX_GROUP_SAVES), LogEvent::Saved(2)]

@@ -1,5 +1,7 @@
-//! Settings for the files of a server, which the configuration passes to the storage layer.
+//! Settings for the files of a server, which the configuration passes to the storage layer,
+//! and the space that this layer measures.
 
+use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -61,4 +63,33 @@ pub enum Purge {
     Every(Duration),
     /// Never purge.
     Never,
+}
+
+/// The space for a server's files. Each size is the free space of a volume together with the
+/// server's snapshots and logs there, so the server's own writes do not change it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DiskSpace {
+    /// The space on the volume of `dataDir`.
+    pub data_dir_bytes: u64,
+    /// The space on the volume of `dataLogDir`, if that is another one.
+    pub log_dir_bytes: Option<u64>,
+    /// Whether only a reserve is free for the log.
+    pub is_log_space_low: bool,
+    /// Whether the log space is low, and only a new snapshot would let a purge free more of it.
+    pub needs_snapshot: bool,
+}
+
+impl DiskSpace {
+    /// Returns the size of a snapshot at which three retained ones and a new one take half of a
+    /// shared volume, or two thirds of their own.
+    pub fn max_snapshot_bytes(&self) -> u64 {
+        self.data_dir_bytes / if self.log_dir_bytes.is_some() { 6 } else { 8 }
+    }
+
+    /// Returns the size of the log between two snapshots at which six such intervals take a quarter
+    /// of a shared volume, or half of their own.
+    pub fn max_interval_bytes(&self) -> u64 {
+        self.log_dir_bytes
+            .map_or(self.data_dir_bytes / 24, |bytes| bytes / 12)
+    }
 }

@@ -24,6 +24,7 @@ pub mod path;
 mod pieces;
 pub mod quota;
 mod rebuild;
+mod size;
 pub mod stat;
 #[cfg(test)]
 mod tests;

@@ -22,13 +22,21 @@ pub(super) struct Nodes {
     /// The child lists, none of which is empty.
     child_lists: Index<ChildList>,
     count: usize,
+    child_list_count: usize,
 }
 
 impl Nodes {
     /// Creates the storage from sorted child lists that contain `count` znodes in total.
     pub(super) fn of(child_lists: Vec<ChildList>, count: usize) -> Self {
-        let child_lists = Index::of(child_lists);
-        Self { child_lists, count }
+        Self {
+            child_list_count: child_lists.len(),
+            child_lists: Index::of(child_lists),
+            count,
+        }
+    }
+
+    pub(super) fn child_list_count(&self) -> usize {
+        self.child_list_count
     }
 
     pub(super) fn len(&self) -> usize {
@@ -64,6 +72,7 @@ impl Nodes {
             return is_new;
         }
         self.count += 1;
+        self.child_list_count += 1;
         let new = ChildList::of(Key::new(prefix), [Page::of(znode)]);
         let neighbour = self.child_lists.at(new.key()).cloned();
         let mut both: Vec<ChildList> = neighbour.into_iter().chain([new]).collect();
@@ -88,6 +97,7 @@ impl Nodes {
         child_list.remove(name.as_bytes(), |znode| found = Some(look(znode)));
         if child_list.is_empty() {
             Key::with(prefix, |key| self.child_lists.replace(key, []));
+            self.child_list_count -= 1;
         }
         self.count -= usize::from(found.is_some());
         found

@@ -429,6 +429,21 @@ fn assert_same(tree: &Tree, naive: &Naive) {
     let users = tree.acls.iter();
     let users: BTreeMap<&[Acl], u64> = users.map(|(acl, all)| (&acl[..], all.count)).collect();
     assert_eq!(users, acls);
+    let overhead = |(path, node): (String, Node<'_>)| {
+        let is_owned = node.lifetime() != Lifetime::Persistent;
+        size::ZNODE_BYTES
+            + u64::from(node.num_children > 0) * size::CHILD_LIST_BYTES
+            + u64::from(is_owned) * size::of_owned(&path)
+    };
+    let overheads = tree
+        .walk()
+        .map(overhead)
+        .chain(acls.keys().map(|acl| size::of_interned(acl)));
+    // The root is in a child list of its own.
+    assert_eq!(
+        tree.logical_size(),
+        size as u64 + overheads.sum::<u64>() + size::CHILD_LIST_BYTES
+    );
     let sessions: BTreeMap<i64, i32> = tree.sessions().iter().map(|(id, ms)| (id.0, *ms)).collect();
     assert_eq!(sessions, naive.sessions);
     for session in 0..4 {

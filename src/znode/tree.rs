@@ -13,7 +13,7 @@ use super::digest::{self, CorruptZnode};
 use super::node::Node;
 use super::nodes::Nodes;
 use super::packed::{Packed, Znode};
-use super::{Lifetime, SessionId, Stat, path, quota};
+use super::{Lifetime, SessionId, Stat, path, quota, size};
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use types::Zxid;
@@ -36,6 +36,9 @@ pub struct Tree {
     pub(super) acls: OrdMap<AclList, InternedAcl>,
     /// The total length of all paths and data in bytes.
     pub(super) data_size: u64,
+    /// The shares of `owned` and of `acls` in the [logical size](Self::logical_size).
+    pub(super) owned_size: u64,
+    pub(super) acls_size: u64,
     /// The digest of all znodes; see [`crate::digest`].
     digest: u64,
 }
@@ -199,6 +202,14 @@ impl Tree {
         self.data_size
     }
 
+    /// Returns the bytes of all paths, data and distinct ACLs, with an overhead for each of them.
+    /// Sessions do not count.
+    pub fn logical_size(&self) -> u64 {
+        let znodes = self.nodes.len() as u64 * size::ZNODE_BYTES;
+        let child_lists = self.nodes.child_list_count() as u64 * size::CHILD_LIST_BYTES;
+        self.data_size + znodes + child_lists + self.owned_size + self.acls_size
+    }
+
     /// Returns the digest of the znodes, as ZooKeeper computes it.
     pub fn digest(&self) -> u64 {
         self.digest
@@ -274,6 +285,8 @@ impl Tree {
             quotas: OrdSet::new(),
             acls: OrdMap::new(),
             data_size: 0,
+            owned_size: 0,
+            acls_size: 0,
             digest: 0,
         }
     }
@@ -282,6 +295,7 @@ impl Tree {
     pub(super) fn count_in(&mut self, other: Self) {
         self.digest = self.digest.wrapping_add(other.digest);
         self.data_size += other.data_size;
+        self.owned_size += other.owned_size;
         self.quotas.extend(other.quotas);
         for (owner, paths) in other.owned {
             self.owned.entry(owner).or_default().extend(paths);
@@ -356,6 +370,7 @@ impl Tree {
         if node.lifetime() != Lifetime::Persistent {
             let paths = self.owned.entry(node.ephemeral_owner).or_default();
             paths.insert(path.into());
+            self.owned_size += size::of_owned(path);
         }
         if let Some(limited) = quota::limited_by(path) {
             self.quotas.insert(limited.into());
@@ -397,6 +412,7 @@ impl Tree {
         self.release(&acl);
         if let Some(paths) = self.owned.get_mut(&owner) {
             paths.remove(path);
+            self.owned_size -= size::of_owned(path);
             if paths.is_empty() {
                 self.owned.remove(&owner);
             }
@@ -413,6 +429,7 @@ impl Tree {
             users.count += count;
             return users.share.clone();
         }
+        self.acls_size += size::of_interned(acl);
         let share = acl.clone();
         self.acls.insert(acl.clone(), InternedAcl { count, share });
         acl.clone()
@@ -424,6 +441,7 @@ impl Tree {
             users.count -= 1;
             if users.count == 0 {
                 self.acls.remove(acl);
+                self.acls_size -= size::of_interned(acl);
             }
         }
     }

@@ -6,8 +6,14 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use super::{Data, ErrorCode, Lifetime, acl::AclList};
+use super::{Data, ErrorCode, Lifetime, acl::AclList, size};
 use serde::{Deserialize, Serialize};
+
+/// The size of an operation of a multi without its path and data, and of its result after a failure.
+const OPERATION_BYTES: usize = 48;
+const RESULT_BYTES: usize = 12;
+/// The size up to which an ACL or a list of operations belongs to the fixed cost of a transaction.
+const SHORT_LIST_BYTES: usize = 256;
 
 /// The id of a client session. The value 0 means no session.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -118,21 +124,48 @@ pub enum TxnBody {
 }
 
 impl TxnBody {
-    /// Returns the approximate size of the paths and data in bytes.
-    pub fn weight(&self) -> usize {
+    /// Returns an upper bound on the growth of the [logical size](crate::Tree::logical_size), apart from
+    /// the digits in the statistics of a quota.
+    pub fn max_growth(&self) -> u64 {
         match self {
-            Self::Create { path, data, .. } | Self::SetData { path, data, .. } => {
-                path.len() + data.len()
+            Self::Create {
+                path, data, acl, ..
+            } => {
+                let znode = size::ZNODE_BYTES + (path.len() + data.len()) as u64;
+                znode + size::CHILD_LIST_BYTES + size::of_owned(path) + size::of_interned(acl)
             }
+            Self::SetData { data, .. } | Self::Reconfigure { data } => data.len() as u64,
+            Self::SetAcl { acl, .. } => size::of_interned(acl),
+            Self::Multi(bodies) => bodies.iter().map(Self::max_growth).sum(),
+            Self::Delete { .. }
+            | Self::Check { .. }
+            | Self::CreateSession { .. }
+            | Self::CloseSession { .. }
+            | Self::Activate
+            | Self::Error(_)
+            | Self::FailedMulti(_) => 0,
+        }
+    }
+
+    /// Returns the approximate size of the paths and data in bytes. Long ACLs and long lists of
+    /// operations also count.
+    pub fn weight(&self) -> usize {
+        let list = |bytes: usize| bytes.saturating_sub(SHORT_LIST_BYTES);
+        match self {
+            Self::Create {
+                path, data, acl, ..
+            } => path.len() + data.len() + list(size::of_acl(acl)),
+            Self::SetAcl { path, acl, .. } => path.len() + list(size::of_acl(acl)),
+            Self::SetData { path, data, .. } => path.len() + data.len(),
             Self::Reconfigure { data } => data.len(),
-            Self::Delete { path } | Self::SetAcl { path, .. } | Self::Check { path, .. } => {
-                path.len()
-            }
+            Self::Delete { path } | Self::Check { path, .. } => path.len(),
             Self::CloseSession { ephemerals } => ephemerals.iter().map(String::len).sum(),
-            Self::Multi(bodies) => bodies.iter().map(Self::weight).sum(),
-            Self::CreateSession { .. } | Self::Activate | Self::Error(_) | Self::FailedMulti(_) => {
-                0
+            Self::Multi(bodies) => {
+                bodies.iter().map(Self::weight).sum::<usize>()
+                    + list(bodies.len() * OPERATION_BYTES)
             }
+            Self::FailedMulti(results) => list(results.len() * RESULT_BYTES),
+            Self::CreateSession { .. } | Self::Activate | Self::Error(_) => 0,
         }
     }
 }

@@ -211,6 +211,7 @@ impl Model {
             PeerMsg::Touch(_) => false,
             // Digests differ only in mutants. The oracle chooses the next leader.
             PeerMsg::DigestMismatch { .. }
+            | PeerMsg::Capacity(_)
             | PeerMsg::LeaderAddress { .. }
             | PeerMsg::DeclineLeadership { .. }
             | PeerMsg::ReadIndex(..)

@@ -353,6 +353,11 @@ fn messages() -> Vec<PeerMsg> {
         PeerMsg::Renewal(id, RenewalStep::Confirm(EPOCH)),
         PeerMsg::Renewal(id, RenewalStep::Grant(vec![SessionId(0x10)])),
         PeerMsg::DeclineLeadership { epoch: EPOCH },
+        PeerMsg::Capacity(service::capacity::Capacity {
+            data_bytes: 5,
+            sessions: 6,
+            has_log_space: true,
+        }),
         PeerMsg::LeaderAddress {
             shown: client_address("0.0.0.0"),
             used: client_address("10.0.0.1"),

@@ -8,6 +8,7 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D19, D33, D38, D60 and D71 in
 //! `spec/deviations.toml`.
 
+mod admission;
 mod cleanup;
 mod deadlines;
 mod membership;
@@ -19,6 +20,7 @@ mod version;
 pub use crate::payload::NO_CXID;
 pub use state::LeaderState;
 
+use crate::capacity::Capacity;
 use crate::clock::Clock;
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{
@@ -70,6 +72,8 @@ impl LeaderState {
             builds: service.builds.clone(),
             tree,
             shared: None,
+            limit: Capacity::UNLIMITED,
+            rejections: 0,
             proposed,
             inboxes: OrdMap::new(),
             waiting,
@@ -304,8 +308,11 @@ impl LeaderState {
                 Err(ErrorCode::SessionExpired)
             }
             Write::CreateSession { timeout_ms } => {
-                self.owners.insert(session, owner);
-                Ok(TxnBody::CreateSession { timeout_ms })
+                let admitted = self.admit(zxid, session, TxnBody::CreateSession { timeout_ms });
+                if admitted.is_ok() {
+                    self.owners.insert(session, owner);
+                }
+                admitted
             }
             Write::Resume { .. } if is_local => Ok(TxnBody::Error(None)),
             Write::Resume { timeout_ms } if is_open => {
@@ -336,8 +343,9 @@ impl LeaderState {
             // connection.
             _ if !is_open || !is_owner => return None,
             Write::CloseSession => return self.close(session),
-            Write::Operation(operation) => prepare::operation(&self.tree, requester, operation),
-            Write::Multi(operations) => Ok(prepare::multi(&self.tree, zxid, requester, operations)),
+            Write::Operation(operation) => prepare::operation(&self.tree, requester, operation)
+                .and_then(|body| self.admit(zxid, session, body)),
+            Write::Multi(operations) => Ok(self.admit_multi(zxid, requester, operations)),
             Write::MoveLeader { to } => transfer::validate(&self.tree, requester, ensemble(), to)
                 .map(|others| {
                     self.pending_transfer = Some(Transfer { at: zxid, others });

@@ -2,6 +2,7 @@
 
 use super::deadlines::Deadlines;
 use super::queue::Queue;
+use crate::capacity::Capacity;
 use crate::jobs::QuotaCount;
 use crate::requests::{classify::Submission, forward::Inbox};
 use crate::sessions::tracker::Expiry;
@@ -28,6 +29,10 @@ pub struct LeaderState {
     pub(super) must_initialize: bool,
     /// The versions that each other server has last reported.
     pub(crate) builds: VecMap<ServerId, Build>,
+    /// The capacity of a quorum.
+    pub(crate) limit: Capacity,
+    /// The rejections because of that limit which the service has not counted yet.
+    pub(crate) rejections: u64,
     /// The last transaction that has been proposed.
     pub(crate) proposed: Zxid,
     pub(super) inboxes: OrdMap<ServerId, Inbox>,

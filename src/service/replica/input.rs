@@ -4,6 +4,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use crate::capacity::Resources;
 use crate::clock::Time;
 use crate::replica::{Restriction, State, Timer};
 use crate::{ClientInput, Msg, PeerMsg, Replica, ZooKeeper};
@@ -56,6 +57,8 @@ pub enum Input {
     Build(ServerId, Build),
     /// ZooKeeper's member lists have changed during a migration.
     Members(Box<members::ZooKeeperLists>),
+    /// A new measurement of the memory and the disk space.
+    Resources(Resources),
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -127,6 +130,7 @@ impl Input {
             Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
             Self::Renew(sessions) => (id, Msg::Renew(sessions)),
             Self::Build(peer, build) => (id, Msg::Build(peer, build)),
+            Self::Resources(resources) => (id, Msg::Resources(resources)),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -171,6 +175,10 @@ impl Input {
             Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
             Self::Renew(all) => format!("server {server} renews {} sessions", all.len()),
             Self::Build(peer, _) => format!("server {server} learns the versions of server {peer}"),
+            Self::Resources(it) => format!(
+                "server {server} can hold {} bytes",
+                it.capacity().data_bytes
+            ),
             Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {

@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+mod capacity;
 pub(crate) mod input;
 mod lag;
 mod lease;
@@ -292,6 +293,7 @@ impl Replica {
                 let before = step.replication.state.links().unwrap_or_default();
                 (step.service).repeat_transfer(&mut step.env, links.difference(&before));
                 step.replication.on_msg(id, zab::Msg::Links(links));
+                step.report_capacity();
             }
             Msg::Disk(health) => {
                 step.replication.on_msg(id, zab::Msg::Disk(health));
@@ -315,6 +317,7 @@ impl Replica {
                     .step(|zab, _, state, out| zab.configure(me, state, external, out));
                 step.service.zookeeper_lists = Some(lists);
             }
+            Msg::Resources(resources) => step.on_resources(resources),
             Msg::Stopping => step.on_stopping(),
             Msg::Renew(sessions) => {
                 sessions.iter().for_each(|it| step.renewals.forget(*it));
@@ -358,6 +361,7 @@ impl Replica {
                     position = position.min(step.service.applied());
                 }
                 step.replication.lag.on_tick(position, self.lag_limit());
+                step.on_capacity_tick();
                 step.renew_on_tick();
                 step.service.on_session_timeout(&mut step.env);
                 step.set_sweep_timer();
@@ -544,6 +548,7 @@ impl<'a> ActorStep<'a> {
                 }
             }
             PeerMsg::ReadIndex(round, step) => self.on_round_step(from, round, step),
+            PeerMsg::Capacity(capacity) => self.on_capacity(from, capacity),
             PeerMsg::Touch(touch) => self.on_touch(from, touch),
             PeerMsg::Renewal(id, step) => self.on_renewal_step(from, id, step),
             message => {
@@ -606,6 +611,7 @@ impl<'a> ActorStep<'a> {
     /// effects.
     fn finish(mut self) {
         let stream = self.service.stream();
+        let last_change = self.replication.history().last_change();
         let replication = &mut self.replication;
         match replication.state.following() {
             Some(_) => replication
@@ -629,6 +635,11 @@ impl<'a> ActorStep<'a> {
         }
         if env.config.is_migrating {
             self.logged.update(replication.history());
+        }
+        if stream != self.service.stream() {
+            self.report_capacity(); // The new leader may have missed the last report.
+        } else if last_change != self.replication.history().last_change() {
+            self.update_limit();
         }
         self.request_read_index();
         let due = self.review_renewals();

@@ -7,6 +7,7 @@
 
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
+use crate::payload::NO_CXID;
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
 use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper, version};
@@ -207,6 +208,15 @@ impl Service {
             && self.local.forget_upgraded(txn.session)
         {
             return; // A local session was upgraded. No request waits for this transaction.
+        }
+        if txn.cxid == NO_CXID && txn.body == TxnBody::Error(Some(ErrorCode::QuotaExceeded)) {
+            // There are too many global sessions for an upgrade, so the local session ends.
+            if self.local.forget_upgraded(txn.session)
+                && let Some(&id) = self.sessions.get(&txn.session)
+            {
+                self.close(env, id);
+            }
+            return;
         }
         let Some(id) = self.sessions.get(&txn.session).copied() else {
             return; // The client is not connected to this server.

@@ -129,14 +129,19 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
             }
             Err(error) => {
                 mutant!(requester.config.hooks, return multi_failed(&bodies));
-                let mut results = vec![None; number];
-                results.push(Some(error));
-                results.resize(count, Some(ErrorCode::RuntimeInconsistency));
-                return TxnBody::FailedMulti(results);
+                return failed_multi(count, number, error);
             }
         }
     }
     TxnBody::Multi(bodies)
+}
+
+/// Returns the transaction for a multi of `count` operations that fails at the index `number`.
+pub(crate) fn failed_multi(count: usize, number: usize, error: ErrorCode) -> TxnBody {
+    let mut results = vec![None; number];
+    results.push(Some(error));
+    results.resize(count, Some(ErrorCode::RuntimeInconsistency));
+    TxnBody::FailedMulti(results)
 }
 
 pub(crate) fn create(

@@ -464,6 +464,10 @@ impl Service {
 
     /// Completes a handshake after its transaction has been applied.
     pub fn finish_handshake(&mut self, env: &mut Env, id: Id, result: Result<(), ErrorCode>) {
+        if result == Err(ErrorCode::QuotaExceeded) {
+            // There are too many sessions. A client retries after this, but not after an expiry.
+            return self.close(env, id);
+        }
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };

@@ -81,6 +81,9 @@ impl Service {
     /// Creates a local session for a new client.
     pub(crate) fn open_local(&mut self, env: &mut Env, handshake: Handshake) {
         let id = handshake.id;
+        if self.local.len() as u64 >= self.resources().capacity().sessions {
+            return env.send_to_client(id, ClientOutput::Close);
+        }
         let tick = env.config.session_tick;
         let session = self.next_session(env.config);
         let Some(password) = Secret::of(&self.tree).map(|secret| secret.password(session)) else {

@@ -2,6 +2,7 @@
 //!
 //! The whole-server simulation tests the same code with many more faults.
 
+mod admission;
 mod leases;
 mod versions;
 

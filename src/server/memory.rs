@@ -1,0 +1,75 @@
+//! Finds the amount of memory that this process may use.
+//!
+//! The limit can be on any ancestor of the process's cgroup, such as a systemd slice. The crate
+//! `sysinfo` reads only the root of the hierarchy.
+//!
+//! Spec: `spec/service/admission.md`.
+
+use std::fs;
+use std::path::Path;
+
+/// Returns the limit in bytes for a value of `admission.memoryBytes`. Without a value, the limit is
+/// known only on Linux.
+pub(crate) fn limit(configured: Option<u64>) -> Option<u64> {
+    let limit = configured.or_else(|| detect(&|path| fs::read_to_string(path).ok()));
+    limit.filter(|bytes| *bytes > 0)
+}
+
+/// Returns the smallest of the machine's memory and the limits of the cgroups.
+fn detect(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| {
+        let line = text.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
+        let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
+        kibibytes.checked_mul(1024)
+    });
+    let mut limits = Vec::from_iter(machine);
+    let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
+    for line in groups.lines() {
+        let (root, names, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
+            [_, "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
+            [_, controllers, group] if controllers.split(',').any(|it| it == "memory") => (
+                "/sys/fs/cgroup/memory",
+                &["memory.limit_in_bytes"][..],
+                group,
+            ),
+            _ => continue,
+        };
+        for group in Path::new(group.trim_start_matches('/')).ancestors() {
+            let dir = Path::new(root).join(group);
+            let values = names.iter().filter_map(|name| read(&dir.join(name)));
+            limits.extend(values.filter_map(|it| it.trim().parse::<u64>().ok()));
+        }
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn smallest_limit_of_the_machine_and_all_enclosing_cgroups_applies() {
+        for (groups, file, value, expected) in [
+            ("0::/", "memory.max", "max\n", 8192),
+            ("0::/", "memory.max", "9000\n", 8192),
+            ("0::/", "memory.max", "100\n", 100),
+            ("0::/a/b", "a/b/memory.high", "100\n", 100),
+            ("0::/a/b", "a/memory.max", "100\n", 100),
+            ("0::/a/b", "a/c/memory.max", "100\n", 8192),
+            (
+                "4:memory:/a\n0::/",
+                "memory/memory.limit_in_bytes",
+                "100\n",
+                100,
+            ),
+        ] {
+            let read = |path: &Path| match path.to_str()? {
+                "/proc/meminfo" => Some("MemTotal:   8 kB\n".to_owned()),
+                "/proc/self/cgroup" => Some(groups.to_owned()),
+                path => (path == format!("/sys/fs/cgroup/{file}")).then(|| value.to_owned()),
+            };
+            assert_eq!(detect(&read), Some(expected), "{groups} {file}");
+        }
+        assert_eq!([limit(Some(0)), limit(Some(7))], [None, Some(7)]);
+    }
+}

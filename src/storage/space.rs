@@ -1,0 +1,254 @@
+//! Measures the space for snapshots and logs, and keeps a reserve of it free.
+//!
+//! | free space of a volume | consequence |
+//! | --- | --- |
+//! | below twice the reserve | old files are purged ahead of the schedule |
+//! | below the reserve | the log space is low, so a leader admits only the writes of a cleanup |
+//!
+//! A snapshot on the volume of the log fails before it takes the last space, because a log that
+//! cannot grow stops the server.
+//!
+//! Spec: `spec/service/admission.md`.
+
+use crate::files;
+use crate::layout::{Layout, file_name};
+use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+use types::storage::{DiskSpace, Purge};
+
+/// The time between two measurements, while there is enough space and while there is not.
+const INTERVAL: Duration = Duration::from_secs(1);
+const TIGHT_INTERVAL: Duration = Duration::from_millis(100);
+/// The log writer spends at most one part in this many of its time on periodic measurements, which
+/// are slow if the directories have many files. It still measures at the maximum interval.
+const PAUSE_FACTOR: u32 = 200;
+const MAX_INTERVAL: Duration = Duration::from_secs(5);
+/// The starts of the names of snapshots and logs, including unfinished ones.
+const PREFIXES: [&str; 4] = [
+    "snapshot.",
+    "log.",
+    "keepright.incoming",
+    "keepright.repaired",
+];
+
+/// The space of a server on one volume, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct Volume {
+    /// The free space together with the size of the server's snapshots and logs.
+    total: u64,
+    free: u64,
+}
+
+impl Volume {
+    /// Returns the space that remains for the writes in flight and for a cleanup.
+    fn reserve(self) -> u64 {
+        let of_small_volume = (self.total / 4).min(16 << 20);
+        (self.total / 8)
+            .max(of_small_volume)
+            .clamp(1 << 20, 1 << 30)
+    }
+
+    fn is_tight(self) -> bool {
+        self.free < 2 * self.reserve()
+    }
+
+    /// Returns the number of bytes that a thread may write before it must measure again.
+    fn unmeasured_bytes(self) -> u64 {
+        let spare = self.free.saturating_sub(2 * self.reserve());
+        (spare / 4).max(self.reserve() / 8)
+    }
+}
+
+/// A measurement of both directories.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    snapshots: Volume,
+    logs: Volume,
+    /// Whether both are the same volume.
+    is_shared: bool,
+    snapshot_files: usize,
+    log_bytes: u64,
+}
+
+impl Usage {
+    /// Measures the volumes, of each of which the server may use at most `max_bytes`. Returns `None`
+    /// if there is no such limit, or if a directory cannot be read.
+    pub(crate) fn measure(layout: &Layout, max_bytes: Option<u64>) -> Option<Self> {
+        let max_bytes = max_bytes?;
+        let dirs = [layout.snapshots(), layout.logs()];
+        let is_shared = dirs[0].metadata().ok()?.dev() == dirs[1].metadata().ok()?.dev();
+        let free_before = dirs.each_ref().map(|dir| free_bytes(dir));
+        let mut used = [0; 2];
+        let mut snapshot_files = 0;
+        let mut log_bytes = 0;
+        for (dir, used) in layout.dirs().iter().zip(&mut used) {
+            for path in files::list(dir).ok()? {
+                let name = file_name(&path);
+                if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+                    // ZooKeeper's logs are sparse, so their length would be too much.
+                    let bytes = path.symlink_metadata().map_or(0, |it| it.blocks() * 512);
+                    *used += bytes;
+                    snapshot_files += usize::from(name.starts_with("snapshot."));
+                    log_bytes += if name.starts_with("log.") { bytes } else { 0 };
+                }
+            }
+        }
+        let [snapshots, logs] = [0, 1].map(|index| {
+            let used = if is_shared {
+                used[0] + used[1]
+            } else {
+                used[index]
+            };
+            // A file that was written or removed meanwhile must not count as both used and free.
+            let free = free_before[index].min(free_bytes(&dirs[index]));
+            let total = free.saturating_add(used).min(max_bytes);
+            let free = total.saturating_sub(used);
+            Volume { total, free }
+        });
+        Some(Self {
+            snapshots,
+            logs,
+            is_shared,
+            snapshot_files,
+            log_bytes,
+        })
+    }
+
+    /// Returns whether old files should be purged now.
+    pub(crate) fn is_tight(&self) -> bool {
+        self.snapshots.is_tight() || self.logs.is_tight()
+    }
+
+    /// Returns the facts for the service.
+    pub(crate) fn summarize(&self, purge: Purge) -> DiskSpace {
+        let is_log_space_low = self.logs.free < self.logs.reserve();
+        // If older snapshots remain, something prevents the purge, and a new one would not help.
+        let has_purged = purge != Purge::Never && self.snapshot_files <= 1;
+        DiskSpace {
+            data_dir_bytes: round_down(self.snapshots.total),
+            log_dir_bytes: (!self.is_shared).then(|| round_down(self.logs.total)),
+            is_log_space_low,
+            needs_snapshot: is_log_space_low
+                && has_purged
+                && self.log_bytes > self.logs.reserve() / 4,
+        }
+    }
+}
+
+/// Schedules the measurements of the log writer, and reports their changes.
+pub(crate) struct SpaceMonitor {
+    report: Box<dyn Fn(DiskSpace) + Send>,
+    reported: Option<DiskSpace>,
+    /// The next measurement is due at this time, or when the log has reached this size.
+    due_at: Instant,
+    due_bytes: u64,
+}
+
+impl SpaceMonitor {
+    pub(crate) fn new(report: Box<dyn Fn(DiskSpace) + Send>) -> Self {
+        Self {
+            report,
+            reported: None,
+            due_at: Instant::now(),
+            due_bytes: 0,
+        }
+    }
+
+    /// Measures and reports if that is due. `written_bytes` is the total size of all log records.
+    pub(crate) fn poll(
+        &mut self,
+        layout: &Layout,
+        max_bytes: Option<u64>,
+        written_bytes: u64,
+    ) -> Option<Usage> {
+        let start = Instant::now();
+        if start < self.due_at && written_bytes < self.due_bytes {
+            return None;
+        }
+        let usage = Usage::measure(layout, max_bytes);
+        let is_tight = usage.is_some_and(|it| it.is_tight());
+        let interval = if is_tight { TIGHT_INTERVAL } else { INTERVAL };
+        self.due_at = start + (start.elapsed() * PAUSE_FACTOR).clamp(interval, MAX_INTERVAL);
+        self.due_bytes = usage.map_or(u64::MAX, |it| written_bytes + it.logs.unmeasured_bytes());
+        let space = usage?.summarize(layout.purge);
+        if self.reported.replace(space) != Some(space) {
+            (self.report)(space);
+        }
+        usage
+    }
+}
+
+/// Writes a snapshot without taking the last space from the log.
+pub(crate) struct GuardedFile<'a> {
+    file: &'a mut dyn Write,
+    /// Purges if the space is tight, and returns the usage afterwards.
+    reclaim: &'a dyn Fn() -> Option<Usage>,
+    /// The number of bytes until the next measurement.
+    allowed_bytes: u64,
+    /// The space that must stay free: half of the reserve, or of what was free at the start. Even
+    /// a nearly full volume thus accepts a small snapshot, which makes its logs obsolete.
+    floor_bytes: Option<u64>,
+}
+
+impl<'a> GuardedFile<'a> {
+    pub(crate) fn new(file: &'a mut dyn Write, reclaim: &'a dyn Fn() -> Option<Usage>) -> Self {
+        Self {
+            file,
+            reclaim,
+            allowed_bytes: 0,
+            floor_bytes: None,
+        }
+    }
+
+    /// Returns the number of bytes that may be written before the next measurement.
+    fn measure(&mut self) -> u64 {
+        let Some(usage) = (self.reclaim)() else {
+            return u64::MAX;
+        };
+        let volume = usage.snapshots;
+        if !usage.is_shared {
+            return volume.unmeasured_bytes();
+        }
+        let floor = *self
+            .floor_bytes
+            .get_or_insert(volume.reserve().min(volume.free) / 2);
+        volume
+            .unmeasured_bytes()
+            .min(volume.free.saturating_sub(floor))
+    }
+}
+
+impl Write for GuardedFile<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.allowed_bytes == 0 {
+            self.file.flush()?; // The measurement must include the buffered bytes.
+            self.allowed_bytes = self.measure();
+            if self.allowed_bytes == 0 {
+                let problem = "the remaining space is reserved for the transaction log";
+                return Err(io::Error::new(io::ErrorKind::StorageFull, problem));
+            }
+        }
+        let length = self.allowed_bytes.min(bytes.len() as u64) as usize;
+        let count = self.file.write(&bytes[..length])?;
+        self.allowed_bytes -= count as u64;
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+/// Returns the free space of a volume, or `u64::MAX` if its file system does not report a size.
+fn free_bytes(dir: &Path) -> u64 {
+    let volume = rustix::fs::statvfs(dir).ok().filter(|it| it.f_blocks > 0);
+    volume.map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
+}
+
+/// Keeps the eight highest bits of a size, so that small changes on the volume cause no report.
+fn round_down(bytes: u64) -> u64 {
+    let shift = bytes.max(1).ilog2().saturating_sub(7);
+    bytes >> shift << shift
+}
