@@ -66,6 +66,16 @@ fn assert_passes(plan: &str) {
     assert_eq!(code, Some(0), "{text}");
 }
 
+#[test]
+fn mutants_of_the_admission_rule_violate_the_promise() {
+    for (mutant, seed) in [("peer_capacity_ignored", 1), ("low_space_never_clears", 1)] {
+        let plan = format!("limited/{seed}/0");
+        assert_passes(&plan);
+        let (text, _) = check(&format!("simulate --mutant {mutant} --plan {plan}"));
+        assert!(text.contains("BROKEN: capacity"), "{text}");
+    }
+}
+
 /// A disk hangs during a counter rollover.
 #[test]
 fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {

@@ -28,7 +28,10 @@ pub fn bugs() -> Vec<simulate::Bug> {
             service: case.mutant.hooks(),
             ..named(case.name)
         });
-    of_protocol.chain(of_service).collect()
+    of_protocol
+        .chain(of_service)
+        .chain(simulate::Bug::of_capacity())
+        .collect()
 }
 
 /// The searches to run and the known weaknesses to look for.

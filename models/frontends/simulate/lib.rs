@@ -11,6 +11,7 @@
 mod campaign;
 mod machine;
 mod network;
+mod overload;
 mod plan;
 mod report;
 mod setup;
@@ -21,7 +22,7 @@ mod world;
 
 pub use plan::{ParsePlanError, Plan};
 pub use report::merge;
-pub use subject::Bug;
+pub use subject::{Bug, CapacityMutant};
 pub use trace::Recording;
 
 use campaign::Campaign;
@@ -83,7 +84,7 @@ pub struct RunOptions {
     #[arg(long, value_name = "PLAN")]
     plan: Option<Plan>,
     /// Apply only this check: consistency, sessions, availability, readiness, one_ensemble,
-    /// refinement or no_panic
+    /// capacity, refinement or no_panic
     #[arg(long, value_name = "CHECK")]
     only: Option<String>,
     /// Show every step of the run, and not only faults and changes of status

@@ -53,6 +53,8 @@ const MIXED_KINDS: [FaultKind; 15] = [
 ];
 /// The start of the text of a plan for a mixed ensemble.
 const MIXED_PREFIX: &str = "mixed/";
+/// The start of the text of a plan with limited machines.
+const LIMITED_PREFIX: &str = "limited/";
 
 pub(crate) fn kinds(is_mixed: bool) -> &'static [FaultKind] {
     if is_mixed { &MIXED_KINDS } else { &KINDS }
@@ -82,6 +84,8 @@ pub struct Plan {
     pub(crate) seed: u64,
     /// Whether some servers run ZooKeeper.
     pub(crate) is_mixed: bool,
+    /// Whether the machines have so little memory and disk space that a client fills them.
+    pub(crate) is_limited: bool,
     /// The number of ordinary clients.
     pub(crate) clients: u64,
     pub(crate) faults: Vec<Fault>,
@@ -140,6 +144,7 @@ impl Plan {
             seed,
             is_mixed,
             clients: 1 + rng.below(MAX_CLIENTS),
+            is_limited: !is_mixed && rng.one_in(8),
             faults,
         }
     }
@@ -175,6 +180,7 @@ impl Plan {
                     self = simpler;
                 }
             };
+            attempt(&|plan| plan.is_limited = false);
             attempt(&|plan| plan.clients = 0);
             attempt(&|plan| plan.clients = plan.clients.saturating_sub(1));
             for index in 0..before.faults.len() {
@@ -191,10 +197,16 @@ impl Plan {
     }
 }
 
-/// Formats the plan as `[mixed/]SEED/CLIENTS/FAULT/FAULT...`.
+/// Formats the plan as `[mixed/|limited/]SEED/CLIENTS/FAULT/FAULT...`.
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let prefix = if self.is_mixed { MIXED_PREFIX } else { "" };
+        let prefix = if self.is_mixed {
+            MIXED_PREFIX
+        } else if self.is_limited {
+            LIMITED_PREFIX
+        } else {
+            ""
+        };
         write!(f, "{prefix}{}/{}", self.seed, self.clients)?;
         self.faults
             .iter()
@@ -222,7 +234,8 @@ impl FromStr for Plan {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let mixed = text.strip_prefix(MIXED_PREFIX);
         let kinds = kinds(mixed.is_some());
-        let mut parts = mixed.unwrap_or(text).split('/');
+        let limited = text.strip_prefix(LIMITED_PREFIX);
+        let mut parts = mixed.or(limited).unwrap_or(text).split('/');
         let mut number = |most: u64| {
             let number = parts.next().and_then(|part| part.parse().ok());
             number.filter(|it| *it <= most).ok_or(ParsePlanError::Start)
@@ -230,6 +243,7 @@ impl FromStr for Plan {
         let plan = Self {
             seed: number(u64::MAX)?,
             is_mixed: mixed.is_some(),
+            is_limited: limited.is_some(),
             clients: number(MAX_CLIENTS)?,
             faults: parts.map(str::parse).collect::<Result<_, _>>()?,
         };

@@ -1,6 +1,7 @@
 //! Prints the result of a simulation, and combines the results of its shards.
 
 use crate::campaign::Stats;
+use crate::overload::CLEANUPS;
 use crate::plan::kinds;
 use crate::world::{self, MIXED_WITNESSES, WITNESSES};
 use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
@@ -59,10 +60,12 @@ impl Report {
         let kinds = kinds(self.is_mixed).iter().map(|kind| format!("{kind:?}"));
         let mixed = MIXED_WITNESSES.into_iter().filter(|_| self.is_mixed);
         let kinds = Vec::from_iter(kinds.chain(mixed.map(str::to_owned)));
+        // A ZooKeeper leader has no admission rule.
+        let applies = |witness: &&str| !self.is_mixed || *witness != CLEANUPS;
         if stats.failures.is_empty() {
             let mut table = table_of(&["promise", "tested by"]);
             for (promise, witness) in Promise::ALL.into_iter().zip(WITNESSES) {
-                if subject.checks(promise.id()) {
+                if subject.checks(promise.id()) && applies(&witness) {
                     table.add_row([
                         promise.id(),
                         &format!("{} {witness}", grouped(count(witness))),
@@ -79,7 +82,11 @@ impl Report {
             );
             files.write(None)?;
         }
-        let mut expected = kinds.iter().map(String::as_str).chain(WITNESSES);
+        let mut expected = kinds
+            .iter()
+            .map(String::as_str)
+            .chain(WITNESSES)
+            .filter(applies);
         let missing = expected.find(|event| stats.runs >= FULL_SIZE && count(event) == 0);
         let planned = self.seeds.end.saturating_sub(self.seeds.start);
         let has_failed = !stats.failures.is_empty();

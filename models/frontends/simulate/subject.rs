@@ -1,5 +1,7 @@
 //! The code that a simulation runs, and the checks that it applies.
 
+use service::capacity::Capacity;
+use service::{Input, PeerMsg};
 use verification::Mutant;
 
 /// A deliberate bug in the protocol or in the service. The default is the unmodified code.
@@ -11,6 +13,44 @@ pub struct Bug {
     pub protocol: Mutant,
     /// The bug in the service.
     pub service: Option<&'static dyn service::hooks::Hooks>,
+    /// The bug in the handling of capacities.
+    pub capacity: Option<CapacityMutant>,
+}
+
+/// A bug that only a run with limited machines can show. It changes the inputs of the servers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum CapacityMutant {
+    /// A leader assumes that its peers can hold as much as it can.
+    PeerCapacityIgnored,
+    /// A server whose log space was low keeps reporting that.
+    LowSpaceNeverClears,
+}
+
+impl Bug {
+    /// Returns the mutants of the promise `capacity`.
+    pub fn of_capacity() -> [Self; 2] {
+        [
+            ("peer_capacity_ignored", CapacityMutant::PeerCapacityIgnored),
+            (
+                "low_space_never_clears",
+                CapacityMutant::LowSpaceNeverClears,
+            ),
+        ]
+        .map(|(name, mutant)| Self {
+            name: Some(name),
+            capacity: Some(mutant),
+            ..Self::default()
+        })
+    }
+
+    /// Changes an input of a server whose own capacity is `own`.
+    pub(crate) fn change_input(&self, input: &mut Input, own: impl FnOnce() -> Capacity) {
+        if let Input::Peer(_, PeerMsg::Capacity(capacity)) = input
+            && self.capacity == Some(CapacityMutant::PeerCapacityIgnored)
+        {
+            *capacity = own();
+        }
+    }
 }
 
 /// The code that runs, and what is checked and recorded.

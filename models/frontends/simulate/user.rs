@@ -27,6 +27,20 @@ pub struct Connection {
 }
 
 impl User {
+    /// Adds a runaway client, and then the client that will delete its data.
+    pub fn add_runaway(users: &mut Vec<Self>, setup: &Setup, now: Instant, rng: &mut Rng) {
+        for (workload, is_absent) in [(Workload::Growth, false), (Workload::Pings, true)] {
+            let mut client = Client::new(users.len(), setup.settings.tick * 10, now);
+            client.workload = workload;
+            client.is_absent = is_absent;
+            users.push(Self {
+                client,
+                rng: Rng::new(rng.next_u64()),
+                probes: None,
+            });
+        }
+    }
+
     pub fn all(setup: &Setup, ordinary: usize, now: Instant, rng: &mut Rng) -> Vec<Self> {
         let machines = setup.ids.len();
         let user = |number: usize| {

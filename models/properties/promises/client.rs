@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use types::rng::Rng;
 use types::small::VecMap;
 use types::{ServerId, Zxid};
-use znode::{CONFIG, ErrorCode, SessionId, acl};
+use znode::{Acl, AuthId, CONFIG, ErrorCode, Perms, SessionId, acl};
 
 /// The maximum number of outstanding requests of a normal client.
 const WINDOW: u64 = 4;
@@ -56,6 +56,8 @@ pub enum Workload {
     Extended,
     /// Writes of 1,000 bytes.
     Writes,
+    /// Writes that grow the data in every way, as from a client with a leak.
+    Growth,
     /// Only pings, as from a client that holds a lock.
     Pings,
 }
@@ -307,6 +309,7 @@ impl Client {
                 data: vec![0; 1000].into(),
                 version: -1,
             },
+            Workload::Growth => growing_write(rng),
             Workload::Pings => Request::Ping,
         }
     }
@@ -695,6 +698,50 @@ pub fn encode(output: ClientOutput) -> Option<Vec<u8>> {
         ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.respond())),
         ClientOutput::Event(event) => Some(jute::encode_event(&event)),
         ClientOutput::Close => None,
+    }
+}
+
+/// Returns the request that creates a persistent znode with this many bytes of data.
+pub fn persistent_create(path: String, bytes: u64) -> Request {
+    Request::Create {
+        path,
+        data: vec![0; bytes as usize].into(),
+        acl: acl::open_unsafe().to_vec(),
+        mode: CreateMode::Persistent,
+        with_stat: false,
+    }
+}
+
+fn growing_write(rng: &mut Rng) -> Request {
+    let path = format!("/r{}", rng.below(SHARED_ZNODES));
+    let unique = format!("/r{:x}", rng.next_u64());
+    let bytes = rng.below(6000);
+    let version = -1;
+    match rng.below(8) {
+        0 => Request::SetData {
+            path,
+            data: vec![0; bytes as usize].into(),
+            version,
+        },
+        1 => {
+            let who = AuthId::new("digest", "x".repeat(bytes as usize) + "x:y");
+            let mut acl = acl::open_unsafe().to_vec();
+            acl.push(Acl {
+                perms: Perms::READ,
+                who,
+            });
+            Request::SetAcl { path, acl, version }
+        }
+        2 => Request::Multi(vec![
+            Request::Delete { path, version },
+            persistent_create(unique, bytes),
+        ]),
+        3 => Request::Multi(vec![
+            persistent_create(unique.clone(), 0),
+            persistent_create(unique + "/x", 0),
+        ]),
+        4 => persistent_create(path, bytes),
+        _ => persistent_create(unique, bytes),
     }
 }
 

@@ -29,16 +29,19 @@ pub enum Promise {
     Readiness,
     /// At most one ensemble accepts writes.
     OneEnsemble,
+    /// Clients cannot fill a quorum, and a full ensemble can be restarted and cleaned up.
+    Capacity,
 }
 
 impl Promise {
     /// All promises, in the order of `spec/promises.md`.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Consistency,
         Self::Sessions,
         Self::Availability,
         Self::Readiness,
         Self::OneEnsemble,
+        Self::Capacity,
     ];
 
     /// Returns the name of the promise in reports and on the command line.
@@ -49,6 +52,7 @@ impl Promise {
             Self::Availability => "availability",
             Self::Readiness => "readiness",
             Self::OneEnsemble => "one_ensemble",
+            Self::Capacity => "capacity",
         }
     }
 

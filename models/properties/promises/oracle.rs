@@ -6,7 +6,7 @@
 //! Spec: `spec/promises.md`.
 
 use super::client::WatchKind;
-use crate::specification::{Specification, is_denied};
+use crate::specification::{Specification, is_denied, is_rejected};
 use crate::{Promise, Violation};
 use jute::{MultiResult, Reply, Request, Response};
 use members::Members;
@@ -49,6 +49,8 @@ pub struct Oracle {
     pub memberships: [Option<Members>; 2],
     /// The time at which the last transaction of a client was committed.
     pub last_write: Duration,
+    /// The time at which the leader has last rejected a write because the ensemble was full.
+    pub last_rejection: Duration,
     /// Whether the history has ended because a backup was restored. Nothing is checked afterwards.
     pub has_ended: bool,
     /// For each path, the transactions that created, deleted or set the znode.
@@ -79,6 +81,13 @@ impl Oracle {
         Self {
             specification: Some(Specification::default()),
             ..Self::default()
+        }
+    }
+
+    /// Lets the leader reject writes that need space.
+    pub fn allow_rejections(&mut self) {
+        if let Some(specification) = &mut self.specification {
+            specification.is_limited = true;
         }
     }
 
@@ -390,6 +399,9 @@ impl Oracle {
         }
         if entry.txn.session != SessionId(0) {
             self.last_write = self.now;
+        }
+        if is_rejected(&entry.txn) {
+            self.last_rejection = self.now;
         }
         self.indices.insert(entry.zxid, self.commits.len());
         let entry = entry.clone();

@@ -4,14 +4,16 @@
 //! wrong decision of the leader therefore shows as a difference.
 
 use crate::reference::{Caller, Features, ReferenceTree};
-use jute::{Request, Response};
+use jute::{KeeperWrite, Request, Response};
 use types::Zxid;
 use types::small::VecMap;
-use znode::{ErrorCode, SessionId, Tree, Txn};
+use znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 
 #[derive(Default)]
 pub struct Specification {
     tree: ReferenceTree,
+    /// Whether the servers are so small that the leader may reject a write that needs space.
+    pub is_limited: bool,
     /// The writes that are not committed, by session and xid.
     requests: VecMap<(SessionId, i32), Request>,
     /// The correct result of each committed write.
@@ -32,6 +34,8 @@ impl Specification {
         match self.requests.remove(&(txn.session, txn.cxid)) {
             // The write has no effect if its client has lost its session or has moved meanwhile.
             Some(_) if is_denied(txn) => {}
+            Some(request) if self.is_limited && is_rejected(txn) && needs_space(tree, &request) => {
+            }
             Some(request) => {
                 let caller = Caller {
                     session: txn.session,
@@ -60,6 +64,28 @@ pub fn is_denied(txn: &Txn) -> bool {
     use ErrorCode::{SessionExpired, SessionMoved};
     matches!(
         txn.body,
-        znode::TxnBody::Error(Some(SessionExpired | SessionMoved))
+        TxnBody::Error(Some(SessionExpired | SessionMoved))
     )
+}
+
+/// Returns whether a leader has rejected a request because the ensemble is full.
+pub fn is_rejected(txn: &Txn) -> bool {
+    let full = Some(ErrorCode::QuotaExceeded);
+    match &txn.body {
+        TxnBody::FailedMulti(errors) => errors.contains(&full),
+        body => *body == TxnBody::Error(full),
+    }
+}
+
+/// Returns false for the writes of a cleanup: those that delete znodes, or at least half of a value.
+fn needs_space(tree: &Tree, request: &Request) -> bool {
+    match request {
+        Request::Create { .. } | Request::SetAcl { .. } => true,
+        Request::KeeperWrite(write) => matches!(write, KeeperWrite::CreateIfNotExists { .. }),
+        Request::SetData { path, data, .. } => tree
+            .node(path)
+            .is_some_and(|node| 2 * data.len() > node.data.len()),
+        Request::Multi(requests) => requests.iter().any(|it| needs_space(tree, it)),
+        _ => false,
+    }
 }

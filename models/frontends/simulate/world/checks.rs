@@ -1,6 +1,7 @@
 //! Applies the checks of the crate `promises`, and decides when a run has ended.
 
 use super::{World, millis};
+use crate::overload::CLEANUPS;
 use explore::display::svg::Mark;
 use promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
 use promises::{Promise, Violation};
@@ -18,7 +19,7 @@ const READY: &str = "failures while all voters served";
 const RIVALS: &str = "periods with two leading servers";
 
 /// For each of [`Promise::ALL`], the situations that test it.
-pub const WITNESSES: [&str; 5] = [WRITES, EXPIRIES, DEGRADED, READY, RIVALS];
+pub const WITNESSES: [&str; 6] = [WRITES, EXPIRIES, DEGRADED, READY, RIVALS, CLEANUPS];
 
 #[derive(Default)]
 pub struct Checks {
@@ -289,6 +290,8 @@ impl World<'_> {
                 "the ensemble has not recovered {limit:?} after the last fault; members that do \
                  not serve: {idle:?}"
             )));
+        } else if !self.clean_up() {
+            return;
         }
         let mut clients = self.users.iter().map(|user| &user.client);
         self.check(clients.try_for_each(|client| client.check_history(&self.oracle)));

@@ -3,6 +3,7 @@
 //! The world gives each replica the inputs that a server's event loop would give it. It replaces
 //! only the transport and the files, which `tests/simulation` covers.
 
+mod capacity;
 mod checks;
 mod clients;
 mod corruption;
@@ -16,6 +17,7 @@ mod tcp;
 use crate::Subject;
 use crate::machine::{Machine, ProcessEvent};
 use crate::network::Network;
+use crate::overload::Overload;
 use crate::plan::{DURATION_MS, Plan};
 use crate::setup::{Setup, describe_setup};
 use crate::user::{Connection, User};
@@ -119,6 +121,7 @@ struct World<'a> {
     users: Vec<User>,
     connections: VecMap<u64, Connection>,
     operator: Operator,
+    overload: Option<Overload>,
     /// The faults that wait for a server to change its state.
     waiting: Vec<Fault>,
     /// The time at which the faults that were injected so far have ended.
@@ -149,6 +152,7 @@ impl<'a> World<'a> {
             tcp: tcp::Tcp::default(),
             transactions: Default::default(),
             operator: Operator::default(),
+            overload: None,
             waiting: Vec::new(),
             faults_end: Duration::ZERO,
             oracle: Oracle::with_specification(),
@@ -162,6 +166,12 @@ impl<'a> World<'a> {
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
         if self.setup.is_mixed() {
             self.install_zookeeper();
+        }
+        if plan.is_limited {
+            let mut rng = Rng::new(plan.seed.rotate_left(16));
+            self.overload = Some(Overload::draw(self.machines.len(), rng.next_u64()));
+            User::add_runaway(&mut self.users, &self.setup, self.origin, &mut rng);
+            self.oracle.allow_rejections();
         }
         for index in self.indices() {
             if self.machines[index].is_installed {
@@ -198,6 +208,7 @@ impl<'a> World<'a> {
                     self.sample_migration();
                 }
                 self.operate();
+                self.check_capacity();
                 self.check_progress();
             }
             Event::Fault(fault) if fault.waits => {

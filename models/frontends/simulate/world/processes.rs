@@ -73,6 +73,7 @@ impl World<'_> {
         });
         self.oracle.on_restart(machine.id.0);
         self.step(index, Input::Start(Box::new(disk)));
+        self.report_resources(index);
         if is_mixed {
             self.post(migration::POLL_INTERVAL, index, ProcessEvent::Poll);
         }
@@ -178,7 +179,7 @@ impl World<'_> {
     }
 
     /// Passes an input to a replica, checks the step, and carries out its commands.
-    pub(super) fn step(&mut self, index: usize, input: Input) {
+    pub(super) fn step(&mut self, index: usize, mut input: Input) {
         let instant = self.instant();
         let machine = &mut self.machines[index];
         let Some(process) = &mut machine.process else {
@@ -197,6 +198,9 @@ impl World<'_> {
         if process.state.is_some() && std::mem::replace(&mut process.time, time) != time {
             Input::Clock(time).run(&process.replica, &mut process.state, &mut out);
         }
+        self.subject.bug.change_input(&mut input, || {
+            process.state().service().resources().capacity()
+        });
         let recorded = self.outcome.trace.is_some().then(|| input.clone());
         let before = (kind_of_input(&input), process.kind_of_state());
         let received = input.protocol_message();
