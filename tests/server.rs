@@ -7,6 +7,8 @@
 
 #[path = "server/addresses.rs"]
 mod addresses;
+#[path = "server/alarms.rs"]
+mod alarms;
 #[path = "server/browser.rs"]
 mod browser;
 #[path = "server/client.rs"]

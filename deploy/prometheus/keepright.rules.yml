@@ -12,13 +12,13 @@ groups:
           summary: "{{ $labels.job }} has no leader, so writes are unavailable"
           runbook_url: docs/src/operators/alerts.md#keeprightnoleader
       - alert: KeeprightDigestDiffers
-        expr: digest_mismatches_count > 0
+        expr: alarm{kind="digest_mismatch"} == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has different data than its leader and does not serve clients"
           runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
       - alert: KeeprightDiffersFromZooKeeper
-        expr: zookeeper_tree_alarm > 0
+        expr: alarm{kind="zookeeper_tree"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -59,7 +59,7 @@ groups:
           summary: "the disk of {{ $labels.instance }} takes {{ $value | humanize }} ms for each flush, which delays every write"
           runbook_url: docs/src/operators/alerts.md#keeprightslowdisk
       - alert: KeeprightDataCorrupt
-        expr: scrub_corruption == 1
+        expr: alarm{kind="corruption"} == 1
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -72,7 +72,7 @@ groups:
           summary: "{{ $labels.instance }} has repaired a corrupt file"
           runbook_url: docs/src/operators/alerts.md#keeprightdatarepaired
       - alert: KeeprightSnapshotsFail
-        expr: increase(snapshot_error_count[1h]) > 0
+        expr: alarm{kind="snapshot"} == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has failed to write a snapshot"
@@ -85,10 +85,10 @@ groups:
           summary: "{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of its file descriptor limit"
           runbook_url: docs/src/operators/alerts.md#keeprightfilesrunout
       - alert: KeeprightCertificateEnds
-        expr: earliest_certificate_expiry - time() < 14 * 86400
+        expr: alarm{kind="certificate"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "a certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "a certificate of {{ $labels.instance }} expires soon or has expired"
           runbook_url: docs/src/operators/alerts.md#keeprightcertificateends
       - alert: KeeprightPeersInClear
         expr: peers_in_clear == 1
@@ -103,3 +103,42 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has numbered {{ $value | humanize }} transactions in this epoch, so a new epoch will start soon"
           runbook_url: docs/src/operators/alerts.md#keeprightepochends
+      - alert: KeeprightDiskSpace
+        expr: alarm{kind="disk_space"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports a lack of disk space"
+          runbook_url: docs/src/operators/alerts.md#keeprightdiskspace
+      - alert: KeeprightMemory
+        expr: alarm{kind="memory"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports a lack of memory"
+          runbook_url: docs/src/operators/alerts.md#keeprightmemory
+      - alert: KeeprightDiverged
+        expr: alarm{kind="diverged"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a history that has diverged from that of a peer"
+          runbook_url: docs/src/operators/alerts.md#keeprightdiverged
+      - alert: KeeprightDiskStalled
+        expr: alarm{kind="disk_stalled"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a stalled disk"
+          runbook_url: docs/src/operators/alerts.md#keeprightdiskstalled
+      - alert: KeeprightDiskEmpty
+        expr: alarm{kind="disk_empty"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} started with an empty disk and does not count toward quorums yet"
+          runbook_url: docs/src/operators/alerts.md#keeprightdiskempty
+      - alert: KeeprightCounterEnds
+        expr: alarm{kind="counter"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a counter that is near its end"
+          runbook_url: docs/src/operators/alerts.md#keeprightcounterends

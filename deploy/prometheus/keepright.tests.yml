@@ -17,14 +17,13 @@ tests:
       - {series: 'synced_followers{job="keepright", instance="a"}', values: 2x40}
       # A short burst of load must not trigger an alert.
       - {series: 'learner_lag{job="keepright", instance="a"}', values: 0x10 50000x3 0x27}
-      - {series: 'digest_mismatches_count{job="keepright", instance="a"}', values: 0x40}
       - {series: 'fsynctime_sum{job="keepright", instance="a"}', values: 0+90x40}
       - {series: 'fsynctime_count{job="keepright", instance="a"}', values: 0+30x40}
       - {series: 'open_file_descriptor_count{job="keepright", instance="a"}', values: 50x40}
       - {series: 'max_file_descriptor_count{job="keepright", instance="a"}', values: 1024x40}
-      - {series: 'earliest_certificate_expiry{job="keepright", instance="a"}', values: 1300000x40}
       - {series: 'peers_in_clear{job="keepright", instance="a"}', values: 0x40}
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 0+50000x40}
+      - {series: 'alarm{job="keepright", instance="a", kind="corruption"}', values: 0x40}
       - {series: 'up{job="other", instance="c"}', values: 0x40}
     promql_expr_test:
       - {expr: 'ALERTS', eval_time: 10m, exp_samples: []}
@@ -94,31 +93,36 @@ tests:
   - name: a server with other data, a slow disk, many files, no key, and an epoch that is almost over
     interval: 15s
     input_series:
-      - {series: 'digest_mismatches_count{job="keepright", instance="a"}', values: 0x2 1x400}
-      - {series: 'zookeeper_tree_alarm{job="keepright", instance="a"}', values: 1x400}
       - {series: 'fsynctime_sum{job="keepright", instance="a"}', values: 0+3000x400}
       - {series: 'fsynctime_count{job="keepright", instance="a"}', values: 0+20x400}
       - {series: 'open_file_descriptor_count{job="keepright", instance="a"}', values: 900x400}
       - {series: 'max_file_descriptor_count{job="keepright", instance="a"}', values: 1000x400}
-      # The test clock starts in 1970.
-      - {series: 'earliest_certificate_expiry{job="keepright", instance="a"}', values: 864060x400}
       - {series: 'peers_in_clear{job="keepright", instance="a"}', values: 1x400}
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 3900000000x400}
-      - {series: 'snapshot_error_count{job="keepright", instance="a"}', values: 0 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="digest_mismatch"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="zookeeper_tree"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="corruption"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="snapshot"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="certificate"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="disk_space"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="memory"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="diverged"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="disk_stalled"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="disk_empty"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="counter"}', values: 1x400}
       - {series: 'scrub_repair_count{job="keepright", instance="a"}', values: 0 1x400}
-      - {series: 'scrub_corruption{job="keepright", instance="a"}', values: 1x400}
     alert_rule_test:
       - alertname: KeeprightDigestDiffers
         eval_time: 45s
         exp_alerts:
-          - exp_labels: {job: keepright, instance: a, severity: critical}
+          - exp_labels: {job: keepright, instance: a, kind: digest_mismatch, severity: critical}
             exp_annotations:
               summary: a has different data than its leader and does not serve clients
               runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
       - alertname: KeeprightDiffersFromZooKeeper
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {job: keepright, instance: a, severity: critical}
+          - exp_labels: {job: keepright, instance: a, kind: zookeeper_tree, severity: critical}
             exp_annotations:
               summary: a may have different data than its ZooKeeper leader
               runbook_url: docs/src/operators/alerts.md#keeprightdiffersfromzookeeper
@@ -139,9 +143,9 @@ tests:
       - alertname: KeeprightCertificateEnds
         eval_time: 1m
         exp_alerts:
-          - exp_labels: {job: keepright, instance: a, severity: warning}
+          - exp_labels: {job: keepright, instance: a, kind: certificate, severity: warning}
             exp_annotations:
-              summary: a certificate of a ends in 10d 0h 0m 0s
+              summary: a certificate of a expires soon or has expired
               runbook_url: docs/src/operators/alerts.md#keeprightcertificateends
       - alertname: KeeprightPeersInClear
         eval_time: 61m
@@ -160,7 +164,7 @@ tests:
       - alertname: KeeprightDataCorrupt
         eval_time: 11m
         exp_alerts:
-          - exp_labels: {job: keepright, instance: a, severity: critical}
+          - exp_labels: {job: keepright, instance: a, kind: corruption, severity: critical}
             exp_annotations:
               summary: a has corrupt data that it cannot repair
               runbook_url: docs/src/operators/alerts.md#keeprightdatacorrupt
@@ -174,7 +178,49 @@ tests:
       - alertname: KeeprightSnapshotsFail
         eval_time: 5m
         exp_alerts:
-          - exp_labels: {job: keepright, instance: a, severity: warning}
+          - exp_labels: {job: keepright, instance: a, kind: snapshot, severity: warning}
             exp_annotations:
               summary: a has failed to write a snapshot
               runbook_url: docs/src/operators/alerts.md#keeprightsnapshotsfail
+      - alertname: KeeprightDiskSpace
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: disk_space, severity: critical}
+            exp_annotations:
+              summary: a reports a lack of disk space
+              runbook_url: docs/src/operators/alerts.md#keeprightdiskspace
+      - alertname: KeeprightMemory
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: memory, severity: critical}
+            exp_annotations:
+              summary: a reports a lack of memory
+              runbook_url: docs/src/operators/alerts.md#keeprightmemory
+      - alertname: KeeprightDiverged
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: diverged, severity: critical}
+            exp_annotations:
+              summary: a has a history that has diverged from that of a peer
+              runbook_url: docs/src/operators/alerts.md#keeprightdiverged
+      - alertname: KeeprightDiskStalled
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: disk_stalled, severity: warning}
+            exp_annotations:
+              summary: a has a stalled disk
+              runbook_url: docs/src/operators/alerts.md#keeprightdiskstalled
+      - alertname: KeeprightDiskEmpty
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: disk_empty, severity: warning}
+            exp_annotations:
+              summary: a started with an empty disk and does not count toward quorums yet
+              runbook_url: docs/src/operators/alerts.md#keeprightdiskempty
+      - alertname: KeeprightCounterEnds
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: counter, severity: warning}
+            exp_annotations:
+              summary: a has a counter that is near its end
+              runbook_url: docs/src/operators/alerts.md#keeprightcounterends

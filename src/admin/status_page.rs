@@ -66,7 +66,12 @@ impl StatusPage {
         for server in &mut servers {
             overview.complete(server);
         }
-        let mut values = json!(EnsembleStatus::new(servers));
+        let ensemble = EnsembleStatus::new(servers);
+        let mut values = json!(ensemble);
+        let alarms = ensemble.alarms();
+        values["alarms"] = alarms
+            .map(|(it, servers)| json!({"kind": it.kind, "text": it.text, "servers": servers}))
+            .collect();
         values["server_id"] = json!(overview.own.id);
         values["metrics"] = overview.metrics;
         let metrics = &mut values["metrics"];

@@ -13,20 +13,21 @@ use serde_json::Value;
 const UNKNOWN: &str = "–";
 /// The thousands separator: a narrow no-break space.
 const SEPARATOR: char = '\u{202f}';
-/// The markers around the part that is repeated for each server. In it, `#` is the server's index.
-const EACH: [&str; 2] = ["<!--each server-->", "<!--end-->"];
 
 /// Renders a template with the given values.
+///
+/// The part between `<!--each LIST-->` and `<!--end-->` is repeated for each element of that list.
+/// In it, `#` is the index.
 pub(super) fn fill(template: &str, values: &Value) -> String {
-    let Some((head, rest)) = template.split_once(EACH[0]) else {
-        return put_values(template, values);
-    };
-    let (row, rest) = rest.split_once(EACH[1]).unwrap_or((rest, ""));
-    let count = values["servers"].as_array().map_or(0, Vec::len);
-    let rows: String = (0..count)
-        .map(|index| row.replace('#', &index.to_string()))
-        .collect();
-    put_values(&[head, &rows, rest].concat(), values)
+    let mut parts = template.split("<!--each ");
+    let mut page = parts.next().unwrap_or_default().to_owned();
+    for (list, rest) in parts.filter_map(|part| part.split_once("-->")) {
+        let (row, rest) = rest.split_once("<!--end-->").unwrap_or((rest, ""));
+        let count = values[list].as_array().map_or(0, Vec::len);
+        page.extend((0..count).map(|index| row.replace('#', &index.to_string())));
+        page += rest;
+    }
+    put_values(&page, values)
 }
 
 fn put_values(template: &str, values: &Value) -> String {
@@ -112,7 +113,7 @@ mod tests {
 
     #[test]
     fn values_are_text_and_never_markup() {
-        let template = "<p data-of=\"note\" class=x></p><ul><!--each server--><li data-of=\"servers.#.id\"></li><!--end--></ul>";
+        let template = "<p data-of=\"note\" class=x></p><ul><!--each servers--><li data-of=\"servers.#.id\"></li><!--end--></ul>";
         let values = json!({"note": "<b>\"&'", "servers": [{"id": 1_234_567}, {"id": null}]});
         let expected = "<p data-of=\"note\" data-is=\"&lt;b&gt;&quot;&amp;&#39;\" class=x>&lt;b&gt;&quot;&amp;&#39;</p><ul>\
                         <li data-of=\"servers.0.id\" data-is=\"1234567\">1\u{202f}234\u{202f}567</li>\

@@ -54,11 +54,10 @@ pub fn run(options: &Options) -> Result<()> {
 pub fn check(address: &Endpoint, options: &QueryOptions) -> Result<Role> {
     let server = crate::runtime()?.block_on(query(address, options));
     let serves = server.role.serves() || server.role == Role::ReadOnly;
-    // A note about a diverged peer does not concern this server.
-    let problem = server
-        .note
-        .filter(|note| !serves || note.starts_with("disk"));
-    match problem {
+    let mut alarms = server.alarms.into_iter();
+    let alarm =
+        alarms.find(|it| it.kind.prevents_readiness() || !serves && !it.kind.is_early_warning());
+    match server.note.or(alarm.map(|it| it.text)) {
         Some(problem) => bail!("{address} is not ready: {problem}"),
         None if !serves => bail!("{address} is not ready: it does not serve clients"),
         None => Ok(server.role),

@@ -20,7 +20,7 @@ non-member follows the leader without a vote, because no reconfiguration has add
 
 Exit codes:
   0  there is a leader, and all servers are healthy
-  1  the ensemble serves clients, but a server or a link between voters has a problem
+  1  the ensemble serves clients, but there is an alarm, or a server or a link has a problem
   2  the servers that responded have no leader, so they accept no writes
   4  no server reported its role, so the status is unknown
 
@@ -72,6 +72,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
             outln!("{}:\n{}", server.name(), String::from_iter(links));
         }
         outln!("{}", ensemble.summary);
+        for (alarm, servers) in ensemble.alarms() {
+            outln!("{alarm} ({servers})");
+        }
         for server in &ensemble.servers {
             if let Some(repairs) = &server.repairs {
                 outln!("{}: repaired files: {repairs}", server.name());

@@ -121,6 +121,10 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The maximum total connections; 0 for no limit.
         "maxCnxns": Clamped(0, u32::MAX as u64) => config.max_cnxns,
             default "0", zookeeper "property";
+        /// The number of connections that may wait to be accepted on each client port. With 0 or
+        /// less, it is the maximum of the operating system (`net.core.somaxconn` on Linux).
+        "clientPortListenBacklog": Other(values::integer) => config.listen_backlog,
+            default "-1", zookeeper "file";
         /// The time limit for a new connection to request a session.
         "nio.sessionlessCnxnTimeout": POSITIVE => config.sessionless_timeout,
             default "10,000 ms", zookeeper "property";
@@ -170,6 +174,10 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The lifetime of a container that never had a child; 0 for unlimited.
         "znode.container.maxNeverUsedIntervalMs": LONG => config.service.container_never_used_ms,
             default "0 ms", zookeeper "property";
+        /// How long before the expiry of a certificate or a revocation list the server raises an
+        /// alarm. Lower it if they are renewed more often.
+        "certificateAlarmHours": NOT_NEGATIVE => config.certificate_alarm_hours,
+            default "336 hours", zookeeper "no";
         /// The enabled four-letter commands, separated by commas, or `*`. `srvr` is always enabled,
         /// and so is `quor` during a migration.
         "4lw.commands.whitelist": Other(values::commands) => Parser::enabled_commands,

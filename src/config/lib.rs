@@ -81,6 +81,11 @@ pub struct Config {
     pub max_client_cnxns: u32,
     /// The maximum total number of client connections (`maxCnxns`). 0 means no limit.
     pub max_cnxns: u32,
+    /// The length of the accept queue of a client port (`clientPortListenBacklog`). 0 or less means
+    /// the maximum of the operating system.
+    pub listen_backlog: i32,
+    /// The remaining validity at which a certificate raises an alarm (`certificateAlarmHours`).
+    pub certificate_alarm_hours: u32,
     /// The rate and concurrency limits for clients.
     pub throttling: Throttling,
     /// The maximum size of a request, in bytes (`jute.maxbuffer`).
@@ -149,6 +154,8 @@ impl Config {
             client_address: None,
             max_client_cnxns: 60,
             max_cnxns: 0,
+            listen_backlog: -1,
+            certificate_alarm_hours: 14 * 24,
             throttling: Throttling::default(),
             max_request: 0xf_ffff,
             sessionless_timeout: Duration::from_secs(10),

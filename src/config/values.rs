@@ -90,8 +90,7 @@ impl Parser {
             | "sslQuorumReloadCertFiles"
             | "multiAddress.reachabilityCheckEnabled"
             | "jvm.pause.monitor" => self.switch(key, value).map(drop),
-            "clientPortListenBacklog"
-            | "connectToLearnerMasterLimit"
+            "connectToLearnerMasterLimit"
             | "quorum.cnxn.threads.size"
             | "observerMasterPort"
             | "multiAddress.reachabilityCheckTimeoutMs"
@@ -190,6 +189,14 @@ pub(crate) fn request_size(parser: &mut Parser, key: &str, value: &str) -> Valid
         parser.warn(key, &format!("is `{value}`; using the default"));
     }
     Ok(bytes.map(|bytes| bytes.to_string()))
+}
+
+/// Validates an integer that may be negative.
+pub(crate) fn integer(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    match value.parse::<i32>() {
+        Ok(number) => Ok(Some(number.to_string())),
+        Err(_) => parser.unknown(key, value, "write an integer, or remove the line"),
+    }
 }
 
 /// Accepts a list of four-letter commands, and warns about unsupported ones.

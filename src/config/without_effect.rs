@@ -7,10 +7,9 @@
 //! Spec: `spec/server/server.md`.
 
 /// The individual keys.
-const KEYS: [&str; 51] = [
+const KEYS: [&str; 50] = [
     "IPAuthenticationProvider.usexforwardedfor",
     "bitHashCacheSize",
-    "clientPortListenBacklog",
     "closeSessionTxn.enabled",
     "cnxTimeout",
     "commitLogCount",

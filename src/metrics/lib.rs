@@ -45,9 +45,8 @@ pub enum Value {
     Summary(Distribution),
     /// A distribution that also reports percentiles.
     Percentiles(Distribution),
-    /// A gauge for each peer, by server id. `mntr` appends the id to the name, and Prometheus gets
-    /// it as the label `peer`.
-    PerPeer(Vec<(u64, f64)>),
+    /// The name of a label, and a gauge for each of its values. `mntr` appends the value to the name.
+    Labeled(&'static str, Vec<(String, f64)>),
 }
 
 impl Metrics {
@@ -106,9 +105,9 @@ impl Metrics {
                 Value::Decimal(number) | Value::Total(number) => single(rounded(*number).into()),
                 Value::Summary(samples) => mntr_summary(name, samples, &[]),
                 Value::Percentiles(samples) => mntr_summary(name, samples, &PERCENTILES),
-                Value::PerPeer(peers) => peers
+                Value::Labeled(_, gauges) => gauges
                     .iter()
-                    .map(|(peer, number)| (format!("{name}_{peer}"), rounded(*number).into()))
+                    .map(|(key, number)| (format!("{name}_{key}"), rounded(*number).into()))
                     .collect(),
             }
         })
@@ -127,9 +126,11 @@ impl Metrics {
                 Value::Decimal(number) => ("gauge", line(*number)),
                 Value::Summary(samples) => ("summary", quantiles(name, samples, &QUANTILES[..1])),
                 Value::Percentiles(samples) => ("summary", quantiles(name, samples, &QUANTILES)),
-                Value::PerPeer(peers) => {
-                    let line = |&(peer, number)| format!("{name}{{peer=\"{peer}\",}} {number:?}\n");
-                    ("gauge", peers.iter().map(line).collect())
+                Value::Labeled(label, gauges) => {
+                    let line = |(key, number): &(String, f64)| {
+                        format!("{name}{{{label}=\"{key}\",}} {number:?}\n")
+                    };
+                    ("gauge", gauges.iter().map(line).collect())
                 }
             };
             text += &format!("# HELP {name} {name}\n# TYPE {name} {kind}\n{lines}");
@@ -209,7 +210,10 @@ mod tests {
     #[test]
     fn a_metric_per_peer_has_a_suffix_or_a_label() {
         let mut metrics = Metrics::default();
-        metrics.add("peer_up", Value::PerPeer(vec![(2, 1.0), (3, 0.0)]));
+        metrics.add(
+            "peer_up",
+            Value::Labeled("peer", vec![("2".into(), 1.0), ("3".into(), 0.0)]),
+        );
         assert_eq!(metrics.mntr(), "zk_peer_up_2\t1.0\nzk_peer_up_3\t0.0\n");
         let end = "peer_up gauge\npeer_up{peer=\"2\",} 1.0\npeer_up{peer=\"3\",} 0.0\n";
         assert!(metrics.prometheus().ends_with(end));

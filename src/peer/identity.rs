@@ -17,7 +17,7 @@ use rustls::crypto::ring::{default_provider, sign::any_eddsa_type};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use std::{fs, io, path::Path, path::PathBuf, sync::Arc};
-use tls::{PeerVerifier, PeerVerifier::All, TlsError};
+use tls::{Expiry, PeerVerifier, PeerVerifier::All, TlsError};
 use types::ServerId;
 
 /// A shared key.
@@ -46,9 +46,8 @@ pub struct Identity {
     pub(crate) reset_key: Arc<hmac::Key>,
     /// Whether the host name is verified for a peer that dials, and for a peer that is dialed.
     verify_hostnames: [bool; 2],
-    /// The earliest expiry time of this server's certificates, in seconds since the Unix epoch.
-    /// `None` without certificates.
-    pub valid_until: Option<i64>,
+    /// The first expiry in each store. The list is empty without certificates.
+    pub expiries: Vec<Expiry>,
 }
 
 impl Identity {
@@ -71,6 +70,7 @@ impl Identity {
     pub fn new(peers: &Peers, id: ServerId, host: Option<&str>) -> Result<Self, IdentityError> {
         let accepts_all = peers.allow_unauthenticated || peers.credentials.is_none();
         let mut verify_hostnames = [false; 2];
+        let mut expiries = Vec::new();
         let (own, verifier, secret) = match &peers.credentials {
             None => of_secrets(&[Secret::default()])?,
             Some(Credentials::Secret(file)) => of_secrets(&secrets(file)?)?,
@@ -81,10 +81,11 @@ impl Identity {
                 let checked = verifier.check_own(&own, host.filter(|_| files.verify_hostnames[1]));
                 checked.map_err(|problem| problem.in_store(&files.key_store))?;
                 verify_hostnames = files.verify_hostnames.map(|is_on| is_on && !accepts_all);
+                expiries.extend(Expiry::of_certificates(&files.key_store, &own.cert));
+                expiries.extend_from_slice(verifier.expiries());
                 (own, verifier, key.secret)
             }
         };
-        let valid_until = tls::valid_until(&own.cert);
         let (client, server) = configure(own, if accepts_all { All } else { verifier })?;
         let reset_key = [b"stateless reset", &id.0.to_be_bytes()[..], &secret].concat();
         Ok(Self {
@@ -92,7 +93,7 @@ impl Identity {
             server,
             reset_key: Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &reset_key)),
             verify_hostnames,
-            valid_until,
+            expiries,
         })
     }
 

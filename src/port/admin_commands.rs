@@ -140,7 +140,7 @@ impl ClientPort {
             "max_client_cnxns": config.max_client_cnxns,
             "min_session_timeout": config.service.min_session_timeout_ms,
             "max_session_timeout": config.service.max_session_timeout_ms,
-            "client_port_listen_backlog": -1,
+            "client_port_listen_backlog": config.listen_backlog,
             "server_id": config.my_id.0,
         })
     }

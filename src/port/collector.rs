@@ -6,7 +6,7 @@
 
 use super::status::{Status, links};
 use super::{ClientPort, VERSION};
-use client::status::Link;
+use client::status::{AlarmKind, Link};
 use metrics::{Distribution, Metrics, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
@@ -112,8 +112,6 @@ fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
     }
     out.counter("admission_rejected_count", capacities.rejections);
     out.counter("digest_mismatches_count", stats.digest_mismatches);
-    let is_alarm = status.quorum.zookeeper_tree.is_some_and(|it| it.is_alarm());
-    out.gauge("zookeeper_tree_alarm", u64::from(is_alarm));
     out.gauge("global_sessions", stats.sessions);
     out.gauge("local_sessions", stats.local_sessions);
     out.counter("stale_sessions_expired", status.protocol.expired_sessions);
@@ -156,7 +154,6 @@ fn add_storage(out: &mut Metrics, status: &Status) {
         out.counter("scrub_pass_count", scrub.passes);
         out.counter("scrub_bytes", scrub.bytes);
         out.counter("scrub_repair_count", scrub.repairs);
-        out.gauge("scrub_corruption", scrub.corruption.is_some());
     }
     let loading = status.start.loading;
     // ZooKeeper reports each measurement of the startup as a summary of one sample.
@@ -214,11 +211,11 @@ fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
         // A link that is down has no measurements.
         let values = links(&status.peers)
             .filter(|link| link.is_up)
-            .map(|link| (link.peer, value(&link)));
-        Value::PerPeer(values.collect())
+            .map(|link| (link.peer.to_string(), value(&link)));
+        Value::Labeled("peer", values.collect())
     };
-    let states = links(&status.peers).map(|link| (link.peer, link.is_up.into()));
-    out.add("peer_link_up", Value::PerPeer(states.collect()));
+    let states = links(&status.peers).map(|link| (link.peer.to_string(), link.is_up.into()));
+    out.add("peer_link_up", Value::Labeled("peer", states.collect()));
     out.add("peer_rtt_ms", per_peer(|link| link.rtt_ms));
     out.add("peer_loss_percent", per_peer(|link| link.loss_percent));
     out.add("peer_path_mtu", per_peer(|link| link.mtu.into()));
@@ -227,7 +224,10 @@ fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.gauge("current_epoch", status.epoch.0);
     out.gauge("zxid_counter", applied.counter());
     out.add("current_zxid", Value::Text(format!("{:#x}", applied.0)));
-    let for_clients = port.tls.as_ref().and_then(|tls| tls.valid_until());
-    let expiry = for_clients.into_iter().chain(status.valid_until).min();
-    out.optional_gauge("earliest_certificate_expiry", expiry);
+    out.optional_gauge("earliest_certificate_expiry", status.valid_until);
+    let alarms = AlarmKind::ALL.map(|kind| {
+        let is_raised = status.alarms.iter().any(|alarm| alarm.kind == kind);
+        (kind.name().to_owned(), is_raised.into())
+    });
+    out.add("alarm", Value::Labeled("kind", alarms.into()));
 }

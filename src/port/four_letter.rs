@@ -75,7 +75,7 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
     Some(match word {
         "conf" => conf(port, &status, port.sizes().await),
         // This command shows the server's view of the quorum. ZooKeeper does not have it.
-        "quor" => quor(&status.quorum, &status.peers) + &status.scrub_lines(),
+        "quor" => quor(&status.quorum, &status.peers) + &status.alarm_lines(),
         "isro" => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
             Mode::ReadOnly => "ro".to_owned(),
@@ -119,7 +119,7 @@ impl ClientPort {
         let queues = format!("Queued requests: {waiting}\nPending saves: {unsaved}\n");
         let metrics = collect_metrics(self, status).mntr();
         quor(&status.quorum, &status.peers)
-            + &status.scrub_lines()
+            + &status.alarm_lines()
             + &queues
             + &threads()
             + &metrics
@@ -199,7 +199,7 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
     let mut text = format!(
         "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={data_size}\n\
          dataLogDir={}\ndataLogSize={log_size}\ntickTime={}\nmaxClientCnxns={}\n\
-         minSessionTimeout={}\nmaxSessionTimeout={}\nclientPortListenBacklog=-1\nserverId={}\n",
+         minSessionTimeout={}\nmaxSessionTimeout={}\nclientPortListenBacklog={}\nserverId={}\n",
         shown(config.client_port),
         shown(config.security.secure_port),
         config.data_dir.join("version-2").display(),
@@ -208,6 +208,7 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
         config.max_client_cnxns,
         config.service.min_session_timeout_ms,
         config.service.max_session_timeout_ms,
+        config.listen_backlog,
         config.my_id,
     );
     // A server that was removed from the ensemble uses its line in the configuration file.

@@ -23,6 +23,7 @@ macro_rules! warn_limited {
 }
 
 mod admin_commands;
+mod alarms;
 pub mod audit;
 mod auth;
 mod collector;
@@ -50,6 +51,8 @@ mod trace_mask;
 mod view_slot;
 mod wrong_protocol;
 
+pub use alarms::{AlarmInputs, AlarmLog};
+pub use client::status::Alarm;
 pub use exchange::OutputBuffer;
 pub use overview::{Overview, RequestCounts, SessionConnection};
 use stats::Stats;
@@ -198,6 +201,26 @@ impl Listener {
             listener: TcpListener::from_std(listener)?,
         })
     }
+
+    /// Applies `clientPortListenBacklog`. The default is the largest possible queue, because the
+    /// kernel drops an attempt that does not fit, and the client repeats it only after a second.
+    fn set_backlog(&self, configured: i32) {
+        // A second call of `listen` changes the length, which the kernel silently limits.
+        let backlog = if configured > 0 { configured } else { i32::MAX };
+        if let Err(error) = socket2::SockRef::from(&self.listener).listen(backlog) {
+            tracing::warn!(%error, "cannot set clientPortListenBacklog");
+        }
+        if let Ok(text) = std::fs::read_to_string("/proc/sys/net/core/somaxconn")
+            && let Ok(limit) = text.trim().parse::<i32>()
+            && limit < configured
+        {
+            tracing::warn!(
+                configured,
+                limit,
+                "the kernel limits clientPortListenBacklog; raise net.core.somaxconn"
+            );
+        }
+    }
 }
 
 impl fmt::Display for Listener {
@@ -273,12 +296,20 @@ impl ClientPort {
         if let Some(port) = security.secure_port {
             listeners.push(bind(Port::Secure, port, security.secure_address.as_deref()).await?);
         }
+        for listener in &listeners {
+            listener.set_backlog(self.config.listen_backlog);
+        }
         Ok(listeners)
     }
 
     /// Starts reloading the key stores when they change. Must be called within a `LocalSet`.
     pub fn watch_certificates(&self) {
         self.tls.iter().for_each(ReloadingAcceptor::watch_files);
+    }
+
+    /// Returns the first expiry in each store that the port has loaded.
+    pub fn expiries(&self) -> Vec<tls::Expiry> {
+        self.tls.iter().flat_map(|tls| tls.expiries()).collect()
     }
 
     /// Starts accepting connections. Must be called within a `LocalSet`.
@@ -330,6 +361,7 @@ impl ClientPort {
     async fn serve_at(self: &Arc<Self>, endpoint: &Endpoint) -> Result<SocketAddr, BindError> {
         let host = Some(endpoint.host.as_str()).filter(|host| !host.is_empty());
         let listener = bind(Port::Plain, endpoint.port, host).await?;
+        listener.set_backlog(self.config.listen_backlog);
         let address = listener.address;
         self.open(listener);
         Ok(address)

@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::alarms::duration;
 use super::status::links;
 use super::{ClientPort, Status, VERSION};
 use client::status::{Member, Role, ServerStatus};
@@ -14,7 +15,6 @@ use stateright::actor::Id;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use types::ServerId;
-use zab::DiskState;
 use znode::SessionId;
 
 /// The number of requests that the server has completed since it started.
@@ -138,16 +138,6 @@ impl ClientPort {
     fn own(&self, status: &Status) -> ServerStatus {
         let quorum = &status.quorum;
         let stats = self.stats.lock();
-        let note = match (quorum.mismatch, quorum.disk_state) {
-            (Some(_), _) => Some("its data tree differs from the other servers'; see its log"),
-            (None, _) if quorum.disk_health == zab::DiskHealth::Stalled => {
-                Some("disk: stalled; a write to it has not completed in time")
-            }
-            (None, DiskState::Wiped) => {
-                Some("disk: was empty; does not count toward a quorum until it has caught up")
-            }
-            (None, DiskState::Intact | DiskState::New) => None,
-        };
         let mut own = ServerStatus {
             id: Some(quorum.sid.0),
             address: self.client_address(status),
@@ -164,9 +154,7 @@ impl ClientPort {
             outstanding: Some(stats.outstanding),
             avg_latency_ms: Some(client::status::round_to_tenths(stats.latency.average())),
             max_latency_ms: Some(stats.latency.max),
-            note: note
-                .map(str::to_owned)
-                .or_else(|| Some(format!("disk: {}", status.corruption()?))),
+            alarms: status.alarms.clone(),
             repairs: status.repairs(),
             links: links(&status.peers).collect(),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),
@@ -211,15 +199,5 @@ impl ClientPort {
             "flush_p99": p99(&status.flushes),
             "uptime": status.uptime().map(|millis| duration(millis / 1000)),
         })
-    }
-}
-
-/// Formats a duration with at most two units, such as `3 h 20 min`.
-fn duration(seconds: i64) -> String {
-    match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60) {
-        (0, 0, 0) => format!("{seconds} s"),
-        (0, 0, minutes) => format!("{minutes} min"),
-        (0, hours, minutes) => format!("{hours} h {minutes} min"),
-        (days, hours, _) => format!("{days} d {hours} h"),
     }
 }

@@ -12,11 +12,7 @@ use service::quorum::{Migration, QuorumStatus, ServerRole};
 use std::collections::BTreeMap;
 use types::quorum::ServerSet;
 use types::{ServerId, Zxid};
-use zab::{DiskHealth, DiskState, Gap, Search};
-
-const NEW_DISK: &str = "empty; counts toward a quorum only if no server has data";
-const STALLED_DISK: &str = "stalled; a write to it has not completed in time";
-const WIPED_DISK: &str = "was empty; does not count toward a quorum until it has caught up";
+use zab::Search;
 
 /// Returns lines of the form `name: value`.
 pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>) -> String {
@@ -74,34 +70,10 @@ pub(super) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         }
         line(observers, &list(&membership.observers));
     }
-    if !quorum.lost.is_empty() {
-        let lost = Gap::list(&quorum.lost);
-        line(
-            "Disk",
-            &format!("corrupt; no server has an intact copy of zxid {lost}"),
-        );
-    } else if !quorum.missing.is_empty() {
-        let missing = Gap::list(&quorum.missing);
-        line(
-            "Disk",
-            &format!("corrupt; waits for a copy of zxid {missing}"),
-        );
-    }
-    if quorum.disk_health == DiskHealth::Stalled {
-        line("Disk", STALLED_DISK);
-    }
-    match quorum.disk_state {
-        DiskState::Intact => {}
-        DiskState::New => line("Disk", NEW_DISK),
-        DiskState::Wiped => line("Disk", WIPED_DISK),
-    }
     match &quorum.search {
         Some(Search::Running { silent, .. }) => line("Bootstrap waits for", &list(silent)),
         Some(Search::Found(servers)) => line("Servers with data", &list(servers)),
         Some(Search::NothingFound) | None => {}
-    }
-    for (peer, reason) in &quorum.diverged {
-        line(&format!("Diverged from server {peer}"), &reason.to_string());
     }
     if let ServerRole::Leading { active, .. } = &quorum.role {
         let all = members.union(&active.keys().copied().collect());
@@ -161,6 +133,7 @@ mod tests {
     use std::time::Duration;
     use types::Epoch;
     use types::quorum::Membership;
+    use zab::{DiskHealth, DiskState};
 
     #[test]
     fn a_leader_reports_both_memberships_and_each_learners_progress() {
@@ -221,7 +194,6 @@ Group: 3 with weight 1
 Observers: -
 Next voters: 1 2
 Next observers: -
-Disk: stalled; a write to it has not completed in time
 Server 2: not up to date
 Server 3: no contact
 Receives from: 2
@@ -249,6 +221,21 @@ Link to server 3: down; ";
         assert_eq!(
             quor(&quorum, &[(two, up), (three, down)].into()),
             format!("{expected}{}\n", Problem::NoPackets)
+        );
+        let alarms = crate::alarms::of_replica(&QuorumStatus {
+            zookeeper_tree: Some(Comparison::DigestDiffers(Zxid(5))),
+            accepted_epoch: Epoch(2_000_000_000),
+            ..quorum
+        });
+        let kinds = Vec::from_iter(alarms.iter().map(|alarm| alarm.kind.name()));
+        assert_eq!(
+            kinds,
+            [
+                "digest_mismatch",
+                "zookeeper_tree",
+                "disk_stalled",
+                "counter"
+            ]
         );
     }
 }

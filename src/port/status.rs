@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use client::status::Link;
+use client::status::{Alarm, Link};
 use members::PeerAddress;
 use metrics::{Distribution, ProtocolMetrics};
 use peer::status::PeerStatus;
@@ -39,7 +39,9 @@ pub struct Status {
     pub scrub: Option<ScrubReport>,
     /// The duration of startup.
     pub start: StartupTimes,
-    /// The expiry of this server's peer certificate, in seconds since the Unix epoch.
+    /// The conditions that need an operator, most urgent first.
+    pub alarms: Vec<Alarm>,
+    /// The first expiry of a certificate or revocation list, in seconds since the Unix epoch.
     pub valid_until: Option<i64>,
     /// The metrics of elections, synchronization and broadcast.
     pub protocol: ProtocolMetrics,
@@ -68,12 +70,6 @@ impl Status {
         Some(self.protocol.serving_since?.elapsed().as_millis() as i64)
     }
 
-    /// Describes the corruption that the scrubber has not repaired yet.
-    pub(super) fn corruption(&self) -> Option<String> {
-        let problem = self.scrub.as_ref()?.corruption.as_ref()?;
-        Some(format!("corrupt and not repaired yet; {problem}"))
-    }
-
     /// Describes the repairs of the scrubber, if there were any.
     pub(super) fn repairs(&self) -> Option<String> {
         let report = self.scrub.as_ref()?;
@@ -84,13 +80,13 @@ impl Status {
         ))
     }
 
-    /// Returns the lines of `quor` that show the scrubber's findings.
-    pub(super) fn scrub_lines(&self) -> String {
-        let corruption = self.corruption().map(|text| format!("Disk: {text}\n"));
+    /// Returns the lines of `quor` that show the alarms and the scrubber's repairs.
+    pub(super) fn alarm_lines(&self) -> String {
+        let alarms = self.alarms.iter().map(|alarm| format!("{alarm}\n"));
         let repairs = self
             .repairs()
             .map(|text| format!("Repaired files: {text}\n"));
-        corruption.into_iter().chain(repairs).collect()
+        alarms.chain(repairs).collect()
     }
 
     /// Returns the leader, if this server knows one.

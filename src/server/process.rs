@@ -24,7 +24,8 @@ use peer::network::Network;
 use peer::transport::Datagrams;
 use port::audit;
 use port::{
-    ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes, Status, StatusRequest, Threads,
+    Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes,
+    Status, StatusRequest, Threads,
 };
 use runtime::driver::{self, Exit, LogError, Process, TimedLogEvent};
 use runtime::setup::{random, transport, zab_config};
@@ -32,6 +33,7 @@ use runtime::{Application, Context};
 use service::Input;
 use service::capacity::Resources;
 use service::clock::Time;
+use service::quorum::QuorumStatus;
 use service::replica::State;
 use service::sessions::secret::SECRET_BYTES;
 use service::{ClientInput, ClientOutput, PeerMsg, Replica, ZooKeeper, reconfig};
@@ -62,6 +64,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 const CORRUPTION_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which a server reads its memory limit, which an operator can change.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which the log is updated with the alarms.
+const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -187,8 +191,7 @@ async fn wait_for_corruption(controls: &mpsc::UnboundedSender<Control>) -> Strin
         let (reply, response) = oneshot::channel();
         // A failure means that the event loop has ended, which the caller observes.
         let _ = controls.send(Control::Call(Box::new(|server| {
-            let written = server.app.io.log.corruption();
-            if let Some(problem) = written.or(server.context.link_layer.corruption()) {
+            if let Some(problem) = memory_corruption(server) {
                 let replica = server.app.replica();
                 let delay = replica
                     .zab()
@@ -207,6 +210,27 @@ async fn wait_for_corruption(controls: &mpsc::UnboundedSender<Control>) -> Strin
         if found_at.elapsed() >= delay {
             return problem;
         }
+    }
+}
+
+fn memory_corruption(server: &Server) -> Option<&String> {
+    let written = server.app.io.log.corruption();
+    written.or(server.context.link_layer.corruption())
+}
+
+/// Logs the changes of the alarms until the event loop ends.
+async fn log_alarms(controls: mpsc::UnboundedSender<Control>) {
+    let mut log = AlarmLog::default();
+    loop {
+        tokio::time::sleep(ALARM_INTERVAL).await;
+        let (reply, response) = oneshot::channel();
+        // A failure drops `reply`, which ends this task.
+        let _ = controls.send(Control::Call(Box::new(|server| {
+            let _ = reply.send(alarms(server, &quorum(server)));
+            ControlFlow::Continue(())
+        })));
+        let Ok(alarms) = response.await else { return };
+        log.update(Instant::now(), &alarms);
     }
 }
 
@@ -292,6 +316,7 @@ pub(crate) async fn start(
     let controls = queue.clone();
     let on_space =
         move |space| drop(controls.send(update_resources(move |it| it.disk = Some(space))));
+    spawn_local(log_alarms(queue.clone()));
     let (log_sender, log_events) = mpsc::unbounded_channel();
     let mut zookeeper = None;
     if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
@@ -385,6 +410,7 @@ pub(crate) async fn start(
         zookeeper,
         files,
         port: Arc::clone(&port),
+        admin_tls: admin_tls.clone(),
         output: OutputBuffer::default(),
         has_views,
         log,
@@ -495,6 +521,7 @@ pub(crate) struct Machine {
     pub(crate) zookeeper: Option<Ports>,
     files: Option<MemberFiles>,
     port: Arc<ClientPort>,
+    admin_tls: Option<Arc<tls::ReloadingAcceptor>>,
     output: OutputBuffer,
     /// Whether connections may serve reads from a published view, without the actor.
     has_views: bool,
@@ -696,20 +723,51 @@ fn response_size(state: &State, input: &ClientInput) -> usize {
     }
 }
 
+fn quorum(server: &Server) -> QuorumStatus {
+    let mut quorum = server.app.replica().quorum(server.state());
+    quorum.zookeeper_tree = server.app.zookeeper_tree();
+    quorum
+}
+
+/// Returns the first expiry in each store for peers, clients and the AdminServer.
+fn expiries(server: &Server) -> Vec<tls::Expiry> {
+    let io = &server.app.io;
+    let mut all = io.port.expiries();
+    all.extend(io.admin_tls.iter().flat_map(|tls| tls.expiries()));
+    all.extend_from_slice(&server.context.link_layer.transport().identity.expiries);
+    all
+}
+
+fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
+    let io = &server.app.io;
+    let inputs = AlarmInputs {
+        quorum,
+        tree: server.state().service().tree(),
+        corrupt_file: io.log.scrub_report().and_then(|it| it.corruption),
+        is_memory_corrupt: memory_corruption(server).is_some(),
+        snapshot_error: io.log.last_snapshot_error(),
+        expiries: expiries(server),
+        now: io.time_of_day(),
+    };
+    inputs.alarms(io.port.config())
+}
+
 /// Collects the server's status for four-letter commands, metrics and the AdminServer.
 fn status(server: &Server) -> Status {
     let replica = server.app.replica();
     let state = server.state();
+    let quorum = quorum(server);
+    let alarms = alarms(server, &quorum);
+    let valid_until = expiries(server).iter().map(|it| it.at).min();
     let transport = server.context.link_layer.transport();
-    let mut quorum = replica.quorum(state);
-    quorum.zookeeper_tree = server.app.zookeeper_tree();
     Status {
         flushes: server.app.io.flushes.times.clone(),
         slow_flushes: server.app.io.flushes.slow,
         snapshot_errors: server.app.io.log.snapshot_errors(),
         scrub: server.app.io.log.scrub_report(),
         start: server.app.io.start,
-        valid_until: transport.identity.valid_until,
+        alarms,
+        valid_until,
         snapshots: server.app.io.log.snapshot_times(),
         protocol: server.app.io.progress.metrics().clone(),
         unsaved: server.app.io.flushes.pending(),

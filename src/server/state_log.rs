@@ -25,7 +25,6 @@ pub struct StateLogger {
     /// The digest mismatch between this server's tree and the ensemble's, if there is one.
     mismatch: Option<Mismatch>,
     read_only: bool,
-    disk_is_stalled: bool,
     is_corrupt: bool,
 }
 
@@ -92,7 +91,6 @@ impl StateLogger {
         self.log_search(state.zab().search());
         self.log_mismatch(state);
         self.log_divergence(state);
-        self.log_disk(state);
         self.log_repair(state);
         let was_read_only = std::mem::replace(&mut self.read_only, state.service().is_read_only());
         if self.read_only && !was_read_only {
@@ -168,22 +166,6 @@ impl StateLogger {
             reason,
             "state changed"
         );
-    }
-
-    /// Logs when the disk stalls and when it recovers.
-    fn log_disk(&mut self, state: &State) {
-        let is_stalled = state.zab().disk_health == zab::DiskHealth::Stalled;
-        match (
-            std::mem::replace(&mut self.disk_is_stalled, is_stalled),
-            is_stalled,
-        ) {
-            (false, true) => tracing::warn!(
-                hint = "check the devices of dataDir and dataLogDir, or raise diskStallThresholdMs",
-                "disk is stalled; reporting this server as not ready"
-            ),
-            (true, false) => tracing::info!("disk is no longer stalled"),
-            (false, false) | (true, true) => {}
-        }
     }
 
     /// Logs the start and the end of a repair.

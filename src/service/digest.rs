@@ -44,13 +44,6 @@ pub enum Comparison {
     Differs(Zxid),
 }
 
-impl Comparison {
-    /// Returns whether there is a sign that the trees differ.
-    pub fn is_alarm(self) -> bool {
-        matches!(self, Self::DigestDiffers(_) | Self::Differs(_))
-    }
-}
-
 impl Digests {
     /// Logs the digest after `zxid` if the zxid is a multiple of the logging interval.
     pub(crate) fn log(&mut self, zxid: Zxid, own: u64) {

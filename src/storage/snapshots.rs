@@ -173,6 +173,8 @@ pub(crate) struct Status {
     pub(crate) times: Mutex<Distribution>,
     /// The number of snapshots that could not be written.
     pub(crate) errors: AtomicU64,
+    /// The error of the latest snapshot, if it could not be written.
+    pub(crate) last_error: Mutex<Option<String>>,
     /// The first corruption that was found in the state in memory.
     pub(crate) corruption: OnceLock<String>,
     /// Whether a [`Job::Reclaim`] is queued.
@@ -181,6 +183,11 @@ pub(crate) struct Status {
 
 impl Status {
     fn record(&self, written: Result<Duration, StorageError>) {
+        let error = written.as_ref().err().map(ToString::to_string);
+        *self
+            .last_error
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = error;
         match written {
             Ok(took) => {
                 let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);

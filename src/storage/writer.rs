@@ -186,6 +186,12 @@ where
         self.snapshots.errors.load(Ordering::Relaxed)
     }
 
+    /// Returns the error of the latest snapshot, if it could not be written.
+    pub fn last_snapshot_error(&self) -> Option<String> {
+        let error = self.snapshots.last_error.lock();
+        error.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Describes the corruption of this server's memory, if a snapshot or the scrubber has shown one.
     pub fn corruption(&self) -> Option<&String> {
         self.snapshots

@@ -2,8 +2,9 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::certificate::{ClientVerifier, valid_until};
+use super::certificate::ClientVerifier;
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::store;
 use config::{ClientAuth, Tls, TlsProtocols};
 use rustls::crypto::{CryptoProvider, ring};
@@ -14,31 +15,43 @@ use rustls::{ProtocolVersion, ServerConfig, SupportedCipherSuite, SupportedProto
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 
-/// A TLS acceptor and the expiry time of its certificate.
+/// A TLS acceptor and the expiry times of its certificates.
 pub struct Acceptor {
     pub tls: TlsAcceptor,
-    /// The expiry time of the certificate, in seconds since the Unix epoch.
-    pub valid_until: Option<i64>,
+    /// The first expiry in each store.
+    pub expiries: Vec<Expiry>,
 }
 
 /// Builds an acceptor from the configuration and the current content of its files.
 pub fn acceptor(tls: &Tls) -> Result<Acceptor, TlsError> {
     let (provider, versions) = offered(&tls.offered)?;
     let provider = Arc::new(provider);
+    let mut expiries = Vec::new();
     let verifier: Arc<dyn ClientCertVerifier> = match (&tls.trust, tls.client_auth) {
-        (_, ClientAuth::None) | (None, _) => Arc::new(NoClientAuth),
-        (Some(trust), asked) => Arc::new(ClientVerifier::load(trust, &provider, asked)?),
+        (None, _) => Arc::new(NoClientAuth),
+        (Some(trust), ClientAuth::None) => {
+            // The server does not need this store, but its clients probably trust the same authority.
+            let authorities = store::certificates(&trust.store).unwrap_or_default();
+            expiries.extend(Expiry::of_certificates(&trust.store, &authorities));
+            Arc::new(NoClientAuth)
+        }
+        (Some(trust), asked) => {
+            let verifier = ClientVerifier::load(trust, &provider, asked)?;
+            expiries.clone_from(&verifier.expiries);
+            Arc::new(verifier)
+        }
     };
     let keys = store::keys(&tls.key_store)?.into_iter();
     let keys = Keys(keys.map(|key| key.certified).collect());
-    let valid_until = valid_until(&keys.0[0].cert);
+    let chains = Vec::from_iter(keys.0.iter().flat_map(|key| key.cert.clone()));
+    expiries.extend(Expiry::of_certificates(&tls.key_store, &chains));
     let config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(keys));
     Ok(Acceptor {
         tls: TlsAcceptor::from(Arc::new(config)),
-        valid_until,
+        expiries,
     })
 }
 

@@ -10,6 +10,7 @@
 use super::error::{StoreProblem, TlsError};
 use super::store;
 use super::version1::Version1;
+use crate::expiry::Expiry;
 use crate::x509::parse;
 use config::{ClientAuth, Trust};
 use rustls::client::danger::HandshakeSignatureValid;
@@ -31,6 +32,8 @@ pub struct ClientVerifier {
     strict: Arc<dyn ClientCertVerifier>,
     authorities: Vec<CertificateDer<'static>>,
     checks_revocation: bool,
+    /// The first expiry among the authorities, and among the revocation lists.
+    pub(crate) expiries: Vec<Expiry>,
 }
 
 impl ClientVerifier {
@@ -43,9 +46,12 @@ impl ClientVerifier {
     ) -> Result<Self, TlsError> {
         let (authorities, roots) = store::authorities(&trust.store)?;
         let lists = trust.revocation_lists.as_ref();
+        let revoked = lists.map_or(Ok(Vec::new()), store::revocation_lists)?;
+        let mut expiries = Vec::from_iter(Expiry::of_certificates(&trust.store, &authorities));
+        expiries.extend(lists.and_then(|store| Expiry::of_lists(store, &revoked)));
         // With lists, a certificate is also rejected if its issuer has no current list, as in Java.
         let builder = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
-            .with_crls(lists.map_or(Ok(Vec::new()), store::revocation_lists)?)
+            .with_crls(revoked)
             .enforce_revocation_expiration();
         let strict = match asked {
             ClientAuth::Need => builder.build(),
@@ -56,6 +62,7 @@ impl ClientVerifier {
             strict: strict.map_err(fail)?,
             authorities,
             checks_revocation: lists.is_some(),
+            expiries,
         })
     }
 }
@@ -155,13 +162,6 @@ pub fn verify_host(chain: &[CertificateDer<'_>], host: &str) -> Result<(), Error
     }
     let name = ServerName::try_from(host).map_err(|_| CertificateError::NotValidForName)?;
     verify_server_name(&ParsedCertificate::try_from(presented)?, &name)
-}
-
-/// Returns the earliest expiry time of the certificates in seconds since the Unix epoch, or `None`
-/// if no certificate can be parsed.
-pub fn valid_until(certificates: &[CertificateDer<'_>]) -> Option<i64> {
-    let parsed = certificates.iter().filter_map(parse);
-    parsed.map(|one| one.validity().not_after.timestamp()).min()
 }
 
 /// Returns the subject of a certificate in Java's format (RFC 2253), or `None` if it cannot be

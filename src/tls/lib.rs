@@ -5,6 +5,7 @@
 mod acceptor;
 mod certificate;
 mod error;
+mod expiry;
 mod limits;
 mod peers;
 mod reload;
@@ -12,9 +13,10 @@ pub mod store;
 mod version1;
 mod x509;
 
-pub use certificate::{subject, valid_until, verify_host};
+pub use certificate::{subject, verify_host};
 pub use config::Store;
 pub use error::{StoreProblem, TlsError};
+pub use expiry::Expiry;
 pub use peers::PeerVerifier;
 pub use reload::{ReloadingAcceptor, reload_on_change};
 

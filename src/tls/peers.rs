@@ -6,6 +6,7 @@
 
 use super::certificate::{ClientVerifier, verify_host};
 use super::error::{StoreProblem, TlsError};
+use super::expiry::Expiry;
 use super::version1::Version1;
 use config::{ClientAuth, Trust};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -35,6 +36,14 @@ impl PeerVerifier {
     pub fn of_certificates(trust: &Trust) -> Result<Self, TlsError> {
         let provider = ring::default_provider().into();
         ClientVerifier::load(trust, &provider, ClientAuth::Need).map(Self::Certificates)
+    }
+
+    /// Returns the first expiry among the trusted authorities, and among the revocation lists.
+    pub fn expiries(&self) -> &[Expiry] {
+        match self {
+            Self::Certificates(it) => &it.expiries,
+            Self::Keys(_) | Self::All => &[],
+        }
     }
 
     /// Checks this server's own certificate chain as a peer would, including its `host`

@@ -6,6 +6,7 @@
 
 use super::acceptor::{Acceptor, acceptor};
 use super::error::TlsError;
+use super::expiry::Expiry;
 use config::Tls;
 use parking_lot::Mutex;
 use std::{fmt::Display, path::PathBuf, sync::Arc, time::Duration};
@@ -39,9 +40,9 @@ impl ReloadingAcceptor {
         self.current.lock().tls.clone()
     }
 
-    /// Returns the expiry time of the current certificate, in seconds since the Unix epoch.
-    pub fn valid_until(&self) -> Option<i64> {
-        self.current.lock().valid_until
+    /// Returns the first expiry in each of the loaded stores.
+    pub fn expiries(&self) -> Vec<Expiry> {
+        self.current.lock().expiries.clone()
     }
 
     /// Starts a task that reloads the files when they change. The task runs on the current

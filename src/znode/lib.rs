@@ -10,6 +10,7 @@
 pub mod acl;
 mod apply;
 mod children;
+mod counters;
 mod data;
 pub mod digest;
 pub mod error;
@@ -34,6 +35,7 @@ pub mod txn;
 
 pub use acl::{Acl, AclList, AuthId, Perms};
 pub use apply::{Applied, Outcome, TreeEvent, TreeEventKind};
+pub use counters::{COUNTER_MARGIN, Counter};
 pub use data::{Data, DataRef};
 pub use digest::CorruptZnode;
 pub use error::ErrorCode;

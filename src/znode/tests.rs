@@ -74,6 +74,45 @@ fn an_empty_server_has_zookeepers_own_znodes() {
 }
 
 #[test]
+fn the_index_of_ending_counters_follows_transactions_and_snapshots() {
+    const HIGH: i32 = i32::MAX - COUNTER_MARGIN as i32;
+    let set = |version| TxnBody::SetData {
+        path: "/a".to_owned(),
+        data: Data::NULL,
+        version,
+    };
+    let set_acl = |version| TxnBody::SetAcl {
+        path: "/a".to_owned(),
+        acl: acl::open_unsafe(),
+        version,
+    };
+    let child = create_body("/a/b", Data::NULL, Lifetime::Persistent, HIGH);
+    let steps = [
+        (set(HIGH - 1), None),
+        (set(HIGH), Some(Counter::Version)),
+        (set(i32::MIN), None),
+        (set_acl(-2), Some(Counter::AclVersion)),
+        (set_acl(0), None),
+        (child, Some(Counter::Sequence)),
+        (delete_body("/a/b"), Some(Counter::Sequence)),
+        (delete_body("/a"), None),
+    ];
+    let mut tree = Tree::default();
+    create(&mut tree, 1, "/a");
+    for (counter, (body, expected)) in (2..).zip(steps) {
+        tree.apply(zxid(counter), &txn(1, 0, body)).outcome.unwrap();
+        let found = tree
+            .with_ending_counters()
+            .flat_map(|(_, node)| node.ending_counters());
+        assert!(found.map(|it| it.0).eq(expected), "{counter}");
+        let mut builder = TreeBuilder::new(zxid(counter));
+        tree.walk()
+            .for_each(|(path, node)| builder.node(&path, node).unwrap());
+        assert_eq!(builder.finish().unwrap(), tree);
+    }
+}
+
+#[test]
 fn a_new_znode_has_one_zxid_and_one_time_everywhere() {
     let mut tree = Tree::default();
     let stat = create(&mut tree, 1, "/a");

@@ -32,6 +32,8 @@ pub struct Tree {
     pub(super) owned: OrdMap<SessionId, OrdSet<Arc<str>>>,
     /// An index of the paths that have a quota.
     pub(super) quotas: OrdSet<Arc<str>>,
+    /// An index of the znodes that have a counter near its end.
+    ending: OrdSet<Arc<str>>,
     /// The interned ACLs, so that equal lists are stored once.
     pub(super) acls: OrdMap<AclList, InternedAcl>,
     /// The total length of all paths and data in bytes.
@@ -186,6 +188,13 @@ impl Tree {
         self.node(parent).map(|node| node.cversion.wrapping_add(1))
     }
 
+    /// Iterates over the znodes that have a counter near its end, sorted by path.
+    pub fn with_ending_counters(&self) -> impl Iterator<Item = (&str, Node<'_>)> {
+        self.ending
+            .iter()
+            .filter_map(|path| Some((&**path, self.node(path)?)))
+    }
+
     /// Returns the number of znodes, including the root and the built-in znodes.
     pub fn znode_count(&self) -> usize {
         self.nodes.len()
@@ -283,6 +292,7 @@ impl Tree {
             nodes: Nodes::of(Vec::new(), 0),
             owned: OrdMap::new(),
             quotas: OrdSet::new(),
+            ending: OrdSet::new(),
             acls: OrdMap::new(),
             data_size: 0,
             owned_size: 0,
@@ -300,6 +310,7 @@ impl Tree {
         for (owner, paths) in other.owned {
             self.owned.entry(owner).or_default().extend(paths);
         }
+        self.ending.extend(other.ending);
         for (acl, users) in other.acls {
             self.intern(&acl, users.count);
         }
@@ -330,6 +341,11 @@ impl Tree {
                 ..before
             };
             let result = change(&mut after);
+            match (before.has_ending_counter(), after.has_ending_counter()) {
+                (false, true) => drop(self.ending.insert(path.into())),
+                (true, false) => drop(self.ending.remove(path)),
+                (false, false) | (true, true) => {}
+            }
             let digest = packed.fill(path, znode.name, &after);
             let others = self.digest.wrapping_sub(znode.digest());
             self.digest = others.wrapping_add(digest);
@@ -375,6 +391,9 @@ impl Tree {
         if let Some(limited) = quota::limited_by(path) {
             self.quotas.insert(limited.into());
         }
+        if node.has_ending_counter() {
+            self.ending.insert(path.into());
+        }
         self.digest = self.digest.wrapping_add(znode.digest());
     }
 
@@ -402,6 +421,9 @@ impl Tree {
     ) -> Option<R> {
         let (acl, owner) = self.nodes.remove(path, |znode| {
             let node = znode.node();
+            if node.has_ending_counter() {
+                self.ending.remove(path);
+            }
             self.digest = self.digest.wrapping_sub(znode.digest());
             self.data_size -= (path.len() + node.data.len()) as u64;
             (node.acl.clone(), node.ephemeral_owner)

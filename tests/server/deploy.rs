@@ -140,3 +140,13 @@ fn every_alert_links_to_its_section_in_the_book() {
         );
     }
 }
+
+#[test]
+fn every_kind_of_alarm_has_an_alert_and_is_in_the_book() {
+    let book = read("docs/src/operators/monitoring.md");
+    for kind in ::client::status::AlarmKind::ALL.map(|kind| kind.name()) {
+        let expression = format!("alarm{{kind=\"{kind}\"}} == 1");
+        assert!(alerts().contains(&expression), "{kind} has no alert");
+        assert!(book.contains(&format!("[`{kind}`](alerts.md#")), "{kind}");
+    }
+}

@@ -378,7 +378,8 @@ fn every_metric_is_in_the_book() {
             let per_peer = ["_1", "_2", "_3"]
                 .iter()
                 .find_map(|id| name.strip_suffix(id));
-            let names = [Some(name), summary, per_peer].into_iter().flatten();
+            let alarm = name.starts_with("alarm_").then_some("alarm");
+            let names = [Some(name), summary, per_peer, alarm].into_iter().flatten();
             let is_there = |name: &str| book.contains(&format!("`{name}`"));
             assert!(names.clone().any(is_there), "{name} is missing");
         }

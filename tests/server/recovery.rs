@@ -203,25 +203,3 @@ fn corrupt_memory(server: &mut Server) -> impl Fn(&mut Client) -> bool + use<> {
         other => panic!("{other:?}"),
     }
 }
-
-#[test]
-fn failed_snapshots_are_counted() {
-    let mut server = Server::start("snapCount=10\n");
-    let mut client = server.client();
-    let is_zero = |server: &Server| server.word("mntr").contains("snapshot_error_count\t0");
-    assert!(is_zero(&server));
-    for counter in 1..40 {
-        let name = format!("version-2/snapshot.1{counter:08x}.tmp");
-        // A snapshot that is being written may already have this name.
-        let _ = fs::create_dir(server.dir.path().join(name));
-    }
-    for number in 0..12 {
-        assert!(
-            client
-                .ask(&create(&format!("/{number}"), b""))
-                .result
-                .is_ok()
-        );
-    }
-    server.wait_until(|server| !is_zero(server));
-}

@@ -153,9 +153,14 @@ async fn certificates(config: &Config) -> Vec<Finding> {
         return all;
     }
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs() as i64;
-    let valid_until = Identity::load(config).ok().and_then(|it| it.valid_until);
-    if valid_until.is_some_and(|end| end < now + MIN_VALID_DAYS * 86_400) {
-        let text = format!("the quorum certificate expires within {MIN_VALID_DAYS} days; renew it");
+    let expiries = Identity::load(config)
+        .into_iter()
+        .flat_map(|it| it.expiries);
+    for expiry in expiries.filter(|it| it.at < now + MIN_VALID_DAYS * 86_400) {
+        let text = format!(
+            "{} expires within {MIN_VALID_DAYS} days; renew it",
+            expiry.what
+        );
         all.push((Outcome::Warning, text));
     }
     for (id, line) in servers(config).filter(|(id, _)| *id != config.my_id) {

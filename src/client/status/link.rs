@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn a_reason_from_the_peer_cannot_add_lines() {
         let link = Link {
-            problem: Some("a\nDisk: stalled".to_owned()),
+            problem: Some("a\nAlarm memory: low".to_owned()),
             ..Link::default()
         };
         assert_eq!(link.to_string().lines().count(), 1);

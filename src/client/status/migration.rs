@@ -146,8 +146,9 @@ impl MigrationStatus {
         };
         let mut obstacles = Vec::from_iter(status.zookeeper().filter_map(unsupported_version));
         obstacles.extend(status.obstacles_to(step));
-        if ensemble.health != Health::Healthy {
-            let summary = &ensemble.summary;
+        let current = ensemble.without_early_warnings();
+        if current.health != Health::Healthy {
+            let summary = &current.summary;
             obstacles.push(format!("the ensemble is not healthy ({summary})"));
         }
         obstacles.extend(status.servers.iter().zip(responses).filter_map(obstacle));
@@ -404,6 +405,8 @@ fn obstacle((server, own): (&MigratingServer, &Responses)) -> Option<String> {
         format!("the tree of {name} differs from the leader's; stop it, and reset its data")
     } else if let Some(note) = &status.note {
         format!("{name}: {note}")
+    } else if let Some(alarm) = status.alarms.iter().find(|it| !it.kind.is_early_warning()) {
+        format!("{name}: {}", alarm.text)
     } else if status.lag > Some(MAX_LAG) {
         format!("{name} is still catching up")
     } else {

@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+mod alarm;
 mod discover;
 mod link;
 pub mod migration;
@@ -14,6 +15,7 @@ mod quorum;
 mod report;
 pub mod versions;
 
+pub use alarm::{Alarm, AlarmKind};
 pub use discover::discover;
 pub use link::Link;
 pub use parse::{Member, locate_members, round_to_tenths, short_version};

@@ -76,17 +76,6 @@ pub fn short_version(text: &str) -> String {
     }
 }
 
-/// Returns the problem that a response to keepright's `quor` command reports: the server does not
-/// count toward a quorum, or its history has diverged.
-///
-/// Such a server may still serve clients, but the ensemble may be unable to replace a failed
-/// leader.
-pub(super) fn parse_problem(quor: &str) -> Option<String> {
-    let is_problem = |line: &&str| line.starts_with("Disk: ") || line.starts_with("Diverged from ");
-    let line = quor.lines().find(is_problem)?;
-    Some(line.replacen('D', "d", 1))
-}
-
 /// Returns the current epoch from a response to `quor`. The last zxid may belong to an older epoch.
 pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
     let epoch = quor.lines().find_map(|line| line.strip_prefix("Epoch: "));
@@ -177,19 +166,8 @@ mod tests {
     }
 
     #[test]
-    fn parses_problems_and_epoch_from_quor() {
-        let quor = |more: &str| {
-            format!("Server: 1\nQuorum: yes\nDigest: 0x1 at 0x1\n{more}Receives from: 2\n")
-        };
-        assert_eq!(parse_problem(&quor("")), None);
-        assert_eq!(parse_epoch(&quor("Epoch: 7, accepted 8\n")), Some(7));
-        let disk = parse_problem(&quor("Disk: was empty: counts in no quorum\n"));
-        assert_eq!(disk.unwrap(), "disk: was empty: counts in no quorum");
-        let diverged = parse_problem(&quor("Diverged from server 2: epoch 6 was started twice\n"));
-        assert_eq!(
-            diverged.unwrap(),
-            "diverged from server 2: epoch 6 was started twice"
-        );
+    fn parses_the_epoch_from_quor() {
+        assert_eq!(parse_epoch("Server: 1\nEpoch: 7, accepted 8\n"), Some(7));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Sends four-letter commands to servers. Every query has a time limit and a size limit.
 
+use super::alarm::Alarm;
 use super::link::Link;
-use super::parse::{Member, parse_epoch, parse_problem, parse_server_id, parse_srvr};
+use super::parse::{Member, parse_epoch, parse_server_id, parse_srvr};
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
 use crate::wire::{send, with_timeout};
@@ -62,7 +63,7 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
             if server.note.is_none() && is_keepright(&server, address, options).await {
                 let quor = four_letter_command(address, "quor", options).await;
                 let quor = quor.unwrap_or_default();
-                server.note = parse_problem(&quor);
+                server.alarms = quor.lines().filter_map(Alarm::parse).collect();
                 let repairs = quor
                     .lines()
                     .find_map(|line| line.strip_prefix("Repaired files: "));

@@ -1,8 +1,10 @@
 //! The status of one server, and the health of an ensemble that follows from it.
 
+use super::alarm::Alarm;
 use super::link::Link;
 use members::Endpoint;
 use serde::{Serialize, Serializer};
+use std::collections::BTreeMap;
 use types::Zxid;
 
 /// The status of one server. A field is `None` if its value is unknown.
@@ -32,7 +34,9 @@ pub struct ServerStatus {
     pub avg_latency_ms: Option<f64>,
     /// The maximum request latency since the server started.
     pub max_latency_ms: Option<u64>,
-    /// A description of the server's problem, or the reason why its status is unknown.
+    /// The alarms that the server reports. ZooKeeper has none.
+    pub alarms: Vec<Alarm>,
+    /// A problem that others observe, such as the reason why the server's status is unknown.
     pub note: Option<String>,
     /// A description of the corrupt files that the server has repaired since it started.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -72,7 +76,7 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// Every server is working, the voters reach each other, and there is at most one leader.
+    /// Every server works without an alarm, the voters reach each other, and at most one leads.
     Healthy,
     /// The ensemble serves clients, but at least one server or link has a problem.
     Degraded,
@@ -240,11 +244,15 @@ impl EnsembleStatus {
         let unhealthy: Vec<&ServerStatus> = servers.iter().filter(is_unhealthy).collect();
         let leaders = with_role(Role::Leader).count();
         let broken = broken_link(&servers);
+        let alarms = servers.iter().flat_map(|server| &server.alarms);
+        let mut kinds = Vec::from_iter(alarms.map(|alarm| alarm.kind));
+        kinds.sort();
+        kinds.dedup();
         let health = if !servers.iter().any(|server| server.role.is_known()) {
             Health::Unknown
         } else if !servers.iter().any(|server| server.role.serves()) {
             Health::Down
-        } else if unhealthy.is_empty() && leaders <= 1 && broken.is_none() {
+        } else if unhealthy.is_empty() && leaders <= 1 && broken.is_none() && kinds.is_empty() {
             Health::Healthy
         } else {
             Health::Degraded
@@ -276,11 +284,38 @@ impl EnsembleStatus {
                 note.unwrap_or(server.role.name())
             );
         }
+        if !kinds.is_empty() {
+            let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
+            summary += &format!("; alarms: {}", names.join(", "));
+        }
         Self {
             health,
             summary,
             servers,
         }
+    }
+
+    /// Returns each distinct alarm with the names of the servers that report it, most urgent first.
+    pub fn alarms(&self) -> impl Iterator<Item = (Alarm, String)> {
+        let mut all = BTreeMap::<Alarm, Vec<String>>::new();
+        for server in &self.servers {
+            for alarm in &server.alarms {
+                let names = all.entry(Alarm::new(alarm.kind, &alarm.text)).or_default();
+                names.push(server.name());
+                names.dedup();
+            }
+        }
+        all.into_iter()
+            .map(|(alarm, names)| (alarm, names.join(", ")))
+    }
+
+    /// Evaluates the health without early warnings, which are no reason to postpone maintenance.
+    pub(super) fn without_early_warnings(&self) -> Self {
+        let mut servers = self.servers.clone();
+        for server in &mut servers {
+            server.alarms.retain(|it| !it.kind.is_early_warning());
+        }
+        Self::new(servers)
     }
 }
 
@@ -372,6 +407,22 @@ mod tests {
             ensemble.summary,
             "server 2 is the leader; the link from server 1 to server 3 is down"
         );
+    }
+
+    #[test]
+    fn an_alarm_degrades_the_ensemble_and_is_listed_once() {
+        use crate::status::AlarmKind::{Counter, Snapshot};
+        for (kind, health) in [(Counter, Health::Healthy), (Snapshot, Health::Degraded)] {
+            let alarm = Alarm::new(kind, "text");
+            let mut servers = vec![server(1, Role::Leader, 7), server(2, Role::Follower, 7)];
+            servers
+                .iter_mut()
+                .for_each(|it| it.alarms.push(alarm.clone()));
+            let ensemble = EnsembleStatus::new(servers);
+            assert_eq!(ensemble.health, Health::Degraded);
+            assert_eq!(ensemble.without_early_warnings().health, health);
+            assert!(ensemble.alarms().eq([(alarm, "server 1, server 2".into())]));
+        }
     }
 
     #[test]

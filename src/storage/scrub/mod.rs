@@ -166,8 +166,7 @@ impl Scrubber {
             Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
         }
         if let Some(Err(znode)) = (self.tree)().map(|tree| verify_tree(&tree, pace)) {
-            let problem = shared.corruption.get_or_init(|| znode.to_string());
-            shared.report().corruption = Some(format!("memory is corrupt: {problem}"));
+            shared.corruption.get_or_init(|| znode.to_string());
         }
         shared.report().passes += u64::from(is_complete);
     }

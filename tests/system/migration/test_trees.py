@@ -105,7 +105,7 @@ def test_different_tree_blocks_the_next_step_but_no_client(keepright, version):
             )
             servers.wait_serving()
             write_everywhere(servers)
-            assert servers.metrics(1)["zk_zookeeper_tree_alarm"] == "1"
+            assert servers.metrics(1)["zk_alarm_zookeeper_tree"] == "1.0"
             assert "(differs at" in str(servers.migration_status()["obstacles"])
             servers.stop(1)
             Path(servers.home(1), "log").unlink()

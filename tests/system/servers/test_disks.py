@@ -98,7 +98,7 @@ def test_a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(disks,
     eventually(lambda: "have diverged" in servers.log(1), "server 1 logs the reason")
     received = lambda: any("have diverged" in servers.log(sid) for sid in (2, 3))
     eventually(received, "the other servers log the rejection too")
-    assert "Diverged from server" in servers.word(1, "quor"), servers.word(1, "quor")
+    assert "Alarm diverged" in servers.word(1, "quor"), servers.word(1, "quor")
     eventually(lambda: None not in (servers.mode(2), servers.mode(3)), "the others serve")
     expected = of(("before", 5), ("together", 9))
     assert [servers.names(sid) for sid in (2, 3)] == [expected] * 2
@@ -148,13 +148,13 @@ def test_a_wiped_voter_counts_toward_a_quorum_only_after_it_has_caught_up(disks)
     servers.start(3)
     time.sleep(5)
     assert (servers.mode(2), servers.mode(3)) == (None, None), "one is empty and one is behind"
-    assert "Disk: " in servers.word(2, "quor"), servers.word(2, "quor")
+    assert "disk_empty" in servers.word(2, "quor"), servers.word(2, "quor")
     servers.start(1)
     servers.wait_serving()
     expected = of(("first", 3), ("second", 5))
     assert [servers.names(sid) for sid in servers.ids] == [expected] * 3
     # The server soon counts toward a quorum even without writes, so another server may stop.
-    eventually(lambda: "Disk: " not in servers.word(2, "quor"), "server 2 counts toward a quorum")
+    eventually(lambda: "disk_empty" not in servers.word(2, "quor"), "server 2 counts toward a quorum")
     servers.kill(3)
     eventually(lambda: servers.leader() and servers.names(2) == expected, "two are a quorum")
     servers.write(2, "third", 2)
