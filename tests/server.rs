@@ -33,6 +33,8 @@ mod http;
 mod identities;
 #[path = "server/kerberos.rs"]
 mod kerberos;
+#[path = "server/many_clients.rs"]
+mod many_clients;
 #[path = "server/migration.rs"]
 mod migration;
 #[path = "server/move_leader.rs"]

@@ -10,6 +10,7 @@ use client::status::{AlarmKind, Link};
 use metrics::{Distribution, Metrics, Value, max_files, open_files};
 use service::quorum::{QuorumStatus, ServerRole};
 use service::stats::Mode;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns all metrics, in a stable order.
 pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
@@ -65,6 +66,14 @@ fn add_requests(out: &mut Metrics, port: &ClientPort) {
     out.gauge("max_client_response_size", max);
     out.counter("large_requests_rejected", stats.too_large);
     out.counter("request_throttle_wait_count", stats.read_pauses);
+    out.counter(
+        "response_packet_get_children_cache_hits",
+        port.lists.hits.load(Relaxed),
+    );
+    out.counter(
+        "response_packet_get_children_cache_misses",
+        port.lists.misses.load(Relaxed),
+    );
     out.counter("stale_requests", scheduler.stale);
     out.counter("stale_requests_dropped", scheduler.dropped);
 }

@@ -3,6 +3,8 @@
 //! The task stops reading while the client leaves its responses unread. A request that cannot be
 //! decoded closes the connection and never reaches the actor.
 //!
+//! A task is as large as its largest state, so the futures of rare work are boxed.
+//!
 //! Spec: `spec/server/server.md`.
 //!
 //! Departs from ZooKeeper: D62 and D95 in `spec/deviations.toml`.
@@ -53,6 +55,8 @@ const MAX_BATCH_REQUESTS: usize = 128;
 /// A connection yields to the others on its thread after it has served this many bytes from the
 /// read view.
 const YIELD_AFTER_BYTES: usize = 16 << 10;
+/// The size up to which a connection copies a cached list on its own thread.
+const MAX_COPY_BYTES: usize = 256 << 10;
 
 /// Serves a connection until it closes. `kind` is the port that accepted it.
 pub(super) async fn serve(
@@ -78,6 +82,20 @@ pub(super) async fn serve(
         let (read, write) = stream.into_split();
         return serve_stream(port, id, from, None, read, write).await;
     };
+    let accepted = Box::pin(accept_tls(port, stream, from, tls)).await;
+    if let Some((stream, auth_ids)) = accepted {
+        let (read, write) = tokio::io::split(stream);
+        serve_stream(port, id, from, Some(auth_ids), read, write).await;
+    }
+}
+
+/// Runs the TLS handshake, and returns the stream with the client's identities. Logs a failure.
+async fn accept_tls(
+    port: &ClientPort,
+    stream: TcpStream,
+    from: SocketAddr,
+    tls: tokio_rustls::TlsAcceptor,
+) -> Option<(Box<RecordPerMessage>, Vec<AuthId>)> {
     port.stats.lock().connects.handshakes_in_progress += 1;
     let handshake = timeout(port.config.sessionless_timeout, tls.accept(stream)).await;
     {
@@ -87,21 +105,26 @@ pub(super) async fn serve(
     }
     let stream = match handshake {
         Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return warn_limited!(port, from, "TLS" => %error, "TLS handshake failed"),
-        Err(_) => return warn_limited!(port, from, "TLS" => "TLS handshake timed out"),
+        Ok(Err(error)) => {
+            warn_limited!(port, from, "TLS" => %error, "TLS handshake failed");
+            return None;
+        }
+        Err(_) => {
+            warn_limited!(port, from, "TLS" => "TLS handshake timed out");
+            return None;
+        }
     };
     let shown = stream.get_ref().1.peer_certificates();
     let auth_ids = match shown.and_then(<[_]>::first).map(tls::subject) {
         Some(Some(subject)) => identities(port, subject),
         Some(None) => {
             port.stats.lock().connects.auth_failures += 1;
-            return warn_limited!(port, from, "certificate" => "closing connection: cannot parse the client certificate");
+            warn_limited!(port, from, "certificate" => "closing connection: cannot parse the client certificate");
+            return None;
         }
         None => Vec::new(),
     };
-    let (read, write) = tokio::io::split(RecordPerMessage::new(stream));
-    // Boxing keeps the large TLS state out of the futures of plaintext connections.
-    Box::pin(serve_stream(port, id, from, Some(auth_ids), read, write)).await;
+    Some((Box::new(RecordPerMessage::new(stream)), auth_ids))
 }
 
 fn count_plaintext(port: &ClientPort, from: SocketAddr) {
@@ -144,7 +167,11 @@ async fn serve_stream(
                 Ok(Err(_)) | Err(_) => return,
             }
         }
-        return respond_and_close(&mut write, &four_letter::run(port, id, word).await).await;
+        return respond_and_close(
+            &mut write,
+            &Box::pin(four_letter::run(port, id, word)).await,
+        )
+        .await;
     } else if let Some(wrong) = WrongProtocol::of(first, secure_port) {
         warn_limited!(port, from, wrong.kind => problem = %wrong.problem, "closing connection: not a ZooKeeper client");
         return respond_and_close(&mut write, &wrong.response).await;
@@ -284,7 +311,7 @@ impl Connection<'_> {
                 let reservation = self.port.reserve_memory(length).await;
                 let message = self
                     .with_stall_timeout(frames.take(length), "timed out reading a large request");
-                (message.await?, Some(reservation))
+                (Box::pin(message).await?, Some(reservation))
             } else {
                 (frames.take(length).await?, None)
             };
@@ -367,7 +394,7 @@ impl Connection<'_> {
             Ok(length) if length <= limit => Ok(length),
             Ok(length) => {
                 self.port.stats.lock().too_large += 1;
-                Err(too_large(frames, length, limit).await)
+                Err(Box::pin(too_large(frames, length, limit)).await)
             }
             Err(_) => Err(invalid(format!("invalid message length {length}"))),
         }
@@ -389,7 +416,7 @@ impl Connection<'_> {
                     let size = read.size().min(MAX_TOTAL_UNREAD_BYTES) as u32;
                     // The semaphore is never closed.
                     _reservation = self.port.deferred_memory.acquire_many(size).await;
-                    bytes = self.build_deferred(read).await?;
+                    bytes = Box::pin(self.build_deferred(read)).await?;
                 }
                 WriterAction::Close => return writer.shutdown().await,
                 WriterAction::Wait => {
@@ -414,16 +441,23 @@ impl Connection<'_> {
         }
     }
 
-    /// Builds a deferred response, such as a long list of children, on a blocking thread.
+    /// Builds a deferred response, such as a long list of children. Unless a short copy from the
+    /// cache is enough, this happens on a blocking thread.
     async fn build_deferred(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
         let session = read.session;
         let expected = read.size();
         let port = self.port;
         let handle = self.handle;
-        // The semaphore is never closed.
-        let _permit = port.long_reads.acquire().await;
-        let lists = Arc::clone(&port.lists);
-        let (message, reply) = spawn_blocking(move || lists.response(&read)).await?;
+        let mut message = Vec::new();
+        let (message, reply) = match port.lists.append(&read, MAX_COPY_BYTES, &mut message) {
+            Some(reply) => (message, reply),
+            None => {
+                // The semaphore is never closed.
+                let _permit = port.long_reads.acquire().await;
+                let lists = Arc::clone(&port.lists);
+                spawn_blocking(move || lists.response(&read)).await?
+            }
+        };
         {
             let mut server = port.stats.lock();
             let mut stats = handle.stats.lock();

@@ -13,6 +13,7 @@
 
 use super::handle::{Handle, Outgoing};
 use super::operation::Operation;
+use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{ClientPort, ConnectionId};
 use service::requests::view::{self, View};
 use service::{ClientInput, ClientOutput};
@@ -108,7 +109,11 @@ impl ClientPort {
                     inputs.get(messages.outputs.len())
                 && let Some(message) = session_view.respond(*xid, request)
             {
-                messages.push(message);
+                if !matches!(message, ClientOutput::LongRead(_)) {
+                    messages.push(message);
+                } else if self.push_short_list(&mut messages, &message).is_none() {
+                    break;
+                }
             }
             inputs.drain(..messages.outputs.len());
             let mut stats = self.stats.lock();
@@ -177,11 +182,30 @@ impl ClientPort {
     /// Buffers output for a connection until the iteration ends. If the buffer grows too large,
     /// sends it at once and withdraws the view for the rest of the iteration.
     pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
-        buffer.size += size_of_val(&output) + buffer.messages.push(output);
+        let list = self.push_short_list(&mut buffer.messages, &output);
+        buffer.size += size_of_val(&output) + list.unwrap_or_else(|| buffer.messages.push(output));
         buffer.recipients.push(to);
         if buffer.size > MAX_BUFFERED_BYTES {
             self.end_iteration(buffer, || None);
         }
+    }
+
+    /// If `output` is a list that is too short to be deferred, appends it as an ordinary reply and
+    /// returns its size in bytes.
+    fn push_short_list(&self, messages: &mut Outgoing, output: &ClientOutput) -> Option<usize> {
+        let ClientOutput::LongRead(read) = output else {
+            return None;
+        };
+        let start = messages.bytes.len();
+        let reply = self
+            .lists
+            .append(read, LARGE_RESPONSE_BYTES, &mut messages.bytes)?;
+        let session = read.session;
+        let end = messages.bytes.len();
+        messages
+            .outputs
+            .push((ClientOutput::Reply { session, reply }, start..end));
+        Some(end - start)
     }
 
     /// Sends the buffered output and publishes the matching read view, as one atomic step.

@@ -1,12 +1,14 @@
 //! Splits a byte stream into messages that each start with a four-byte length.
 //!
 //! The buffer grows with the bytes received and not with the announced length, so a client cannot
-//! reserve memory cheaply.
+//! reserve memory cheaply. An idle connection has no buffer.
 //!
 //! Spec: `spec/server/server.md`.
 
 use bytes::{Buf, BytesMut};
+use std::future::poll_fn;
 use std::io;
+use std::pin::pin;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The read size of a mostly idle connection.
@@ -84,10 +86,17 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     /// many requests.
     async fn fill(&mut self) -> io::Result<()> {
         let wanted = (2 * self.last).clamp(MIN_READ_BYTES, MAX_READ_BYTES);
-        if self.buffer.capacity() - self.buffer.len() < wanted / 2 {
-            self.buffer.reserve(self.buffer.len().max(wanted));
-        }
-        self.last = self.reader.read_buf(&mut self.buffer).await?;
+        let read = poll_fn(|context| {
+            if self.buffer.capacity() - self.buffer.len() < wanted / 2 {
+                self.buffer.reserve(self.buffer.len().max(wanted));
+            }
+            let read = pin!(self.reader.read_buf(&mut self.buffer)).poll(context);
+            if read.is_pending() && self.buffer.is_empty() {
+                self.buffer = BytesMut::new();
+            }
+            read
+        });
+        self.last = read.await?;
         match self.last {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
             _ => Ok(()),

@@ -1,45 +1,80 @@
-//! A cache of recently encoded long child lists.
+//! A cache of recently encoded child lists.
 //!
 //! When a list changes, all clients that watch it request it again. A cache hit produces exactly
 //! the bytes that encoding the list again would produce.
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::stats::LENGTH_PREFIX_BYTES;
+use bytes::Bytes;
+use foldhash::HashMap;
 use jute::{Reply, Response};
 use parking_lot::Mutex;
 use service::LongRead;
 use service::requests::long_read::ListVersion;
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The maximum number of cached lists.
-const MAX_ENTRIES: usize = 16;
-/// The maximum total size of the cached lists.
+const MAX_ENTRIES: usize = 1024;
+/// The maximum total size of the cached lists and their paths. A larger list is cached alone.
 const MAX_BYTES: usize = 16 << 20;
 
-/// Encoded responses, oldest first. Only the threads that build deferred responses use them.
+/// Encoded responses, which all threads share.
 #[derive(Default)]
-pub(super) struct ListCache(Mutex<VecDeque<(ListVersion, Vec<u8>)>>);
+pub(super) struct ListCache {
+    entries: Mutex<Entries>,
+    /// The number of responses that were copied from the cache.
+    pub(super) hits: AtomicU64,
+    /// The number of responses that were encoded from the tree.
+    pub(super) misses: AtomicU64,
+}
+
+#[derive(Default)]
+struct Entries {
+    messages: HashMap<ListVersion, Bytes>,
+    /// The key and the size in bytes of each entry, oldest first.
+    order: VecDeque<(ListVersion, usize)>,
+    bytes: usize,
+}
 
 impl ListCache {
+    /// Appends the response to `read` if that is cheap: the list is short, or it is cached and has
+    /// at most `max_bytes`. Returns the reply without its payload.
+    pub(super) fn append(
+        &self,
+        read: &LongRead,
+        max_bytes: usize,
+        out: &mut Vec<u8>,
+    ) -> Option<Reply> {
+        let version = read.version()?;
+        let cached = self.entries.lock().messages.get(&version).cloned();
+        let reply = without_payload(read);
+        match cached {
+            Some(message) if message.len() <= max_bytes => {
+                self.hits.fetch_add(1, Relaxed);
+                let start = out.len();
+                jute::append_reply(out, &reply);
+                out[start..][..LENGTH_PREFIX_BYTES]
+                    .copy_from_slice(&message[..LENGTH_PREFIX_BYTES]);
+                out.extend_from_slice(&message[out.len() - start..]);
+            }
+            None if read.names_fit(LARGE_RESPONSE_BYTES) => out.extend(self.encode(read, version)?),
+            Some(_) | None => return None,
+        }
+        Some(reply)
+    }
+
     /// Returns the encoded response to `read`, and the reply without its payload. The payload is
     /// dropped on this thread, because freeing thousands of names is slow too.
     pub(super) fn response(&self, read: &LongRead) -> (Vec<u8>, Reply) {
-        let xid = read.xid;
-        let zxid = read.zxid;
-        let version = read.version();
-        let result = Ok(Response::Empty);
-        let bare = Reply { xid, zxid, result };
-        if let Some(mut message) = version.as_ref().and_then(|version| self.find(version)) {
-            let header = jute::encode_reply(&bare);
-            message[LENGTH_PREFIX_BYTES..header.len()]
-                .copy_from_slice(&header[LENGTH_PREFIX_BYTES..]);
-            return (message, bare);
+        let mut message = Vec::new();
+        if let Some(reply) = self.append(read, usize::MAX, &mut message) {
+            return (message, reply);
         }
-        if let Some((version, message)) = version.zip(read.encode_children()) {
-            if message.len() <= MAX_BYTES {
-                self.insert(version, message.clone());
-            }
+        let bare = without_payload(read);
+        if let Some(message) = read.version().and_then(|it| self.encode(read, it)) {
             return (message, bare);
         }
         let reply = read.respond();
@@ -48,18 +83,38 @@ impl ListCache {
         (message, Reply { result, ..bare })
     }
 
-    fn find(&self, version: &ListVersion) -> Option<Vec<u8>> {
-        let entries = self.0.lock();
-        let (_, message) = entries.iter().find(|(cached, _)| cached == version)?;
-        Some(message.clone())
+    fn encode(&self, read: &LongRead, version: ListVersion) -> Option<Vec<u8>> {
+        let message = read.encode_children()?;
+        self.misses.fetch_add(1, Relaxed);
+        let copy = Bytes::copy_from_slice(&message);
+        self.entries.lock().insert(version, copy);
+        Some(message)
     }
+}
 
-    fn insert(&self, version: ListVersion, message: Vec<u8>) {
-        let mut entries = self.0.lock();
-        entries.push_back((version, message));
-        let size = |(_, message): &(_, Vec<u8>)| message.len();
-        while entries.len() > MAX_ENTRIES || entries.iter().map(size).sum::<usize>() > MAX_BYTES {
-            entries.pop_front();
+impl Entries {
+    fn insert(&mut self, version: ListVersion, message: Bytes) {
+        // Another thread may have encoded the same list.
+        if self.messages.contains_key(&version) {
+            return;
         }
+        let size = 2 * version.path.len() + message.len();
+        self.bytes += size;
+        while (self.order.len() >= MAX_ENTRIES || self.bytes > MAX_BYTES)
+            && let Some((oldest, size)) = self.order.pop_front()
+        {
+            self.messages.remove(&oldest);
+            self.bytes -= size;
+        }
+        self.order.push_back((version.clone(), size));
+        self.messages.insert(version, message);
+    }
+}
+
+fn without_payload(read: &LongRead) -> Reply {
+    Reply {
+        xid: read.xid,
+        zxid: read.zxid,
+        result: Ok(Response::Empty),
     }
 }

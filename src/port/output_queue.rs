@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-/// The buffer capacity that a connection keeps between writes. Larger buffers are freed.
+/// The buffer capacity that a busy connection keeps between writes. An idle one keeps none.
 const RETAINED_BYTES: usize = 16 << 10;
 
 /// Encoded messages, interleaved with deferred responses of type `L`.
@@ -50,7 +50,11 @@ impl<L> OutputQueue<L> {
         if !bytes.is_empty() {
             return None;
         }
-        let (response, after) = self.later.pop_front()?;
+        let Some((response, after)) = self.later.pop_front() else {
+            *self = Self::default();
+            *bytes = Vec::new();
+            return None;
+        };
         self.ready = after;
         Some(response)
     }
@@ -107,7 +111,7 @@ mod tests {
         queue.take(&mut bytes);
         assert_eq!(bytes.len(), 9 * RETAINED_BYTES);
         queue.take(&mut bytes);
-        assert!(queue.ready.capacity().max(bytes.capacity()) <= RETAINED_BYTES);
+        assert_eq!((queue.ready.capacity(), bytes.capacity()), (0, 0));
     }
 
     #[test]

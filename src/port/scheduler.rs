@@ -57,8 +57,9 @@ pub struct Scheduler {
     queues: HashMap<ConnectionId, Queue>,
     /// The connections that have a request to schedule, ordered by virtual time.
     ready: BTreeSet<(Duration, ConnectionId)>,
-    /// The connections whose large response waits for the total unread output to shrink.
-    blocked: Vec<ConnectionId>,
+    /// The connections whose large response waits for the total unread output to shrink, in
+    /// the same order. They are taken one at a time, so free memory wakes only those that it serves.
+    blocked: BTreeSet<(Duration, ConnectionId)>,
     /// The virtual time of the request that was scheduled last. A connection that becomes active
     /// starts no earlier than this.
     now: Duration,
@@ -137,16 +138,17 @@ impl Scheduler {
         self.unread_bytes -= queue.unread_bytes;
         queue.is_closed = true;
         self.ready.remove(&(queue.virtual_time, id));
+        self.blocked.remove(&(queue.virtual_time, id));
         queue.virtual_time = queue.virtual_time.max(self.now) + CLEANUP_DELAY;
         queue.inputs.push_back(ClientInput::Disconnected);
         self.make_ready(id);
-        self.unblock();
     }
 
     fn make_ready(&mut self, id: ConnectionId) {
         if let Some(queue) = self.queues.get(&id)
             && !queue.inputs.is_empty()
         {
+            self.blocked.remove(&(queue.virtual_time, id));
             self.ready.insert((queue.virtual_time, id));
         }
     }
@@ -154,7 +156,22 @@ impl Scheduler {
     /// Returns whether [`Self::next`] may return an input.
     pub fn is_ready(&self) -> bool {
         let may_go = self.max_in_flight == 0 || self.in_flight < self.max_in_flight;
-        may_go && !self.ready.is_empty()
+        may_go && (!self.ready.is_empty() || self.first_unblocked().is_some())
+    }
+
+    /// Returns the first blocked connection if there is memory for its response.
+    fn first_unblocked(&self) -> Option<&(Duration, ConnectionId)> {
+        self.blocked.first().filter(|_| !self.is_full())
+    }
+
+    /// Removes the connection with the least virtual time among those that may proceed.
+    fn pop_first(&mut self) -> Option<(Duration, ConnectionId)> {
+        match self.first_unblocked() {
+            Some(first) if self.ready.first().is_none_or(|it| first < it) => {
+                self.blocked.pop_first()
+            }
+            _ => self.ready.pop_first(),
+        }
     }
 
     /// Returns the next input. `size` estimates the size of an input's response in bytes. The
@@ -164,7 +181,7 @@ impl Scheduler {
         size: impl Fn(&ClientInput) -> usize,
     ) -> Option<(ConnectionId, ClientInput)> {
         while self.is_ready()
-            && let Some((virtual_time, id)) = self.ready.pop_first()
+            && let Some((virtual_time, id)) = self.pop_first()
         {
             let Some(queue) = self.queues.get_mut(&id) else {
                 continue;
@@ -178,7 +195,7 @@ impl Scheduler {
                 continue; // `on_written` reschedules the connection.
             }
             if is_large && !queue.is_closed && self.unread_bytes >= MAX_TOTAL_UNREAD_BYTES {
-                self.blocked.push(id);
+                self.blocked.insert((virtual_time, id));
                 continue;
             }
             let Some(input) = queue.inputs.pop_front() else {
@@ -249,6 +266,10 @@ impl Scheduler {
     pub fn on_served(&mut self, id: ConnectionId, took: Duration) {
         if let Some(queue) = self.queues.get_mut(&id) {
             queue.virtual_time += took;
+            if queue.inputs.is_empty() {
+                // An idle connection keeps no buffer.
+                queue.inputs = VecDeque::new();
+            }
             self.make_ready(id);
         }
     }
@@ -273,15 +294,6 @@ impl Scheduler {
             queue.unread_bytes -= bytes;
             self.unread_bytes -= bytes;
             self.make_ready(id);
-            self.unblock();
-        }
-    }
-
-    fn unblock(&mut self) {
-        if self.unread_bytes < MAX_TOTAL_UNREAD_BYTES {
-            for id in std::mem::take(&mut self.blocked) {
-                self.make_ready(id);
-            }
         }
     }
 
@@ -492,6 +504,26 @@ mod tests {
             ),
             (0, 0, 0)
         );
+    }
+
+    #[test]
+    fn free_memory_wakes_only_the_clients_that_it_can_serve() {
+        const CLIENTS: u64 = 500;
+        let mut scheduler = Scheduler::new(0, 0);
+        (0..CLIENTS).for_each(|n| scheduler.push(connection(n), request(MAX_TOTAL_UNREAD_BYTES)));
+        let examined = std::cell::Cell::new(0);
+        let counted = |input: &ClientInput| {
+            examined.set(examined.get() + 1);
+            size(input)
+        };
+        for id in (0..CLIENTS).map(connection) {
+            assert_eq!(scheduler.next(counted).unwrap().0, id);
+            scheduler.on_served(id, MILLISECOND);
+            scheduler.on_output(id, 1, MAX_TOTAL_UNREAD_BYTES);
+            assert!(scheduler.next(counted).is_none() && !scheduler.is_ready());
+            scheduler.on_written(id, MAX_TOTAL_UNREAD_BYTES);
+        }
+        assert!(examined.get() < 2 * CLIENTS, "{examined:?}");
     }
 
     #[test]

@@ -19,7 +19,7 @@ fn expect(server: &mut Server, page: u16, kind: &str, is_raised: bool) {
     let address = format!("127.0.0.1:{}", server.port);
     let run = |tool| {
         Command::new(PROGRAM)
-            .args([tool, &address])
+            .args([tool, address.as_str()])
             .output()
             .unwrap()
     };

@@ -270,7 +270,7 @@ impl Service {
             _ => return false,
         };
         let closed = connection.pending.len() == 1 && connection.is_closing();
-        connection.pending.pop_front();
+        connection.pop_pending();
         let has_reads = connection.starts_with_read();
         let session = connection.session;
         let xid = cxid;

@@ -122,6 +122,16 @@ impl Connection {
         self.pending.push_back(Pending { xid, auth, request });
     }
 
+    /// Removes the oldest request.
+    pub fn pop_pending(&mut self) -> Option<Pending> {
+        let oldest = self.pending.pop_front();
+        if self.pending.is_empty() {
+            // An emptied vector keeps the memory for 64 requests or more.
+            self.pending = Vector::new();
+        }
+        oldest
+    }
+
     /// Adds the context of this connection, whose actor id is `id`, to a write.
     pub fn submission(&self, id: Id, is_local: bool, cxid: i32, write: Write) -> Arc<Submission> {
         Arc::new(Submission {
@@ -156,7 +166,7 @@ impl Connection {
             Waiting::ForRound(round, _) if round > last_round => return None,
             Waiting::ForEarlierRequests(_) | Waiting::ForRound(..) => {}
         }
-        let Pending { xid, auth, request } = self.pending.pop_front()?;
+        let Pending { xid, auth, request } = self.pop_pending()?;
         match request {
             Waiting::ForEarlierRequests(read) | Waiting::ForRound(_, read) => {
                 Some((xid, auth, read))

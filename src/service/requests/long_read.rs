@@ -3,7 +3,8 @@
 //!
 //! Cloning the tree is O(1), and the clone is immutable. Another thread can therefore build the
 //! response while the event loop serves other clients. The response is the same as if it had been
-//! built immediately.
+//! built immediately. Shorter listings take the same path, so that the server can encode them once
+//! for all clients.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -17,7 +18,9 @@ use stateright::actor::Id;
 use types::Zxid;
 use znode::{Identities, Node, SessionId, Stat, Tree};
 
-/// A listing is a long read if its estimated size exceeds this.
+/// A getChildren is a long read if its estimated size exceeds this, which is 16 names.
+const SHARED_LISTING_BYTES: usize = 512;
+/// Any other listing is a long read if its estimated size exceeds this.
 const LONG_LISTING_BYTES: usize = 64 << 10;
 /// A multiRead is a long read if its estimated size exceeds this.
 const LONG_MULTI_BYTES: usize = 256 << 10;
@@ -40,9 +43,10 @@ pub struct LongRead {
 }
 
 /// A cache key for listings. Two listings with equal keys have identical responses.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ListVersion {
-    path: String,
+    /// The path of the listed znode.
+    pub path: String,
     stat: Stat,
     with_stat: bool,
 }
@@ -78,7 +82,7 @@ impl Query {
                 path, with_stat, ..
             } => {
                 let with_stat = *with_stat;
-                let is_long = response::list_size(tree, path) > LONG_LISTING_BYTES;
+                let is_long = response::list_size(tree, path) > SHARED_LISTING_BYTES;
                 is_long.then_some((Self::Names { with_stat }, path))
             }
             Request::GetAllChildrenNumber { path } => {
@@ -142,7 +146,7 @@ impl LongRead {
         }
     }
 
-    /// Builds the response. This takes between one and several hundred milliseconds.
+    /// Builds the response. This takes up to several hundred milliseconds.
     pub fn respond(&self) -> Reply {
         let tree = &self.tree;
         let auth = &self.auth;
@@ -190,6 +194,13 @@ impl LongRead {
         let names = visible::names(&self.tree, &self.path);
         let header = (self.xid, self.zxid);
         Some(jute::encode_children(header, names, stat, self.size()))
+    }
+
+    /// Returns whether the encoded names of the children take at most `bytes`, both by the estimate
+    /// and in fact.
+    pub fn names_fit(&self, bytes: usize) -> bool {
+        let sizes = self.tree.names(&self.path).map(|name| 4 + name.len());
+        self.size() <= bytes && sizes.sum::<usize>() <= bytes
     }
 
     /// Returns the listed znode and whether its stat is requested, if the client may read it.
@@ -310,7 +321,7 @@ mod tests {
         let names = Query::Names { with_stat };
         let others = tree(0).znode_count();
         for (read, most, query, size) in [
-            (list, 2048, names, 2049 * 32),
+            (list, 16, names, 17 * 32),
             (count, LONG_COUNT_ZNODES - others, Query::Count, 0),
             (
                 keeper(of_one_kind),

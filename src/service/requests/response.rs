@@ -144,6 +144,12 @@ impl Reader<'_> {
         reads.iter().map(&mut respond).collect()
     }
 
+    /// Returns whether `request` reads one of Keeper's generated znodes instead of the tree.
+    pub(crate) fn is_generated(&self, request: &Request) -> bool {
+        self.features
+            .is_some_and(|it| it.respond(request).is_some())
+    }
+
     /// Sets the watch of a getChildren request. A long read calls this before another thread builds
     /// its response.
     pub fn watch_children(&mut self, request: &Request) {

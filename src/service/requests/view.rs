@@ -13,6 +13,7 @@ pub use crate::config::MAX_RESPONSE_BYTES;
 use crate::requests::classify::{Disposition, Read};
 use crate::requests::connection::Connection;
 use crate::requests::keeper::features::Features;
+use crate::requests::long_read::{LongRead, Query};
 use crate::requests::response::Reader;
 use crate::sessions::local::LocalSessions;
 use crate::watches::Watches;
@@ -121,6 +122,12 @@ impl SessionView<'_> {
             events: Vec::new(),
         };
         let zxid = view.applied;
+        if let Some(query) = Query::of(&read, &view.tree)
+            && !reader.is_generated(&read)
+        {
+            let read = LongRead::new((session, xid, zxid), &view.tree, reader.auth, query);
+            return Some(ClientOutput::LongRead(Box::new(read)));
+        }
         let result = reader.read(&read);
         let reply = Reply { xid, zxid, result };
         Some(ClientOutput::Reply { session, reply })

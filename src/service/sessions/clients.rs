@@ -373,7 +373,9 @@ impl Service {
         };
         let result = match read {
             Read::Request(request) => {
-                if let Some(query) = Query::of(&request, &self.tree) {
+                if let Some(query) = Query::of(&request, &self.tree)
+                    && !reader.is_generated(&request)
+                {
                     reader.watch_children(&request);
                     return env.send_to_client(id, deferred(query));
                 }
