@@ -81,6 +81,8 @@ pub enum Mutant {
     SessionIdLooksLikeTtl,
     /// The leader lets a connection reattach although it has missed transactions of its session.
     ReattachUnchecked,
+    /// A write is applied although an earlier sync of its client waits for a later slice.
+    WriteOvertakesSlice,
 
     /// The production code, without any change. Only the mutants above this one use hooks.
     Unmodified,
@@ -260,6 +262,7 @@ impl Hooks for Mutant {
             | (Self::StaleConnectionAccepted, Condition::ConnectionOwnsSession)
             | (Self::LocalOwnsEphemerals, Condition::MayOwnEphemerals)
             | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
+            | (Self::WriteOvertakesSlice, Condition::SyncsAreServed)
             | (Self::ReattachUnchecked, Condition::SessionIsUnchanged) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)

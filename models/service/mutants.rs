@@ -111,6 +111,8 @@ pub static ALL: &[Case<Mutant, Bounds>] = &[
         .violates("handshakes_checked", on_oracle("handshakes", &[]).on(2)),
     Named("upgrade_loses_timeout", UpgradeLosesTimeout)
         .violates("handshakes_checked", on_oracle("renewals", &[]).on(2)),
+    Named("write_overtakes_slice", WriteOvertakesSlice)
+        .violates("connection_stays_open", on_oracle("slices", &[]).on(1)),
     Named("saves_reported_early", SavesReportedEarly)
         .violates("zab_invariants_hold", on_zab("recovery", &[])),
     Named("ack_covers_all", AckCoversAll).violates("refinement", on_zab("first_start", &[])),

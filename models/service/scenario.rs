@@ -299,6 +299,7 @@ impl Settings {
         match feature {
             None => {}
             Some(Feature::HeldConnections) => config.hold_connections = true,
+            Some(Feature::Slices) => (config.job_budget, config.hold_connections) = (1, true),
             Some(Feature::Ttl) => config.extended_types = true,
             Some(Feature::Quotas) => config.enforce_quota = true,
             Some(Feature::QuorumReads) => config.reads_through_quorum = true,

@@ -186,6 +186,7 @@ impl Setup {
         vary(rng, &mut service.max_queued_response_bytes, &[100]);
         vary(rng, &mut service.forwarding.window_writes, &[1, 2]);
         vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
+        vary(rng, &mut service.job_budget, &[1, 1, 10]);
         Replica::new(bug.protocol.actor(zab), service)
     }
 }

@@ -43,15 +43,15 @@ pub fn check_commands(t: &Transition<'_>, step: &ReplicaStep<'_>) -> Verdict {
     Ok(())
 }
 
-/// Checks that the service has applied exactly the transactions that Zab may deliver, and that its
-/// proposals carry the time and a digest.
+/// Checks that the service has applied exactly the transactions that Zab may deliver, unless a job
+/// is paused. Also checks that its proposals carry the time and a digest.
 pub fn check_applied(t: &Transition<'_>, step: &ReplicaStep<'_>) -> Verdict {
     let id = t.id;
     let applied = t.after.applied();
     let deliverable = step.actor.replica.zab().deliverable(step.after.zab());
     ensure!(
         "tree_matches_reference",
-        applied == deliverable,
+        applied == deliverable || applied < deliverable && !step.after.paused().is_empty(),
         "server {id} has applied {applied}, but Zab has delivered {deliverable}"
     );
     for entry in t.proposed.iter().filter(|entry| entry.txn.cxid > 0) {

@@ -86,6 +86,10 @@ impl Lag {
             "it does not count toward a quorum".to_owned()
         } else if t.after.mismatch().is_some() {
             "its tree has diverged".to_owned()
+        } else if (!t.before.is_serving() || t.changes_period())
+            && t.after.applied() < step.actor.replica.zab().deliverable(zab)
+        {
+            "it has not applied the transactions from before this serving period".to_owned()
         } else if zab.is_leading() {
             return None;
         } else if self.joining != Joining::Done {

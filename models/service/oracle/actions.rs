@@ -93,6 +93,9 @@ impl Model {
         if world.service(server).is_some_and(awaits_index) {
             all.push(Action::Confirm(server));
         }
+        if state.timers.jobs {
+            all.push(Action::Local(server, Input::Timeout(Timer::Jobs), None));
+        }
         if self.may_follow(world, server) {
             all.push(Action::Follow(server));
         }

@@ -74,6 +74,8 @@ pub const RECORDED: &[Bounds] = &[
     bounds("holds", &[Expiration, Snapshot, Snapshot]).on(2),
     bounds("detours", &[Snapshot]).on(2),
     bounds("detours", &[Election]).on(2),
+    bounds("slices", &[Election]).on(1),
+    bounds("slices", &[Snapshot]).on(2),
 ];
 
 /// All scenarios.
@@ -351,5 +353,11 @@ pub static ALL: &[Scenario] = &[
         "two held connections of one server, with requests before and after the hold",
         2,
         families::detours,
+    ),
+    EMPTY.family(
+        "slices",
+        "watches, syncs and writes of two clients, while jobs pause after each item",
+        2,
+        families::slices,
     ),
 ];

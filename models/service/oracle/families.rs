@@ -616,6 +616,24 @@ pub fn detours() -> Vec<Scenario> {
     })
 }
 
+/// Tests that any input can occur between two items of a job. Both clients use the same server.
+pub fn slices() -> Vec<Scenario> {
+    let set = Set("/a", -1);
+    let watch = Get("/a", true);
+    let pairs: [[&[Op]; 2]; 3] = [
+        [&[watch, set], &[watch, Get("/a", false)]],
+        [&[Sync("/a"), Sync("/a")], &[Sync("/a"), set]],
+        [
+            &[Create("/a/n", EPHEMERAL), Close],
+            &[Watch("/a", Recursive), Children("/a", false)],
+        ],
+    ];
+    product!(pair in pairs => {
+        let scripts = pair.map(|ops| sending(without_reconnect(2, 2), ops));
+        Scenario { feature: Some(Feature::Slices), ..of(scripts) }
+    })
+}
+
 fn held(scenario: Scenario) -> Scenario {
     Scenario {
         feature: Some(Feature::HeldConnections),

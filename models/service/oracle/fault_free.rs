@@ -24,6 +24,8 @@ const FIRST_LEADER: ServerId = ServerId(1);
 
 /// The maximum number of steps that open one initial session. A bug could make them endless.
 const MAX_OPENING_STEPS: usize = 64;
+/// The maximum number of consecutive slices of one server, for the same reason.
+const MAX_SLICES: usize = 64;
 
 impl Model {
     /// Builds the initial state. Server 1 leads, the scenario's znodes exist, and each client that
@@ -123,11 +125,22 @@ impl Model {
             };
             self.input(&mut world, id, Input::Starts(0));
             self.input(&mut world, id, input);
+            self.finish_jobs(&mut world, id);
         }
         world
     }
 
-    /// Takes the first enabled step that delivers a message or commits a transaction, if any.
+    /// Runs the paused jobs of a server until they are complete.
+    fn finish_jobs(&self, world: &mut World, server: ServerId) {
+        for _ in 0..MAX_SLICES {
+            if !world.server(server).timers.jobs {
+                return;
+            }
+            self.input(world, server, Input::Timeout(Timer::Jobs));
+        }
+    }
+
+    /// Takes the first enabled step that delivers a message, commits or continues a job, if any.
     fn quiet_step(&self, world: &World) -> Option<World> {
         use Action::{Commit, Deliver, LearnCommit, Receive};
         let mut all = Vec::new();
@@ -135,7 +148,11 @@ impl Model {
         all.retain(|action| {
             matches!(
                 action,
-                Deliver(_) | Commit(_) | LearnCommit { .. } | Receive { .. }
+                Deliver(_)
+                    | Commit(_)
+                    | LearnCommit { .. }
+                    | Receive { .. }
+                    | Action::Local(_, Input::Timeout(Timer::Jobs), _)
             )
         });
         all.into_iter()
@@ -175,6 +192,7 @@ impl Model {
             if self.may_follow(state, server) {
                 self.input(state, server, Input::Follows(state.log));
             }
+            self.finish_jobs(state, server);
             if state.server(server).timers.retransmit {
                 self.input(state, server, Input::Timeout(Timer::Retransmit));
             }

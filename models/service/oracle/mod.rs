@@ -19,6 +19,7 @@ mod timeouts;
 pub use families::LONG_LISTING;
 
 use crate::log::Log;
+use service::jobs::Paused;
 use service::reconfig::EnsembleStatus;
 use service::replication::Replication;
 use service::{Service, ZooKeeper};
@@ -42,6 +43,8 @@ pub(crate) struct Node {
     pub copy: Copy,
     /// The service, or `None` while the server is down.
     pub service: Option<Service>,
+    /// The jobs that wait for their timer.
+    pub paused: Paused,
 }
 
 /// The role that a server assumes it has. It can be out of date.

@@ -45,7 +45,10 @@ impl Run<'_> {
     pub fn on_oracle(&mut self, before: &Server, node: &mut Node, input: Input) {
         let mut config = self.model.config(before);
         config.incarnation = self.model.incarnation(self.starts);
-        let mut env = Env::new(&config);
+        if matches!(input, Input::Timeout(Timer::Jobs) | Input::Crashes) {
+            node.paused = Default::default();
+        }
+        let mut env = Env::with_paused(&config, node.paused);
         let original = input.to_runtime();
         let mut received = original.clone();
         if let (Some(received), Some(service)) = (&mut received, &node.service) {
@@ -58,6 +61,8 @@ impl Run<'_> {
             received,
             before.settings.zab_proposes,
         );
+        node.paused = env.budget.paused();
+        self.timers.jobs = !node.paused.is_empty();
         let Some(after) = &node.service else { return };
         let outputs = env.out.into_iter().filter_map(|effect| match effect {
             Effect::ToClient(id, output) => Some(Output::Client(id, output)),
@@ -120,7 +125,7 @@ fn take(
         }
         _ => {}
     }
-    let Node { copy, service } = node;
+    let Node { copy, service, .. } = node;
     let Some(service) = service else { return };
     match input {
         Input::Crashes | Input::Starts(_) => {}
@@ -131,6 +136,7 @@ fn take(
             Some(service::Input::Peer(from, message)) => service.on_peer(env, from, message),
             Some(service::Input::Timeout(Timer::Session)) => service.on_session_timeout(env),
             Some(service::Input::Timeout(Timer::Retransmit)) => service.on_retransmit_timeout(env),
+            Some(service::Input::Timeout(Timer::Jobs)) => {}
             _ => unreachable!("only Zab has other inputs"),
         },
         Input::Committed(entry) => {
@@ -237,7 +243,7 @@ fn time(now_ms: u32) -> Time {
 /// Lets the service and the oracle exchange commits and proposals until neither has work left.
 fn rest(node: &mut Node, env: &mut Env) {
     let me = env.config.sid;
-    let Node { copy, service } = node;
+    let Node { copy, service, .. } = node;
     if let Some(service) = service {
         // Servers in the model never take their own snapshots, so the counter is not kept.
         settle(service, env, &mut Oracle { me, copy }, &mut 0);

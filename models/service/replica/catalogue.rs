@@ -38,6 +38,7 @@ pub const RECORDED: &[Bounds] = &[
     bounds("skipped", &[Partition, Timeout]),
     bounds("waiting", &[Crash, Timeout, Reconnect, Tick, Tick]),
     bounds("two_holds", &[Timeout, Timeout]).with(Tick, 3),
+    bounds("backlog", &[Timeout]),
     bounds("closing", &[Timeout, Reconnect]),
     bounds("lease", &[Partition, Partition, Timeout]),
     bounds("leader_lease", &[Partition, Timeout, Timeout]),
@@ -153,6 +154,16 @@ pub static ALL: &[Scenario] = &[
         ],
         suspects: Suspects::Any,
         ticking: &[1],
+        ..PAIR
+    },
+    Scenario {
+        name: "backlog",
+        about: "jobs pause after each item, so that committed transactions wait to be applied",
+        feature: Some(Feature::Slices),
+        clients: &[without_reconnect(1, 3).sends(&[WATCH, WRITE, WRITE, READ])],
+        unreliable: COMMITS,
+        only_at: Some(1),
+        suspects: Suspects::Any,
         ..PAIR
     },
     Scenario {

@@ -61,4 +61,6 @@ pub enum Feature {
     FewForwards,
     /// The limits in bytes let an origin forward and retransmit one write at a time.
     SmallForwards,
+    /// A slice of a job has one item, and connections stay open during elections.
+    Slices,
 }

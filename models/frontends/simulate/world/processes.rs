@@ -20,6 +20,9 @@ use zab::{History, StepOutcome};
 /// The wall-clock time at which every run starts: a day in 2026.
 pub(super) const BEGINNING_MS: i64 = 1_780_000_000_000;
 
+/// The time between two slices of a job. It is long enough for other inputs to arrive.
+const SLICE: Duration = Duration::from_micros(400);
+
 impl World<'_> {
     pub(super) fn start(&mut self, index: usize) {
         let instant = self.instant();
@@ -286,7 +289,10 @@ impl World<'_> {
                     } else {
                         0
                     };
-                    let after = range.start + millis(jitter);
+                    let after = match timer {
+                        Timer::Jobs => SLICE,
+                        _ => range.start + millis(jitter),
+                    };
                     // Most timers are postponed before they fire. The earlier event covers those.
                     let earlier = process.timers.insert(timer, self.now + after);
                     if earlier.is_none_or(|due| due > self.now + after) {
