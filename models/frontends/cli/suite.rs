@@ -49,6 +49,7 @@ const OMITTED_SERVICE_SCENARIOS: &[&str] = &[
     "sizes",
     "skips",
     "detours",
+    "slices",
 ];
 
 /// The scenarios of the replica model in the quick suite. Together they reach every witness.

@@ -10,6 +10,7 @@ mod clocks;
 mod digests;
 mod elections;
 mod ensemble;
+mod jobs;
 mod keeper;
 mod local;
 mod order;
