@@ -236,3 +236,72 @@ impl Drop for EmbeddedServer {
         let _ = self.join();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::net::{SocketAddr, TcpListener, TcpStream};
+
+    const CLIENTS: u64 = 300;
+
+    fn call(stream: &mut TcpStream, body: &[u8]) -> io::Result<()> {
+        stream.write_all(&[&(body.len() as u32).to_be_bytes(), body].concat())?;
+        let mut length = [0; 4];
+        stream.read_exact(&mut length)?;
+        stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+    }
+
+    /// Opens a session that watches a path of its own. Fails until the server serves.
+    fn watcher(address: SocketAddr, number: u64) -> io::Result<TcpStream> {
+        let mut stream = TcpStream::connect(address)?;
+        let handshake = [0, 0, 0, i32::MAX, 0, 0, 16, 0, 0, 0, 0].map(i32::to_be_bytes);
+        call(&mut stream, handshake.as_flattened())?;
+        let exists = [1, 3, 7].map(i32::to_be_bytes);
+        let path = format!("/{number:06}");
+        call(
+            &mut stream,
+            &[exists.as_flattened(), path.as_bytes(), &[1]].concat(),
+        )?;
+        Ok(stream)
+    }
+
+    fn command(address: SocketAddr, word: &str) -> String {
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.write_all(word.as_bytes()).unwrap();
+        io::read_to_string(stream).unwrap()
+    }
+
+    /// The event loop runs on the test's thread, whose allocations measure its work.
+    #[test]
+    fn event_loop_does_not_format_listings() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
+        let keys = "clientPort=2181\nclientThreads=0\nmaxClientCnxns=0\ntickTime=600000\n\
+                    admin.enableServer=false\n4lw.commands.whitelist=*";
+        std::fs::write(&file, format!("{keys}\ndataDir={}", dir.path().display())).unwrap();
+        let config = Config::load(&file).unwrap();
+        let client = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = client.local_addr().unwrap();
+        let sockets = Some(Sockets { client, peer: None });
+        let examined = Memory::default().examine(&config);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        let tasks = LocalSet::new();
+        let starting = start(config, examined, sockets, None, None, unbounded_channel());
+        let _running = tasks.block_on(&runtime, starting).unwrap();
+        let attempts = (0..100_000).flat_map(move |number| watcher(address, number));
+        let connecting = runtime.spawn_blocking(|| Vec::from_iter(attempts.take(CLIENTS as usize)));
+        let _watchers = tasks.block_on(&runtime, connecting).unwrap();
+        for word in ["wchp", "wchc", "dump", "cons", "stat"] {
+            let response = runtime.spawn_blocking(move || command(address, word));
+            let work = allocation_counter::measure(|| {
+                let text = tasks.block_on(&runtime, response).unwrap();
+                assert!(text.lines().count() as u64 >= CLIENTS, "{word}: {text}");
+            });
+            assert!(work.count_total < CLIENTS, "{word}: {work:?}");
+        }
+    }
+}

@@ -160,7 +160,8 @@ fn sessions_are_renewed_and_expire_in_slices() {
         Server::new(|it| it.local_sessions = true),
     ] {
         server.connect_many();
-        server.wait(6000);
+        // A renewal in a later slice follows its tick, so that session gets one more tick.
+        server.wait(7000);
         let closed = server
             .outputs
             .iter()

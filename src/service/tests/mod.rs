@@ -269,6 +269,7 @@ impl Harness {
                 assert_eq!(reply.xid, xid);
                 reply.result.clone()
             }
+            [ClientOutput::LongRead(read)] if read.xid == xid => read.respond().result,
             other => panic!("{other:?}"),
         }
     }
