@@ -6,6 +6,9 @@ faults of a step end well within the session timeout, so no session may expire.
 
 `--seed FIRST --rounds COUNT` selects the seeds, and `-n 4` runs four at a time. A seed determines the
 release of ZooKeeper and all random choices, but not the timing of the processes.
+
+Older releases of ZooKeeper sometimes lose transactions between themselves, which fails a run. The
+runbook describes two such cases under "What was tested".
 """
 
 import contextlib
