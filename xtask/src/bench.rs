@@ -44,6 +44,8 @@ pub enum Benchmark {
     },
     /// Measure what clients observe when the leader fails. Takes 10 minutes.
     Failover(Forwarded),
+    /// Compare the stalls and the memory that heavy clients cause in two keepright programs.
+    Stalls(Forwarded),
     /// Measure the time until a test ensemble is ready.
     Startup(Forwarded),
     /// Measure the cost of verification and scrubbing for the write rate. Builds a second server.
@@ -87,6 +89,7 @@ pub fn run(sh: &Shell, benchmark: Benchmark) -> Result<()> {
         Benchmark::Lossy { lost, requests } => lossy(sh, lost, "", &requests.options),
         Benchmark::Peers { other, requests } => peers(sh, other, requests.options),
         Benchmark::Failover(rest) => script(sh, "failover/failover", rest),
+        Benchmark::Stalls(rest) => script(sh, "stalls/stalls", rest),
         Benchmark::Startup(rest) => script(sh, "startup", rest),
         Benchmark::Verification(rest) => script(sh, "verification", rest),
         Benchmark::Instructions { record } => instructions(sh, record),
