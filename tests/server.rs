@@ -59,6 +59,8 @@ mod threads;
 mod tools;
 #[path = "server/traces.rs"]
 mod traces;
+#[path = "server/watchers.rs"]
+mod watchers;
 
 use bytes::Bytes;
 use client::{Client, create, create_with, get, new_session, read_message};

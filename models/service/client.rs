@@ -218,8 +218,10 @@ impl<'a> Receiver<'a> {
             ClientOutput::Reply { reply, .. } if [PING, SETUP].contains(&reply.xid) => {}
             ClientOutput::Reply { reply, .. } => self.on_reply(reply),
             ClientOutput::LongRead(read) => self.on_reply(&read.respond()),
-            ClientOutput::Event(event) if event.zxid == NO_ZXID => self.on_missed_event(event),
-            ClientOutput::Event(event) => self.on_event(event),
+            ClientOutput::Events(events) => events.decode().for_each(|event| match event.zxid {
+                NO_ZXID => self.on_missed_event(&event),
+                _ => self.on_event(&event),
+            }),
             ClientOutput::Close => self.client.connection = None,
         }
     }

@@ -217,12 +217,15 @@ pub fn describe_output(output: &ClientOutput) -> String {
         ClientOutput::LongRead(read) => {
             format!("the response to long read {}, at {}", read.xid, read.zxid)
         }
-        ClientOutput::Event(event) => {
-            let kind = describe_change(event.kind);
-            match event.zxid {
-                NO_ZXID => format!("the event that {} {kind}, found by setWatches", event.path),
-                zxid => format!("the event that {} {kind}, at {zxid}", event.path),
-            }
+        ClientOutput::Events(events) => {
+            let descriptions = events.decode().map(|event| {
+                let kind = describe_change(event.kind);
+                match event.zxid {
+                    NO_ZXID => format!("the event that {} {kind}, found by setWatches", event.path),
+                    zxid => format!("the event that {} {kind}, at {zxid}", event.path),
+                }
+            });
+            Vec::from_iter(descriptions).join(" and ")
         }
         ClientOutput::Close => "the end of the connection".to_owned(),
     }

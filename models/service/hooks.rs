@@ -14,7 +14,7 @@ use service::leader::{LeaderState, NO_CXID};
 use service::replica::read_index::{RoundId, RoundStep};
 use service::replica::{State, Timer};
 use service::requests::classify::{Disposition, Write};
-use service::watches::{WatchKind, Watches};
+use service::watches::{Events, WatchKind, Watches};
 use service::{ClientInput, ClientOutput, Env, Input, PeerMsg, Service};
 use stateright::actor::Id;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub enum Mutant {
     ConnectCxidReused,
     /// The watches of a closed connection are not removed.
     WatchesLeaked,
-    /// The response to a write is sent before its watch events.
+    /// A response is sent before the connection's events from the backlog.
     ReplyBeforeEvents,
     /// A one-time watch stays after it fires.
     WatchKept,
@@ -266,6 +266,7 @@ impl Hooks for Mutant {
             | (Self::ReattachUnchecked, Condition::SessionIsUnchanged) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
+            | (Self::ReplyBeforeEvents, Condition::EventsArePending)
             | (Self::ChildDataUnwatched, Condition::ContentsAreWatched)
             | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
             _ => value,
@@ -361,14 +362,10 @@ impl Hooks for Mutant {
         applied: &Applied,
     ) -> Option<()> {
         match self {
-            Self::ReplyBeforeEvents => {
-                service.complete(env, txn, applied.outcome.clone());
-                service.fire_watches(env, &applied.events);
-                return Some(());
-            }
             Self::WatchKept => {
                 let kept = service.watches().clone();
                 service.fire_watches(env, &applied.events);
+                service.deliver_events(env);
                 *watches_mut(service) = kept;
             }
             Self::OnlyFirstChangeFires => {
@@ -390,9 +387,11 @@ impl Hooks for Mutant {
         Some(())
     }
 
-    fn watch_fired(&self, watches: &mut Watches, path: &str, id: Id) {
+    fn watches_fired(&self, watches: &mut Watches, events: &Events, id: Id) {
         if *self == Self::PersistentFiresOnce {
-            watches.remove(WatchKind::Persistent, path, id);
+            for event in events.decode() {
+                watches.remove(WatchKind::Persistent, &event.path, id);
+            }
         }
     }
 

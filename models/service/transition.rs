@@ -113,8 +113,11 @@ impl Run<'_> {
                     self.effects.sent.push((*dst, Input::Peer(envelope)));
                 }
                 Output::Client(id, output) => {
-                    let output = model.outputs.intern(output.clone());
-                    self.effects.to_clients.push((*id, output));
+                    for message in output.clone().into_messages() {
+                        self.effects
+                            .to_clients
+                            .push((*id, model.outputs.intern(message)));
+                    }
                 }
                 Output::SetTimer(timer @ Timer::Zab(zab::Timer::Abandon), _) => {
                     self.effects.sent.push((self.id, Input::Timeout(*timer)));

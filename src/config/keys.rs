@@ -196,6 +196,11 @@ pub(crate) const KEYS: &[Row] = rows! {
         "largeRequestMaxBytes": Clamped(1 << 20, i32::MAX as u64)
             => config.throttling.large_request_bytes,
             default "104,857,600 bytes", zookeeper "property";
+        /// The memory for watch events that clients have not read. Above half of it, clients that
+        /// have stopped reading are disconnected. Above all of it, so are those furthest behind.
+        /// It is at most a quarter of `admission.memoryBytes`.
+        "maxQueuedEventBytes": Clamped(1 << 20, 1 << 40) => config.service.max_queued_event_bytes,
+            default "268,435,456 bytes", zookeeper "no";
         /// The maximum number of requests in progress; 0 for no limit.
         "request_throttle_max_requests" alias "requestThrottleLimit": NOT_NEGATIVE
             => config.throttling.max_concurrent_requests,

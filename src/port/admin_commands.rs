@@ -125,7 +125,12 @@ impl ClientPort {
                 self.connections(false).await,
             ),
             "voting_view" => voting_view(&status),
-            "watch_summary" | "watches" | "watches_by_path" => self.watches(command, status).await,
+            "watch_summary" => json!({
+                "num_connections": status.watches.connection_count(),
+                "num_paths": status.watches.path_count(),
+                "num_total_watches": status.watches.len(),
+            }),
+            "watches" | "watches_by_path" => self.watches(command, status).await,
             _ => return Err(unknown()),
         })
     }
@@ -265,12 +270,7 @@ impl ClientPort {
             }
             match command {
                 "watches" => json!({"session_id_to_watched_paths": by_session}),
-                "watches_by_path" => json!({"path_to_session_ids": by_path}),
-                _ => json!({
-                    "num_connections": by_session.len(),
-                    "num_paths": by_path.len(),
-                    "num_total_watches": by_path.values().map(BTreeSet::len).sum::<usize>(),
-                }),
+                _ => json!({"path_to_session_ids": by_path}),
             }
         });
         sorted.await

@@ -22,7 +22,7 @@ use super::wrong_protocol::WrongProtocol;
 use super::{ClientPort, ConnectionId, Port};
 use crate::audit::AuditTrail;
 use bytes::Buf;
-use jute::{ConnectRequest, Response};
+use jute::{ConnectRequest, Request, Response};
 use service::{ClientInput, LongRead};
 use std::io;
 use std::net::SocketAddr;
@@ -57,6 +57,12 @@ const MAX_BATCH_REQUESTS: usize = 128;
 const YIELD_AFTER_BYTES: usize = 16 << 10;
 /// The size up to which a connection copies a cached list on its own thread.
 const MAX_COPY_BYTES: usize = 256 << 10;
+/// A connection whose events take more memory than this takes turns with others to write them.
+const MANY_EVENTS_BYTES: usize = 16 << 10;
+/// The number of connections that have such a turn at once.
+pub(super) const MAX_EVENT_WRITERS: usize = 8;
+/// The minimum size of a turn.
+const EVENT_TURN_BYTES: usize = 256 << 10;
 
 /// Serves a connection until it closes. `kind` is the port that accepted it.
 pub(super) async fn serve(
@@ -182,7 +188,13 @@ async fn serve_stream(
         .config
         .audit
         .then(|| AuditTrail::new(from.ip(), &auth_ids));
-    let handle = Arc::new(Handle::new(from, is_secure, trail, port.traces.clone()));
+    let handle = Arc::new(Handle::new(
+        from,
+        is_secure,
+        trail,
+        port.traces.clone(),
+        &port.event_memory,
+    ));
     port.sessionless.lock().remove(&id);
     port.connections.lock().insert(id, Arc::clone(&handle));
     let handle = &*handle;
@@ -193,7 +205,9 @@ async fn serve_stream(
         () = handle.flooded.notified() => Ok(()),
     };
     let end = if handle.is_flooded() {
-        Err(invalid("the client does not read its watch events"))
+        Err(invalid(
+            "the client is too far behind with its watch events (maxQueuedEventBytes)",
+        ))
     } else {
         end
     };
@@ -309,8 +323,7 @@ impl Connection<'_> {
             let (first, reservation) = if length > LARGE_REQUEST_BYTES {
                 max_requests = 1;
                 let reservation = self.port.reserve_memory(length).await;
-                let message = self
-                    .with_stall_timeout(frames.take(length), "timed out reading a large request");
+                let message = self.with_stall_timeout(frames.take(length), Direction::Request);
                 (Box::pin(message).await?, Some(reservation))
             } else {
                 (frames.take(length).await?, None)
@@ -329,8 +342,10 @@ impl Connection<'_> {
                     Ok(input) => batch.inputs.push(input),
                 }
             }
+            // A later write would force the service to restore all watches in one step.
+            let restores_watches = batch.inputs.iter().any(is_set_watches);
             served_bytes += self.submit(batch);
-            if reservation.is_some() {
+            if reservation.is_some() || restores_watches {
                 self.until(|scheduler| scheduler.is_idle(self.id)).await;
             }
             if served_bytes > YIELD_AFTER_BYTES {
@@ -405,40 +420,60 @@ impl Connection<'_> {
     }
 
     async fn write(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
-        const PROBLEM: &str = "the client does not read its responses";
-        let mut bytes = Vec::new();
+        let mut credit = 0;
         loop {
             // A deferred response keeps its reservation until it is written.
             let _reservation;
-            match self.handle.take(&mut bytes) {
-                WriterAction::Write => {}
+            let bytes = match self.handle.take() {
+                WriterAction::Write(bytes) => bytes,
                 WriterAction::Make(read) => {
                     let size = read.size().min(MAX_TOTAL_UNREAD_BYTES) as u32;
                     // The semaphore is never closed.
                     _reservation = self.port.deferred_memory.acquire_many(size).await;
-                    bytes = Box::pin(self.build_deferred(read)).await?;
+                    let bytes = Box::pin(self.build_deferred(read)).await?;
+                    self.handle.on_built(bytes.len());
+                    bytes
                 }
                 WriterAction::Close => return writer.shutdown().await,
                 WriterAction::Wait => {
+                    credit = 0;
                     self.handle.has_output.notified().await;
                     continue;
                 }
-            }
+            };
             let mut rest = &bytes[..];
-            while !rest.is_empty() {
+            loop {
+                if credit == 0 && self.handle.event_bytes() > MANY_EVENTS_BYTES {
+                    credit = self.wait_for_turn().await;
+                }
                 let renew = || self.port.request_renewal(self.handle);
                 let write = self.handle.write(&mut writer, rest, renew);
-                let taken = self.with_stall_timeout(write, PROBLEM).await?;
-                if taken == 0 {
-                    return Err(io::ErrorKind::WriteZero.into());
+                let (responses, events) = self.with_stall_timeout(write, Direction::Output).await?;
+                credit = credit.saturating_sub(events);
+                if responses > 0 {
+                    rest = &rest[responses..];
+                    self.port.on_written(self.id, responses);
+                    self.handle.has_capacity.notify_one();
                 }
-                rest = &rest[taken..];
-                self.port.on_written(self.id, taken);
-                self.handle.has_capacity.notify_one();
+                if rest.is_empty() {
+                    break;
+                }
             }
             // TLS buffers encrypted data until it is flushed.
-            self.with_stall_timeout(writer.flush(), PROBLEM).await?;
+            self.with_stall_timeout(writer.flush(), Direction::Output)
+                .await?;
         }
+    }
+
+    /// Waits until the connection may write more events, and returns their size in bytes.
+    ///
+    /// Without turns, a response would wait until thousands of watchers had filled their sockets.
+    /// A turn grows with the queue, so that the turns do not make a fast reader fall behind.
+    async fn wait_for_turn(&self) -> usize {
+        // The semaphore is never closed.
+        let _permit = self.port.event_writers.acquire().await;
+        yield_now().await;
+        EVENT_TURN_BYTES.max(self.handle.event_bytes() / 64)
     }
 
     /// Builds a deferred response, such as a long list of children. Unless a short copy from the
@@ -477,25 +512,44 @@ impl Connection<'_> {
         }
     }
 
-    /// Runs I/O during which the client holds server memory. Fails with `problem` after
-    /// [`STALL_TIMEOUT`], or sooner if other clients need the memory.
+    /// Runs I/O during which the client holds server memory. Fails after [`STALL_TIMEOUT`], or
+    /// sooner if other clients need the memory. A reader may also pause for its session timeout.
     async fn with_stall_timeout<T>(
         &self,
         work: impl Future<Output = io::Result<T>>,
-        problem: &str,
+        direction: Direction,
     ) -> io::Result<T> {
         let mut work = pin!(work);
         let start = Instant::now();
         loop {
-            match timeout(STALL_TIMEOUT_UNDER_PRESSURE, &mut work).await {
-                Ok(done) => return done,
-                Err(_) if start.elapsed() >= STALL_TIMEOUT || self.port.is_short_of_memory() => {
-                    return Err(invalid(problem));
+            if let Ok(done) = timeout(STALL_TIMEOUT_UNDER_PRESSURE, &mut work).await {
+                return done;
+            }
+            let (limit, problem) = match direction {
+                Direction::Request => (STALL_TIMEOUT, "timed out reading a large request"),
+                Direction::Output => {
+                    let may_wait = self.handle.on_stalled();
+                    self.port.limit_events(false);
+                    if may_wait {
+                        continue;
+                    }
+                    let timeout_ms = self.handle.stats.lock().timeout_ms.unsigned_abs();
+                    let limit = STALL_TIMEOUT.max(Duration::from_millis(timeout_ms.into()));
+                    (limit, "the client does not read its responses")
                 }
-                Err(_) => {}
+            };
+            if start.elapsed() >= limit || self.port.is_short_of_memory() {
+                return Err(invalid(problem));
             }
         }
     }
+}
+
+/// The data for which a connection waits on its client.
+#[derive(Clone, Copy)]
+enum Direction {
+    Request,
+    Output,
 }
 
 /// Builds the error for an oversized request, with its operation and path if they can be read.
@@ -515,6 +569,16 @@ async fn too_large(
         "{what} has {length} bytes, but the limit is {limit}; store less in one znode or one \
         multi, or raise jute.maxbuffer on all servers and clients"
     ))
+}
+
+fn is_set_watches(input: &ClientInput) -> bool {
+    matches!(
+        input,
+        ClientInput::Request {
+            request: Request::SetWatches(_),
+            ..
+        }
+    )
 }
 
 fn invalid(problem: impl Into<String>) -> io::Error {

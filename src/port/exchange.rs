@@ -11,7 +11,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::handle::{Handle, Outgoing};
+use super::handle::{self, Handle, Outgoing};
 use super::operation::Operation;
 use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{ClientPort, ConnectionId};
@@ -220,6 +220,16 @@ impl ClientPort {
             view().map(|view| Published { view, until })
         };
         self.view_slot.publish(|| self.deliver(buffer), published);
+        self.limit_events(true);
+    }
+
+    /// Closes connections if their queued events take too much memory.
+    pub(super) fn limit_events(&self, includes_readers: bool) {
+        let limit = self.config.service.max_queued_event_bytes;
+        let limit = if includes_readers { limit } else { limit / 2 };
+        if self.event_memory.exceeds(limit) {
+            handle::close_furthest_behind(self.connections.lock().values(), includes_readers);
+        }
     }
 
     fn deliver(&self, buffer: &mut OutputBuffer) {
@@ -289,7 +299,13 @@ mod tests {
         let (status_requests, _) = tokio::sync::mpsc::unbounded_channel();
         let config = Config::load(&file).unwrap();
         let port = ClientPort::new(config, status_requests, None, Default::default()).unwrap();
-        let handle = Arc::new(Handle::new(([10, 0, 0, 1], 7).into(), false, None, None));
+        let handle = Arc::new(Handle::new(
+            ([10, 0, 0, 1], 7).into(),
+            false,
+            None,
+            None,
+            &port.event_memory,
+        ));
         port.connections.lock().insert(ID, Arc::clone(&handle));
 
         let config = service::Config::new(ServerId(1), 1, Duration::from_secs(1));
@@ -360,13 +376,16 @@ mod tests {
         let mut buffer = OutputBuffer::default();
         port.view_slot.read(|_| ());
         port.end_iteration(&mut buffer, &view);
-        let event = ClientOutput::Event(jute::WatchEvent {
-            kind: jute::EventType::Created,
-            path: "a".repeat(MAX_BUFFERED_BYTES / 2),
+        let result = Ok(jute::Response::Path("a".repeat(MAX_BUFFERED_BYTES / 2)));
+        let reply = jute::Reply {
+            xid: 1,
             zxid: Zxid(1),
-        });
+            result,
+        };
+        let session = SessionId(1);
+        let output = ClientOutput::Reply { session, reply };
         for (sent, has_view) in [(0, true), (2, false)] {
-            port.hold(&mut buffer, ID, event.clone());
+            port.hold(&mut buffer, ID, output.clone());
             assert_eq!(handle.stats.lock().sent, sent);
             assert_eq!(port.view_slot.read(|_| ()).is_some(), has_view);
         }

@@ -6,11 +6,13 @@
 //! Spec: `spec/server/server.md`.
 
 use super::Stats;
+use super::event_queue::{EventMemory, EventQueue};
 use super::output_queue::OutputQueue;
 use super::stats::ConnectionStats;
 use crate::audit::AuditTrail;
 use jute::Reply;
 use parking_lot::Mutex;
+use service::requests::view::MAX_RESPONSE_BYTES;
 use service::{ClientOutput, LongRead};
 use std::future::poll_fn;
 use std::io;
@@ -18,23 +20,17 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Instant, UNIX_EPOCH};
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 use traces::{CompletedRequest, Traces};
 use znode::SessionId;
 
-/// The limit on queued watch events of one connection.
-///
-/// Backpressure cannot limit events, because other clients cause them. Skipping an event is not
-/// allowed, so the server closes the connection instead. The client library restores its watches
-/// when it reconnects, and then receives the changes that it missed.
-const MAX_EVENT_BYTES: usize = 16 << 20;
-
 /// A sequence of outputs for clients, which are encoded into one buffer.
 #[derive(Default)]
 pub(super) struct Outgoing {
-    /// Each output, with the position of its encoding. A deferred response has no bytes yet.
+    /// Each output, with the position of its encoding. Deferred responses and events have none.
     pub(super) outputs: Vec<(ClientOutput, Range<usize>)>,
     pub(super) bytes: Vec<u8>,
 }
@@ -48,9 +44,8 @@ impl Outgoing {
         match &output {
             ClientOutput::Connected(it) => self.bytes.extend(jute::encode_connect_response(it)),
             ClientOutput::Reply { reply, .. } => jute::append_reply(&mut self.bytes, reply),
-            ClientOutput::Event(event) => self.bytes.extend(jute::encode_event(event)),
             ClientOutput::LongRead(read) => deferred = read.size(),
-            ClientOutput::Close => {}
+            ClientOutput::Events(_) | ClientOutput::Close => {}
         }
         self.outputs.push((output, start..self.bytes.len()));
         deferred + self.bytes.len() - start
@@ -65,7 +60,7 @@ pub(super) struct Handle {
     pub(super) established: u64,
     pub(super) stats: Mutex<ConnectionStats>,
     outbox: Mutex<Outbox>,
-    /// Notified when the queued events exceed [`MAX_EVENT_BYTES`].
+    /// Notified when the queued events have been discarded.
     pub(super) flooded: Notify,
     /// Notified when there is output to write, or a new lease.
     pub(super) has_output: Notify,
@@ -81,8 +76,11 @@ pub(super) struct Handle {
 #[derive(Default)]
 struct Outbox {
     queue: OutputQueue<Box<LongRead>>,
-    /// The bytes of the watch events that were queued since the writer last took output.
-    events: usize,
+    events: EventQueue,
+    /// Whether the socket has accepted nothing for a while.
+    is_stalled: bool,
+    /// Whether events were discarded. The client must see nothing that follows them.
+    is_flooded: bool,
     /// Whether the connection closes once the queue is empty.
     closes: bool,
     /// The end of the session's lease, if it needs one.
@@ -91,7 +89,8 @@ struct Outbox {
 
 /// The next action of a connection's writer.
 pub(super) enum WriterAction {
-    Write,
+    /// Writes these responses, and the events before and among them.
+    Write(Vec<u8>),
     Make(Box<LongRead>),
     Close,
     Wait,
@@ -103,13 +102,17 @@ impl Handle {
         is_secure: bool,
         trail: Option<AuditTrail>,
         traces: Option<Arc<Traces>>,
+        event_memory: &Arc<EventMemory>,
     ) -> Self {
         Self {
             address,
             is_secure,
             established: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
             stats: Mutex::default(),
-            outbox: Mutex::default(),
+            outbox: Mutex::new(Outbox {
+                events: EventQueue::new(event_memory),
+                ..Outbox::default()
+            }),
             flooded: Notify::new(),
             has_output: Notify::new(),
             has_capacity: Notify::new(),
@@ -121,7 +124,8 @@ impl Handle {
     /// Queues a part of an [`Outgoing`], whose buffer is `bytes`. Returns the number of requests
     /// that the outputs complete, and their size in bytes.
     ///
-    /// A deferred response counts toward the size, but completes no request yet.
+    /// A deferred response counts toward the size, but completes no request yet. Events do not
+    /// count, so they delay neither the pings of their client nor the responses of others.
     pub(super) fn deliver(
         &self,
         outputs: &[(ClientOutput, Range<usize>)],
@@ -138,6 +142,7 @@ impl Handle {
             unqueued.end = range.end;
             let length = range.len();
             size += length;
+            outbox.events.on_queued(length);
             match output {
                 ClientOutput::Connected(response) => {
                     (stats.session, stats.timeout_ms) = (response.session, response.timeout_ms);
@@ -156,40 +161,41 @@ impl Handle {
                         .queue
                         .push(&bytes[std::mem::replace(&mut unqueued, range.clone())]);
                     outbox.queue.push_deferred(read.clone());
+                    outbox.events.on_queued(1);
                 }
-                ClientOutput::Event(event) => {
-                    stats.on_event(server, event);
-                    server.event_bytes += length as u64;
-                    outbox.events += length;
+                ClientOutput::Events(events) => {
+                    stats.on_events(server, events);
+                    outbox
+                        .events
+                        .push(events.clone(), |it| server.watches.on_event(it));
                 }
                 ClientOutput::Close => outbox.closes = true,
             }
         }
         outbox.queue.push(&bytes[unqueued]);
-        if outbox.events > MAX_EVENT_BYTES {
-            outbox.queue = OutputQueue::default();
-            self.flooded.notify_one();
-            return (responses, 0);
-        }
         drop((stats, outbox));
         self.has_output.notify_one();
         self.has_capacity.notify_one();
         (responses, size)
     }
 
-    /// Returns the writer's next action. For [`WriterAction::Write`], `bytes` receives the data.
-    pub(super) fn take(&self, bytes: &mut Vec<u8>) -> WriterAction {
+    /// Returns the writer's next action.
+    pub(super) fn take(&self) -> WriterAction {
         let mut outbox = self.outbox.lock();
-        if outbox.events > MAX_EVENT_BYTES {
-            return WriterAction::Close; // The client must see nothing that follows the dropped events.
+        let bytes = outbox.queue.take_ready();
+        if !bytes.is_empty() || outbox.events.is_next() {
+            return WriterAction::Write(bytes);
         }
-        outbox.events = 0;
-        match outbox.queue.take(bytes) {
+        match outbox.queue.take_deferred() {
             Some(read) => WriterAction::Make(read),
-            None if !bytes.is_empty() => WriterAction::Write,
             None if outbox.closes => WriterAction::Close,
             None => WriterAction::Wait,
         }
+    }
+
+    /// Records the size of the response that [`WriterAction::Make`] has requested.
+    pub(super) fn on_built(&self, length: usize) {
+        self.outbox.lock().events.on_built(length);
     }
 
     pub(super) fn set_lease(&self, until: Option<Instant>) {
@@ -197,20 +203,28 @@ impl Handle {
         self.has_output.notify_one();
     }
 
-    /// Writes a prefix of `bytes` within the session's lease, and returns its length.
+    /// Writes the next output within the session's lease. That is a prefix of `responses`, together
+    /// with queued events. Returns the bytes of each, in that order.
     ///
     /// The actor has checked the lease, but a pause of this process or a slow client can delay the
     /// output beyond its end. This then calls `renew`, and waits for the next lease.
     pub(super) async fn write(
         &self,
         writer: &mut (impl AsyncWrite + Unpin),
-        bytes: &[u8],
+        responses: &[u8],
         renew: impl Fn(),
-    ) -> io::Result<usize> {
+    ) -> io::Result<(usize, usize)> {
         loop {
             let mut ended = None;
             let attempt = poll_fn(|context| {
-                ended = self.outbox.lock().lease.filter(|it| *it <= Instant::now());
+                let outbox = self.outbox.lock();
+                if outbox.is_flooded {
+                    return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+                }
+                let mut buffer = Vec::new();
+                let bytes = outbox.events.gather(responses, &mut buffer);
+                ended = outbox.lease.filter(|it| *it <= Instant::now());
+                drop(outbox);
                 // An empty write waits while the socket is full, so a client that has stopped
                 // reading causes no renewal.
                 let allowed = if ended.is_some() { &[] } else { bytes };
@@ -218,7 +232,13 @@ impl Handle {
             });
             let taken = attempt.await?;
             if ended.is_none() {
-                return Ok(taken);
+                let mut outbox = self.outbox.lock();
+                if taken == 0 || outbox.is_flooded {
+                    return Err(io::ErrorKind::WriteZero.into());
+                }
+                outbox.is_stalled = false;
+                let of_responses = outbox.events.advance(taken);
+                return Ok((of_responses, taken - of_responses));
             }
             if !self.outbox.lock().closes {
                 renew();
@@ -259,7 +279,59 @@ impl Handle {
 
     /// Returns whether events were dropped because the client did not read them.
     pub(super) fn is_flooded(&self) -> bool {
-        self.outbox.lock().events > MAX_EVENT_BYTES
+        self.outbox.lock().is_flooded
+    }
+
+    /// Returns the memory that the queued events would take if no other connection shared them.
+    pub(super) fn event_bytes(&self) -> usize {
+        self.outbox.lock().events.unshared_bytes()
+    }
+
+    /// Records that the client has stopped reading. Returns whether the connection may wait without
+    /// a timeout, because it holds little apart from events, which have their own limit.
+    pub(super) fn on_stalled(&self) -> bool {
+        let mut outbox = self.outbox.lock();
+        outbox.is_stalled = true;
+        !outbox.closes
+            && outbox.events.unshared_bytes() > 0
+            && outbox.events.unwritten_responses() <= MAX_RESPONSE_BYTES
+            && !outbox.queue.has_deferred()
+    }
+
+    /// Discards the queued events and closes the connection.
+    fn flood(&self) {
+        let mut outbox = self.outbox.lock();
+        outbox.is_flooded = true;
+        outbox.events.discard();
+        self.flooded.notify_one();
+    }
+}
+
+/// Closes the connections with the most events among those whose clients have stopped reading. If
+/// there are none and `includes_readers` is set, selects among all connections.
+pub(super) fn close_furthest_behind<'a>(
+    all: impl Iterator<Item = &'a Arc<Handle>>,
+    includes_readers: bool,
+) {
+    let sized = all
+        .map(|it| (it, it.event_bytes()))
+        .filter(|(_, bytes)| *bytes > 0);
+    let (mut candidates, readers): (Vec<_>, _) =
+        sized.partition(|(it, _)| it.outbox.lock().is_stalled);
+    if candidates.is_empty() && includes_readers {
+        candidates = readers;
+    }
+    // Shared events are freed only with their last holder.
+    let most = candidates
+        .iter()
+        .map(|(_, bytes)| *bytes)
+        .max()
+        .unwrap_or(0);
+    for (handle, _) in candidates
+        .iter()
+        .filter(|(_, bytes)| *bytes >= most - most / 4)
+    {
+        handle.flood();
     }
 }
 
@@ -267,13 +339,22 @@ impl Handle {
 mod tests {
     use super::*;
     use jute::{EventType, WatchEvent};
+    use proptest::prelude::*;
+    use service::requests::long_read::Query;
+    use service::watches::Events;
     use std::cell::Cell;
-    use std::task::{Context, Poll, Waker};
+    use std::task::{Context, Waker};
     use std::time::Duration;
     use types::Zxid;
 
     fn handle() -> Handle {
-        Handle::new(([10, 0, 0, 1], 7).into(), false, None, None)
+        Handle::new(
+            ([10, 0, 0, 1], 7).into(),
+            false,
+            None,
+            None,
+            &Arc::default(),
+        )
     }
 
     fn deliver(handle: &Handle, output: ClientOutput) {
@@ -287,37 +368,153 @@ mod tests {
         );
     }
 
-    /// Returns an event of one mebibyte.
-    fn event() -> ClientOutput {
-        ClientOutput::Event(WatchEvent {
+    /// Returns an event whose path has `length` bytes.
+    fn event(length: usize) -> ClientOutput {
+        ClientOutput::Events(Events::from(WatchEvent {
             kind: EventType::DataChanged,
-            path: format!("/{}", "a".repeat(1 << 20)),
+            path: "a".repeat(length),
             zxid: Zxid(1),
-        })
+        }))
     }
 
-    #[test]
-    fn a_client_that_reads_can_receive_any_number_of_events() {
-        let handle = handle();
-        for _ in 0..40 {
-            deliver(&handle, event());
-            let mut bytes = Vec::new();
-            assert!(matches!(handle.take(&mut bytes), WriterAction::Write));
-            assert!(bytes.len() > 1 << 20);
+    /// Takes one action of the writer, on a socket that accepts `capacity` bytes at a time.
+    fn write_next(handle: &Handle, capacity: usize, received: &mut Vec<u8>) -> bool {
+        let bytes = match handle.take() {
+            WriterAction::Write(bytes) => bytes,
+            WriterAction::Make(read) => {
+                let bytes = jute::encode_reply(&read.respond());
+                handle.on_built(bytes.len());
+                bytes
+            }
+            WriterAction::Close | WriterAction::Wait => return false,
+        };
+        let mut rest = &bytes[..];
+        loop {
+            let mut socket = io::Cursor::new(vec![0; capacity].into_boxed_slice());
+            let context = &mut Context::from_waker(Waker::noop());
+            let result = std::pin::pin!(handle.write(&mut socket, rest, || ())).poll(context);
+            let Poll::Ready(Ok((responses, events))) = result else {
+                return false;
+            };
+            received.extend_from_slice(&socket.get_ref()[..responses + events]);
+            rest = &rest[responses..];
+            if rest.is_empty() {
+                return true;
+            }
+        }
+    }
+
+    fn handles(count: usize, memory: &Arc<EventMemory>) -> Vec<Arc<Handle>> {
+        let handle = |_| {
+            Arc::new(Handle::new(
+                ([10, 0, 0, 1], 7).into(),
+                false,
+                None,
+                None,
+                memory,
+            ))
+        };
+        (0..count).map(handle).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn events_and_responses_keep_their_order_across_partial_writes(
+            steps in prop::collection::vec((0..4, 0..80_usize), 0..20),
+            scale in prop::sample::select(vec![1, 1000]),
+        ) {
+            let memory = Arc::default();
+            let handle = &handles(1, &memory)[0];
+            let mut expected = Vec::new();
+            let mut received = Vec::new();
+            for (action, size) in steps {
+                if action == 3 {
+                    write_next(handle, 1 + size * scale, &mut received);
+                } else {
+                    deliver(handle, sample(action, size * scale, &mut expected));
+                }
+            }
+            while write_next(handle, 77 * scale, &mut received) {}
+            prop_assert!(received == expected);
+            prop_assert_eq!(memory.bytes(), 0);
+        }
+    }
+
+    /// Returns two events, a response or a deferred response, and appends the encoding to `bytes`.
+    fn sample(form: i32, size: usize, bytes: &mut Vec<u8>) -> ClientOutput {
+        let zxid = Zxid(bytes.len() as u64);
+        let session = SessionId(1);
+        match form {
+            0 => {
+                let kind = EventType::Created;
+                let events = ["a", "b"].map(|it| WatchEvent {
+                    kind,
+                    path: it.repeat(size),
+                    zxid,
+                });
+                bytes.extend(events.each_ref().map(jute::encode_event).concat());
+                ClientOutput::Events(Events::from_iter(events))
+            }
+            1 => {
+                let result = Ok(jute::Response::Path("c".repeat(size)));
+                let reply = Reply {
+                    xid: 1,
+                    zxid,
+                    result,
+                };
+                jute::append_reply(bytes, &reply);
+                ClientOutput::Reply { session, reply }
+            }
+            _ => {
+                let tree = znode::Tree::default();
+                let read =
+                    LongRead::new((session, 1, zxid), &tree, &[].into(), (Query::Count, "/"));
+                jute::append_reply(bytes, &read.respond());
+                ClientOutput::LongRead(Box::new(read))
+            }
         }
     }
 
     #[test]
-    fn unread_events_close_the_connection_and_are_freed() {
-        let handle = handle();
-        let waiting = || handle.outbox.lock().queue.len();
-        (0..15).for_each(|_| deliver(&handle, event()));
-        assert!(waiting() > 15 << 20);
-        for _ in 0..2 {
-            deliver(&handle, event());
-            assert_eq!(waiting(), 0, "the events are dropped");
-            assert!(matches!(handle.take(&mut Vec::new()), WriterAction::Close));
+    fn a_shared_event_counts_once_and_causes_no_backpressure() {
+        let memory = Arc::default();
+        let handles = handles(100, &memory);
+        let mut all = Outgoing::default();
+        all.push(event(100_000));
+        let mut stats = Stats::default();
+        for handle in &handles {
+            let counted = handle.deliver(&all.outputs, &all.bytes, &mut stats, Instant::now());
+            assert_eq!(counted, (0, 0));
         }
+        assert!((100_000..105_000).contains(&memory.bytes()));
+        let counts = stats.watches.distributions().map(|(_, it)| it.all.count);
+        assert_eq!((stats.sent, counts), (100, [0, 0, 1, 0]));
+        drop(handles);
+        assert_eq!(memory.bytes(), 0);
+    }
+
+    #[test]
+    fn stalled_clients_are_closed_before_readers_and_the_largest_first() {
+        let handles = handles(4, &Arc::default());
+        for (handle, size) in handles.iter().zip([2000, 1000, 9000, 4000]) {
+            deliver(handle, event(size));
+            assert!(handle.on_stalled());
+        }
+        for reader in &handles[2..] {
+            assert!(write_next(reader, 1, &mut Vec::new()));
+        }
+        for (includes_readers, closed) in [(true, 1), (false, 2), (false, 2), (true, 3)] {
+            close_furthest_behind(handles.iter(), includes_readers);
+            for (index, handle) in handles.iter().enumerate() {
+                assert_eq!(handle.is_flooded(), index < closed);
+                assert_eq!(handle.event_bytes() == 0, index < closed);
+            }
+        }
+        deliver(&handles[0], event(1));
+        assert!(
+            !write_next(&handles[0], 100, &mut Vec::new()),
+            "nothing follows a gap"
+        );
     }
 
     #[test]
@@ -331,7 +528,7 @@ mod tests {
             let mut write = Box::pin(handle.write(&mut socket, b"pong", renew));
             let mut poll = || write.as_mut().poll(&mut Context::from_waker(Waker::noop()));
             assert!(poll().is_pending());
-            deliver(&handle, event());
+            deliver(&handle, event(1));
             assert!(poll().is_pending());
             if is_renewed {
                 handle.set_lease(Some(Instant::now() + Duration::from_secs(3600)));
@@ -347,11 +544,10 @@ mod tests {
     #[test]
     fn a_connection_closes_after_its_queued_output() {
         let handle = handle();
-        let mut bytes = Vec::new();
-        assert!(matches!(handle.take(&mut bytes), WriterAction::Wait));
-        deliver(&handle, event());
+        assert!(matches!(handle.take(), WriterAction::Wait));
+        deliver(&handle, event(1));
         deliver(&handle, ClientOutput::Close);
-        assert!(matches!(handle.take(&mut bytes), WriterAction::Write));
-        assert!(matches!(handle.take(&mut bytes), WriterAction::Close));
+        assert!(write_next(&handle, 100, &mut Vec::new()));
+        assert!(matches!(handle.take(), WriterAction::Close));
     }
 }

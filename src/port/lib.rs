@@ -30,6 +30,7 @@ mod collector;
 mod connection;
 mod descriptors;
 mod digest_md5;
+mod event_queue;
 mod exchange;
 mod four_letter;
 pub mod frames;
@@ -163,6 +164,9 @@ pub struct ClientPort {
     /// one permit per byte.
     deferred_memory: Semaphore,
     lists: Arc<list_cache::ListCache>,
+    event_memory: Arc<event_queue::EventMemory>,
+    /// Limits the connections that write many events between two polls of the sockets.
+    event_writers: Semaphore,
     throttle: Mutex<Throttle>,
     log_limiter: LogLimiter,
     mask: TraceMask,
@@ -271,6 +275,8 @@ impl ClientPort {
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
             deferred_memory: Semaphore::new(scheduler::MAX_TOTAL_UNREAD_BYTES),
             lists: Arc::default(),
+            event_memory: Arc::default(),
+            event_writers: Semaphore::new(connection::MAX_EVENT_WRITERS),
             throttle: Mutex::new(throttle),
             log_limiter: LogLimiter::default(),
             mask: TraceMask::default(),

@@ -7,9 +7,6 @@
 
 use std::collections::VecDeque;
 
-/// The buffer capacity that a busy connection keeps between writes. An idle one keeps none.
-const RETAINED_BYTES: usize = 16 << 10;
-
 /// Encoded messages, interleaved with deferred responses of type `L`.
 pub(super) struct OutputQueue<L> {
     /// The bytes at the front of the queue.
@@ -41,28 +38,26 @@ impl<L> OutputQueue<L> {
         self.later.push_back((response, Vec::new()));
     }
 
-    /// Moves the bytes at the front of the queue into `bytes`. If a deferred response is at the
-    /// front instead, removes and returns it.
-    pub(super) fn take(&mut self, bytes: &mut Vec<u8>) -> Option<L> {
-        bytes.clear();
-        bytes.shrink_to(RETAINED_BYTES);
-        std::mem::swap(bytes, &mut self.ready);
-        if !bytes.is_empty() {
-            return None;
-        }
-        let Some((response, after)) = self.later.pop_front() else {
-            *self = Self::default();
-            *bytes = Vec::new();
-            return None;
-        };
-        self.ready = after;
-        Some(response)
+    /// Removes the bytes at the front of the queue. The queue keeps no buffer.
+    pub(super) fn take_ready(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.ready)
     }
 
-    /// Returns the number of bytes at the front of the queue.
-    #[cfg(test)]
-    pub(super) fn len(&self) -> usize {
-        self.ready.len()
+    pub(super) fn has_deferred(&self) -> bool {
+        !self.later.is_empty()
+    }
+
+    /// Removes a deferred response if it is at the front of the queue.
+    pub(super) fn take_deferred(&mut self) -> Option<L> {
+        if !self.ready.is_empty() {
+            return None;
+        }
+        let (response, after) = self.later.pop_front()?;
+        self.ready = after;
+        if self.later.is_empty() {
+            self.later.shrink_to_fit();
+        }
+        Some(response)
     }
 }
 
@@ -80,16 +75,16 @@ mod tests {
         ) {
             let mut queue = OutputQueue::default();
             let mut written = Vec::new();
-            let mut bytes = Vec::new();
             let mut take = |queue: &mut OutputQueue<u8>| {
-                let later = queue.take(&mut bytes);
+                let bytes = queue.take_ready();
+                let later = queue.take_deferred();
                 written.extend(bytes.iter().copied().chain(later));
                 later.is_some() || !bytes.is_empty()
             };
             for (message, takes) in &pushed {
                 match message {
                     0 => queue.push_deferred(0),
-                    4 => queue.push(&[4; RETAINED_BYTES + 1]),
+                    4 => queue.push(&[4; 1000]),
                     byte => queue.push(&[*byte]),
                 }
                 if *takes {
@@ -97,30 +92,19 @@ mod tests {
                 }
             }
             while take(&mut queue) {}
-            let of = |message| vec![message; if message == 4 { RETAINED_BYTES + 1 } else { 1 }];
+            let of = |message| vec![message; if message == 4 { 1000 } else { 1 }];
             let expected: Vec<u8> = pushed.into_iter().flat_map(|(message, _)| of(message)).collect();
             prop_assert!(written == expected);
         }
     }
 
     #[test]
-    fn the_buffer_of_a_long_response_is_freed_after_use() {
-        let mut queue = OutputQueue::<u8>::default();
-        let mut bytes = Vec::new();
-        queue.push(&[1; 9 * RETAINED_BYTES]);
-        queue.take(&mut bytes);
-        assert_eq!(bytes.len(), 9 * RETAINED_BYTES);
-        queue.take(&mut bytes);
-        assert_eq!((queue.ready.capacity(), bytes.capacity()), (0, 0));
-    }
-
-    #[test]
     fn a_deferred_response_waits_for_the_bytes_before_it() {
         let mut queue = OutputQueue::default();
-        let mut bytes = Vec::new();
         queue.push(&[1]);
         queue.push_deferred(2);
-        assert_eq!(queue.take(&mut bytes), None);
-        assert_eq!(queue.take(&mut bytes), Some(2));
+        assert_eq!(queue.take_deferred(), None);
+        assert_eq!(queue.take_ready(), [1]);
+        assert_eq!(queue.take_deferred(), Some(2));
     }
 }

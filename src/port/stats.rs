@@ -6,8 +6,9 @@
 
 use super::auth::EnsembleMatch;
 use super::operation::{Kind, Operation};
-use jute::{EventType, Reply, WatchEvent};
+use jute::{EventType, Reply};
 use metrics::{Aggregate, Distribution, Sizes};
+use service::watches::{Event, Events};
 use std::collections::VecDeque;
 use std::time::Instant;
 use types::Zxid;
@@ -124,35 +125,21 @@ pub struct TriggeredWatches {
     deleted: Distribution,
     changed: Distribution,
     children: Distribution,
-    /// The event that is being delivered, and the number of its recipients so far.
-    current: Option<(WatchEvent, u64)>,
 }
 
 impl TriggeredWatches {
-    fn on_event(&mut self, event: &WatchEvent) {
-        match &mut self.current {
-            Some((current, count)) if current == event => *count += 1,
-            _ => {
-                self.finish();
-                self.current = Some((event.clone(), 1));
-            }
-        }
-    }
-
-    fn finish(&mut self) {
-        if let Some((event, count)) = self.current.take() {
-            match event.kind {
-                EventType::Created => self.created.add(count),
-                EventType::Deleted => self.deleted.add(count),
-                EventType::DataChanged => self.changed.add(count),
-                EventType::ChildrenChanged => self.children.add(count),
-            }
+    pub(super) fn on_event(&mut self, event: &Event) {
+        let count = event.watches.into();
+        match event.kind {
+            EventType::Created => self.created.add(count),
+            EventType::Deleted => self.deleted.add(count),
+            EventType::DataChanged => self.changed.add(count),
+            EventType::ChildrenChanged => self.children.add(count),
         }
     }
 
     /// Returns the distributions with ZooKeeper's metric names.
-    pub(super) fn distributions(mut self) -> [(&'static str, Distribution); 4] {
-        self.finish();
+    pub(super) fn distributions(self) -> [(&'static str, Distribution); 4] {
         [
             ("node_created_watch_count", self.created),
             ("node_deleted_watch_count", self.deleted),
@@ -245,44 +232,16 @@ impl ConnectionStats {
         Some((start, operation))
     }
 
-    pub(super) fn on_event(&mut self, server: &mut Stats, event: &WatchEvent) {
-        self.sent += 1;
-        server.sent += 1;
-        server.watches.on_event(event);
+    pub(super) fn on_events(&mut self, server: &mut Stats, events: &Events) {
+        let count = events.as_slice().len() as u64;
+        self.sent += count;
+        server.sent += count;
+        server.event_bytes += events.wire_bytes() as u64;
     }
 
     pub(super) fn on_closed(&mut self, server: &mut Stats) {
         for (_, operation) in self.waiting.drain(..) {
             server.on_finished(operation);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_watches_of_an_event_are_counted_together() {
-        let event = |kind, zxid| WatchEvent {
-            kind,
-            path: "/a".to_owned(),
-            zxid: Zxid(zxid),
-        };
-        let mut fired = TriggeredWatches::default();
-        let first = EventType::DataChanged;
-        let second = EventType::Deleted;
-        for event in [
-            event(first, 1),
-            event(first, 1),
-            event(first, 2),
-            event(second, 3),
-        ] {
-            fired.on_event(&event);
-        }
-        let counts = fired
-            .distributions()
-            .map(|(_, distribution)| (distribution.all.count, distribution.all.sum));
-        assert_eq!(counts, [(0, 0), (1, 1), (2, 3), (0, 0)]);
     }
 }

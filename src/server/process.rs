@@ -298,7 +298,7 @@ pub struct Sockets {
 
 /// Opens the ports, unless `sockets` has them. Then recovers the data and starts the event loop.
 pub(crate) async fn start(
-    config: Config,
+    mut config: Config,
     examined: Examined,
     sockets: Option<Sockets>,
     journal: Option<&Path>,
@@ -308,6 +308,10 @@ pub(crate) async fn start(
         mpsc::UnboundedReceiver<Control>,
     ),
 ) -> Result<Running, RunError> {
+    if let Some(bytes) = memory::limit(config.memory_bytes) {
+        let limit = &mut config.service.max_queued_event_bytes;
+        *limit = usize::try_from(bytes / 4).unwrap_or(usize::MAX).min(*limit);
+    }
     let (client_socket, peer_socket) =
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();

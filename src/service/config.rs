@@ -70,8 +70,11 @@ pub struct Config {
     /// The longest time for which a connection waits for a leader or for the renewal of its
     /// session, whatever its timeout is (`syncLimit`).
     pub max_hold: Duration,
-    /// A connection is closed if more bytes of watch events wait for the renewal of its session.
-    pub max_withheld_event_bytes: usize,
+    /// The memory for watch events that clients have not read (`maxQueuedEventBytes`). Half as much
+    /// may wait for the renewal of sessions, and a quarter for the job that delivers them.
+    pub max_queued_event_bytes: usize,
+    /// A setWatches with more watches than this is executed in parts. It must be positive.
+    pub max_watches_per_part: usize,
     /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
     /// does nothing that they could not continue.
     pub is_migrating: bool,
@@ -172,7 +175,8 @@ impl Config {
             leader_serves: true,
             hold_connections: true,
             max_hold: tick_time.saturating_mul(5),
-            max_withheld_event_bytes: 16 << 20,
+            max_queued_event_bytes: 256 << 20,
+            max_watches_per_part: 1000,
             is_migrating: false,
             versions: Build::CURRENT.oldest..=Build::CURRENT.latest,
             members: None,

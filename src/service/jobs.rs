@@ -60,6 +60,10 @@ pub enum Job {
     Events,
     /// Removes the watches of closed connections.
     Watches,
+    /// Executes setWatches.
+    Restore,
+    /// Sends or frees the output that has waited for a lease.
+    Release,
     /// Continues or closes connections after an event that concerns many of them.
     Connections,
     /// Serves the syncs of a round that is complete.

@@ -71,7 +71,6 @@ use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Outbox, StreamId};
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
-use crate::watches::Watches;
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::{Epoch, ServerId, Zxid};
@@ -237,6 +236,8 @@ impl Service {
     fn close_all(&mut self, env: &mut Env) {
         self.close_held_handshakes(env);
         self.hold = None;
+        self.deliver_events(env);
+        self.watches.close_all();
         self.unvisited = None;
         self.closing.extend(self.connections.keys().copied());
         self.send_closes(env);
@@ -245,7 +246,6 @@ impl Service {
         self.local = LocalSessions::default();
         self.pending_connects.clear();
         self.touched.clear();
-        self.watches = Watches::default();
     }
 
     /// Replaces the tree with a later snapshot and ends the serving period.
@@ -306,6 +306,9 @@ impl Service {
             leading.expire_sessions(env, &self.tree);
         }
         self.clean_up(env);
+        self.restore_watches(env);
+        self.deliver_events(env);
+        self.watches.remove_closed(&mut env.budget);
     }
 
     /// Sends a write that the server makes on behalf of the connection `id`.

@@ -9,7 +9,8 @@ use crate::clock::Time;
 use crate::payload::ZooKeeper;
 use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
-use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response, WatchEvent};
+use crate::watches::events::Events;
+use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
 use members::Address;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
@@ -233,10 +234,22 @@ pub enum ClientOutput {
     },
     /// A response that the runtime must build. Later outputs on the connection wait for it.
     LongRead(Box<LongRead>),
-    /// A watch event.
-    Event(WatchEvent),
+    /// One or more watch events.
+    Events(Events),
     /// Close the connection after all earlier outputs are sent.
     Close,
+}
+
+impl ClientOutput {
+    /// Returns one output for each message that the client receives.
+    pub fn into_messages(self) -> Vec<Self> {
+        let Self::Events(events) = self else {
+            return vec![self];
+        };
+        let all = events.as_slice().iter().cloned();
+        all.map(|it| Self::Events(Events::from_iter([it])))
+            .collect()
+    }
 }
 
 /// A request to renew sessions.

@@ -156,6 +156,9 @@ fn catch_up(
         let max_bytes = service.resources().max_interval_bytes();
         let entries = history.after(service.applied());
         for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= committed) {
+            if service.is_backlog_full(env.config) {
+                env.budget.charge(Job::Apply, env.config.job_budget);
+            }
             let tree = &service.tree;
             if !service
                 .quota_count

@@ -8,7 +8,8 @@ use crate::message::ClientInput;
 use crate::requests::connection::Connection;
 use crate::requests::forward::{Outbox, StreamId};
 use crate::sessions::tracker::Expiry;
-use crate::watches::Watches;
+use crate::watches::backlog::Backlog;
+use crate::watches::table::Watches;
 use members::Moves;
 use stateright::actor::Id;
 use types::persistent::{OrdMap, OrdSet, Vector};
@@ -53,6 +54,10 @@ pub struct Service {
     /// The last applied transaction of each session, which the next leader needs.
     pub(crate) last_transactions: LastTransactions,
     pub(crate) watches: Watches,
+    /// The changes whose events have not reached all their watchers yet.
+    pub(crate) backlog: Backlog,
+    /// The connections whose setWatches waits for a later slice.
+    pub(crate) restoring: Vector<Id>,
     /// The rounds for which syncs wait.
     pub(crate) rounds: Rounds,
     /// The number of session ids generated since startup.

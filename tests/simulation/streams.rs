@@ -40,7 +40,13 @@ pub struct Stream {
 impl World {
     /// Encodes a server's output and sends it to the client.
     pub(super) fn send_output(&mut self, stream: u64, output: ClientOutput) {
-        let is_response = !matches!(output, ClientOutput::Event(_) | ClientOutput::Close);
+        for message in output.into_messages() {
+            self.send_message(stream, message);
+        }
+    }
+
+    fn send_message(&mut self, stream: u64, output: ClientOutput) {
+        let is_response = !matches!(output, ClientOutput::Events(_) | ClientOutput::Close);
         // The port builds only one deferred response at a time, so these do not add up in memory.
         let is_deferred = matches!(output, ClientOutput::LongRead(_));
         let message = promises::client::encode(output);

@@ -696,7 +696,7 @@ pub fn encode(output: ClientOutput) -> Option<Vec<u8>> {
         ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
         ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
         ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.respond())),
-        ClientOutput::Event(event) => Some(jute::encode_event(&event)),
+        ClientOutput::Events(events) => Some(Vec::from_iter(events.messages()).concat()),
         ClientOutput::Close => None,
     }
 }

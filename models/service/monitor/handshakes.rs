@@ -310,7 +310,7 @@ fn outputs(env: Env) -> Vec<Output> {
             },
             ClientOutput::Reply { reply, .. } => Output::Reply(reply.result.err()),
             ClientOutput::LongRead(read) => Output::Reply(read.respond().result.err()),
-            ClientOutput::Event(_) => Output::Event,
+            ClientOutput::Events(_) => Output::Event,
             ClientOutput::Close => Output::Close,
         }),
         _ => None,

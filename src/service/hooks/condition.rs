@@ -21,6 +21,8 @@ pub enum Condition {
     MayOwnEphemerals,
     /// A watcher may read the znode that changed.
     WatcherMayRead,
+    /// A connection may have to receive events before its next response.
+    EventsArePending,
     /// Some connection watches the data of a znode's children.
     ContentsAreWatched,
     /// A znode in a recursive removal has children, so its ACL must allow deleting them.

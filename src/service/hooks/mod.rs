@@ -16,7 +16,7 @@ pub use condition::Condition;
 
 use crate::leader::LeaderState;
 use crate::requests::classify::Disposition;
-use crate::watches::Watches;
+use crate::watches::{Events, Watches};
 use crate::{Env, Service};
 use stateright::actor::Id;
 use std::fmt::Debug;
@@ -63,8 +63,8 @@ pub trait Hooks: Debug + Sync + std::panic::RefUnwindSafe {
         txn: &Txn,
         applied: &Applied,
     ) -> Option<()>;
-    /// Runs after a change to `path` has fired a watch of the connection `id`.
-    fn watch_fired(&self, watches: &mut Watches, path: &str, id: Id);
+    /// Runs after watches of the connection `id` have fired.
+    fn watches_fired(&self, watches: &mut Watches, events: &Events, id: Id);
     /// Runs after a snapshot is installed, before the serving period ends.
     fn restored(&self) -> Option<()>;
     /// Runs before the end of a serving period closes the connections.

@@ -16,6 +16,7 @@ mod table;
 pub(super) use table::Leases;
 
 use super::ActorStep;
+use crate::jobs::Job;
 use crate::{ClientInput, ClientOutput, Msg};
 use jute::Request;
 use stateright::actor::Id;
@@ -39,7 +40,7 @@ impl ActorStep<'_> {
                 request: Request::CloseSession,
                 ..
             } => self.change_lease(id, |lease| lease.scope = Scope::Closing),
-            ClientInput::Disconnected => drop(self.leases.remove(id)),
+            ClientInput::Disconnected => self.leases.remove(id),
             ClientInput::Request { .. } | ClientInput::Auth { .. } => {}
         }
         self.service.on_client(&mut self.env, id, input);
@@ -69,8 +70,8 @@ impl ActorStep<'_> {
             lease.scope = Scope::Global;
             self.change_lease(id, |it| *it = lease);
         }
-        // A valid lease has no withheld output, so this cannot overtake any.
-        if lease.is_valid(self.env.config, self.service.now_ms()) {
+        let is_valid = lease.is_valid(self.env.config, self.service.now_ms());
+        if is_valid && !self.leases.blocked.contains(&id) {
             self.replication.out.send(id, Msg::ToClient(output));
             return None;
         }
@@ -87,23 +88,23 @@ impl ActorStep<'_> {
     }
 
     fn withhold(&mut self, id: Id, session: SessionId, output: ClientOutput) -> Option<SessionId> {
-        self.leases.blocked.insert(id);
-        let withheld = self.leases.withheld.entry(id).or_default();
-        let is_active = if let ClientOutput::Event(event) = &output {
-            withheld.event_bytes += size_of_val(&output) + event.path.len();
-            self.service.touched.contains(&session) || self.renewals.is_due(session)
-        } else {
-            true
-        };
-        withheld.outputs.push_back(output);
-        if withheld.event_bytes > self.env.config.max_withheld_event_bytes {
+        let is_active = !matches!(output, ClientOutput::Events(_))
+            || self.service.touched.contains(&session)
+            || self.renewals.is_due(session);
+        let withheld = self.leases.push(id, output);
+        let needs_renewal = is_active && withheld.active.replace(session).is_none();
+        if self
+            .leases
+            .is_flooded(id, self.env.config.max_queued_event_bytes / 2)
+        {
             let problem = "closing connection: too many watch events wait for a session renewal";
             self.env.warn(problem, format_args!("session {session}"));
             self.service.forget_connection(self.env.config, id);
+            self.service.watches.remove_closed(&mut self.env.budget);
             self.close(id);
             return None;
         }
-        (is_active && withheld.active.replace(session).is_none()).then_some(session)
+        needs_renewal.then_some(session)
     }
 
     /// Changes a lease, reports it to the runtime, and sends the output that it now allows.
@@ -115,22 +116,42 @@ impl ActorStep<'_> {
         let now_ms = self.service.now_ms();
         let out = &mut *self.replication.out;
         out.send(id, lease.deadline(self.env.config, now_ms));
-        if lease.is_valid(self.env.config, now_ms)
-            && let Some(withheld) = self.leases.withheld.remove(&id)
-        {
-            self.leases.blocked.remove(&id);
-            for output in withheld.outputs {
-                out.send(id, Msg::ToClient(output));
+        if self.leases.blocked.contains(&id) {
+            self.leases.releasing.insert(id);
+            self.release_withheld();
+        }
+    }
+
+    /// Runs a slice of the job that sends or frees withheld output.
+    pub(super) fn release_withheld(&mut self) {
+        while let Some(&id) = self.leases.releasing.get_min() {
+            if !self.leases.by_connection[&id].is_valid(self.env.config, self.service.now_ms()) {
+                self.leases.releasing.remove(&id);
+            } else if self.env.budget.take(Job::Release, 0)
+                && let Some(output) = self.leases.pop(id)
+            {
+                self.env
+                    .budget
+                    .charge(Job::Release, table::cost_of(&output));
+                self.replication.out.send(id, Msg::ToClient(output));
+            } else {
+                break;
             }
         }
+        self.leases.free_discarded(&mut self.env.budget);
     }
 
     /// Closes a connection, and discards its withheld output, because the close might not follow
     /// that output in time. A failed authentication is sent, because it stops the client anyway.
     fn close(&mut self, id: Id) {
         let out = &mut *self.replication.out;
-        let withheld = self.leases.remove(id);
-        if let Some(first) = withheld.and_then(|mut it| it.outputs.pop_front())
+        let lease = self.leases.by_connection.get(&id);
+        // The response to closeSession needs no lease, but it may be waiting for a slice.
+        let is_closing = lease.is_some_and(|it| it.scope == Scope::Closing);
+        while is_closing && let Some(output) = self.leases.pop(id) {
+            out.send(id, Msg::ToClient(output));
+        }
+        if let Some(first) = self.leases.pop(id)
             && let ClientOutput::Reply { reply, .. } = &first
             && let Err(ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) =
                 reply.result
@@ -138,6 +159,7 @@ impl ActorStep<'_> {
             out.send(id, Msg::Lease(None));
             out.send(id, Msg::ToClient(first));
         }
+        self.leases.remove(id);
         out.send(id, Msg::ToClient(ClientOutput::Close));
     }
 }

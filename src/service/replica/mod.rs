@@ -650,6 +650,7 @@ impl<'a> ActorStep<'a> {
         while !self.env.out.is_empty() {
             self.emit_effects(&mut awaited);
         }
+        self.release_withheld();
         if stream != self.service.stream() {
             // The requests of the previous serving period may have been lost.
             awaited.extend(self.renewals.due());

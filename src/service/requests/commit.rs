@@ -6,18 +6,17 @@
 //! Spec: `spec/service/service.md`.
 
 #[cfg(feature = "mutants")]
-use crate::hooks::condition::Condition::{ContentsAreWatched, WatcherMayRead};
+use crate::hooks::condition::Condition::ContentsAreWatched;
 use crate::payload::NO_CXID;
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
-use crate::{ClientOutput, Config, Env, Service, ServingRole, ZooKeeper, version};
+use crate::{Config, Env, Service, ServingRole, ZooKeeper, version};
 use jute::Reply;
 use stateright::actor::Id;
 use types::Zxid;
 use zab::{Entry, History, Snapshot, mutant};
 use znode::{
-    AclList, Applied, ErrorCode, Outcome, Perms, SessionId, Tree, TreeEvent, TreeEventKind, Txn,
-    TxnBody, acl, path,
+    Applied, ErrorCode, Outcome, SessionId, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, path,
 };
 
 /// After a larger transaction, the leader's trees share their memory without waiting for
@@ -126,16 +125,17 @@ impl Service {
         self.applied = to.zxid;
     }
 
-    /// Sends the watch events for the changes of the last applied transaction.
+    /// Appends the watched changes of the last applied transaction to the backlog of events.
     pub fn fire_watches(&mut self, env: &mut Env, events: &[TreeEvent]) {
         // The ACL of a hidden znode does not stop the superuser's recursive watches.
         for (index, change) in events.iter().enumerate() {
             if visible::is_hidden(&change.path) {
                 continue;
             }
-            self.send_events(env, change, self.applied, None);
+            self.backlog.push(&self.watches, change, self.applied, None);
             if let Some(event) = self.child_set(env.config, change, &events[index..]) {
-                self.send_events(env, &event, self.applied, Some(&change.acl));
+                self.backlog
+                    .push(&self.watches, &event, self.applied, Some(&change.acl));
             }
         }
     }
@@ -168,33 +168,6 @@ impl Service {
             path: above.to_owned(),
             acl: acl.clone(),
         })
-    }
-
-    /// Sends an event to each watcher that may read the changed znode. If the event also reveals
-    /// something about a second znode, `also` is that znode's ACL.
-    pub(crate) fn send_events(
-        &mut self,
-        env: &mut Env,
-        change: &TreeEvent,
-        zxid: Zxid,
-        also: Option<&AclList>,
-    ) {
-        let connections = &self.connections;
-        let may_read = |id: Id| {
-            let connection = connections.get(&id);
-            let permits =
-                |acl: &AclList| connection.is_some_and(|c| acl::permits(acl, Perms::READ, &c.auth));
-            let may_read = permits(&change.acl) && also.is_none_or(permits);
-            mutant!(env.config.hooks, may_read = condition(WatcherMayRead));
-            may_read
-        };
-        for (id, event) in self.watches.on_event(change, zxid, may_read) {
-            mutant!(
-                env.config.hooks,
-                watch_fired(&mut self.watches, &change.path, id)
-            );
-            env.send_to_client(id, ClientOutput::Event(event));
-        }
     }
 
     fn respond(&mut self, env: &mut Env, txn: &Txn, mut outcome: Result<Outcome, ErrorCode>) {
@@ -276,6 +249,7 @@ impl Service {
         let xid = cxid;
         let zxid = self.applied;
         let result = response::written(form, outcome);
+        self.catch_up_watcher(env, id);
         env.reply(id, session, Reply { xid, zxid, result });
         if closed {
             self.close(env, id);

@@ -38,7 +38,7 @@ pub struct Connection {
     /// successful authentication request.
     pub auth: Identities,
     /// Requests without a response, oldest first. While the connection is open and attached, the
-    /// first is always a write or a sync.
+    /// first is always a write, a sync or a setWatches.
     pub pending: Vector<Pending>,
     /// Whether the connection may send writes.
     pub attachment: Attachment,

@@ -10,12 +10,12 @@
 use crate::requests::visible;
 use crate::watches::{NO_ZXID, WatchKind};
 use crate::{Env, Service};
-use std::collections::{BTreeMap, BTreeSet};
+use stateright::actor::Id;
+use std::collections::BTreeSet;
 use types::Zxid;
 use znode::{Tree, TreeEvent, TreeEventKind, acl, path};
 
 /// The effect of the skipped transactions on one watch.
-#[derive(Clone)]
 enum Missed {
     Nothing,
     Event(TreeEvent),
@@ -25,23 +25,21 @@ enum Missed {
 impl Service {
     /// Sends the events for the changes since `old`, which is the tree at `seen`.
     pub(crate) fn fire_missed_watches(&mut self, env: &mut Env, old: &Tree, seen: Zxid) {
-        let watches = self.watches.clone();
-        let mut verdicts = BTreeMap::new();
+        // A watch that has already fired must not close its connection.
+        self.deliver_events(env);
+        let mut changes = Vec::new();
         let mut unknown = BTreeSet::new();
-        for (path, kind, id) in watches.iter_with_kinds() {
-            let compare = || missed(old, &self.tree, seen, path, kind);
-            if matches!(
-                verdicts.entry((path, kind)).or_insert_with(compare),
-                Missed::Unknown
-            ) {
-                unknown.insert(id);
+        for (path, kind, watchers) in self.watches.groups() {
+            match missed(old, &self.tree, seen, path, kind) {
+                Missed::Nothing => {}
+                Missed::Event(change) => changes.push(change),
+                Missed::Unknown => unknown.extend(watchers.starting_at(Id::default())),
             }
         }
+        unknown.retain(|id| self.connections.contains_key(id));
         unknown.into_iter().for_each(|id| self.close(env, id));
-        for verdict in verdicts.into_values() {
-            if let Missed::Event(event) = verdict {
-                self.send_events(env, &event, NO_ZXID, None);
-            }
+        for change in changes {
+            self.backlog.push(&self.watches, &change, NO_ZXID, None);
         }
     }
 }

@@ -224,7 +224,7 @@ impl Reader<'_> {
     ///
     /// A client learns about a change only if it may read the znode. Deletions need no permission,
     /// because `exists` reveals them too.
-    fn set_watches(&mut self, requested: &SetWatches) {
+    pub(crate) fn set_watches(&mut self, requested: &SetWatches) {
         let tree = self.tree;
         let auth = self.auth;
         let seen = requested.relative_zxid;

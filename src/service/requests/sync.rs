@@ -85,7 +85,8 @@ impl Service {
     pub(crate) fn serve_syncs_before(&mut self, env: &mut Env, txn: &Txn) {
         let are_served = self.rounds.ready.is_empty();
         mutant!(env.config.hooks, are_served = condition(SyncsAreServed));
-        if self.rounds.current.is_empty() && are_served {
+        // The rest of a setWatches must also precede the write.
+        if self.rounds.current.is_empty() && are_served && self.restoring.is_empty() {
             return;
         }
         let Some(&id) = self.sessions.get(&txn.session) else {

@@ -64,9 +64,10 @@ pub fn is_plain_read(request: &Request) -> bool {
 
 impl Service {
     /// Returns a view of the current state, or `None` if reads must wait for the quorum or for a
-    /// leader.
+    /// leader, or could overtake watch events.
     pub fn view(&self, config: &Config) -> Option<View> {
-        (!config.reads_through_quorum && !self.is_holding()).then(|| View {
+        let is_current = !self.is_holding() && self.backlog.is_empty();
+        (!config.reads_through_quorum && is_current).then(|| View {
             tree: self.tree.clone(),
             applied: self.applied,
             connections: self.connections.clone(),

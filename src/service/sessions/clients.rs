@@ -244,6 +244,12 @@ impl Service {
         let is_idle = connection.is_idle();
         mutant!(env.config.hooks, is_idle = condition(ConnectionIsIdle));
         match disposition {
+            Disposition::Read(read @ Read::Request(Request::SetWatches(_)))
+                if is_idle && may_serve =>
+            {
+                connection.wait(xid, Waiting::ForEarlierRequests(read));
+                self.serve_queued_reads(env, id);
+            }
             Disposition::Read(read) if is_idle && may_serve => {
                 let auth = connection.auth.clone();
                 self.serve_read(env, id, xid, &auth, read, None)
@@ -297,6 +303,7 @@ impl Service {
         auth_ids: Vec<AuthId>,
         result: Result<Response, ErrorCode>,
     ) {
+        self.catch_up_watcher(env, id);
         let Some(connection) = self.connections.get_mut(&id).filter(|c| !c.is_closing()) else {
             return;
         };
@@ -324,11 +331,17 @@ impl Service {
 
     /// Serves the queued reads up to the next pending write, or the next sync after `last_round`.
     pub(crate) fn serve_reads_through(&mut self, env: &mut Env, id: Id, last_round: u64) {
-        while let Some(connection) = self.connections.get_mut(&id) {
+        while let Some(connection) = self.connections.get(&id) {
             if connection.gap.is_some() && connection.writes().next().is_some() {
                 return; // The snapshot may include a later write, which the reads must not see.
             }
-            let Some((xid, auth, read)) = connection.take_read(last_round) else {
+            // The connection's write cannot wait for a later slice.
+            let precedes_write = last_round == u64::MAX;
+            if !precedes_write && !self.restore_leading_parts(env, id) {
+                return;
+            }
+            let connection = self.connections.get_mut(&id);
+            let Some((xid, auth, read)) = connection.and_then(|it| it.take_read(last_round)) else {
                 return;
             };
             let max_bytes = Some(env.config.max_queued_response_bytes);
@@ -352,6 +365,7 @@ impl Service {
         read: Read,
         max_bytes: Option<usize>,
     ) {
+        self.catch_up_watcher(env, id);
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
@@ -407,8 +421,11 @@ impl Service {
             Read::EndLocal => Ok(Response::Empty),
             Read::Decided(result) => result,
         };
-        for event in reader.events {
-            env.send_to_client(id, ClientOutput::Event(event));
+        if !reader.events.is_empty() {
+            env.send_to_client(
+                id,
+                ClientOutput::Events(reader.events.into_iter().collect()),
+            );
         }
         let failed = matches!(
             result,
@@ -428,6 +445,9 @@ impl Service {
     /// requests will take effect. If a snapshot may include some of them, they get no response.
     /// The same holds during a migration, because a ZooKeeper leader may still accept them.
     pub fn fail_connection(&mut self, env: &mut Env, id: Id, error: ErrorCode) {
+        if self.connections.get(&id).is_some_and(|it| !it.is_idle()) {
+            self.catch_up_watcher(env, id);
+        }
         let is_certain = |it: &&Connection| it.gap.is_none() && !env.config.is_migrating;
         if let Some(connection) = self.connections.get(&id).filter(is_certain) {
             for &Pending { xid, .. } in connection.pending.iter() {
@@ -440,6 +460,7 @@ impl Service {
     }
 
     pub(crate) fn close(&mut self, env: &mut Env, id: Id) {
+        self.send_last_events(env, id);
         env.send_to_client(id, ClientOutput::Close);
         self.forget_connection(env.config, id);
     }
@@ -461,7 +482,8 @@ impl Service {
             }
         }
         mutant!(config.hooks, return before_removing_watches());
-        self.watches.remove_connection(id);
+        self.watches.close(id);
+        self.backlog.forget(id);
     }
 
     /// Completes a handshake after its transaction has been applied.

@@ -73,6 +73,9 @@ impl Service {
         let result = closes.then_some(Response::Empty);
         let zxid = self.applied;
         let result = result.ok_or(ErrorCode::NotReadOnly);
+        // A setWatches may be waiting for its next slice.
+        self.serve_reads_through(env, id, u64::MAX);
+        self.catch_up_watcher(env, id);
         env.reply(id, session, Reply { xid, zxid, result });
         if closes {
             self.close(env, id);

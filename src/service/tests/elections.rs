@@ -231,7 +231,7 @@ fn snapshot_fires_one_time_watches_and_closes_connections_that_lose_an_event() {
     let missed = |kind, path: &str| {
         let path = path.to_owned();
         let zxid = NO_ZXID;
-        vec![ClientOutput::Event(WatchEvent { kind, path, zxid })]
+        vec![ClientOutput::Events(WatchEvent { kind, path, zxid }.into())]
     };
     let closed = || vec![ClientOutput::Close];
     for (watch, expected) in [

@@ -59,7 +59,7 @@ fn local_session_opens_and_closes_without_transactions() {
             matches!(
                 &outputs[..],
                 [
-                    ClientOutput::Event(_),
+                    ClientOutput::Events(_),
                     ClientOutput::Reply { reply: first, .. },
                     ClientOutput::Reply { reply: second, .. },
                     ClientOutput::Close

@@ -5,6 +5,7 @@
 
 mod actor;
 mod ages;
+mod bursts;
 mod cleanup;
 mod clocks;
 mod digests;
@@ -107,9 +108,14 @@ impl Harness {
         let (config, service) = self.servers.get_mut(&sid).unwrap();
         let mut env = Env::new(config);
         step(service, &mut env);
+        service.run_jobs(&mut env);
         for effect in env.out {
             match effect {
-                Effect::ToClient(id, output) => self.outputs.entry(id).or_default().push(output),
+                Effect::ToClient(id, output) => self
+                    .outputs
+                    .entry(id)
+                    .or_default()
+                    .extend(output.into_messages()),
                 Effect::ToPeer(peer, message) => self.in_flight.push_back((sid, peer.0, message)),
                 Effect::SetRetransmitTimer => *self.retransmit_timers.entry(sid).or_default() += 1,
                 Effect::Warn(words) => self.warnings.push(words.to_string()),
@@ -385,7 +391,7 @@ fn delete(path: &str) -> Request {
 fn event(kind: EventType, path: &str, zxid: u32) -> ClientOutput {
     let path = path.into();
     let zxid = Zxid::new(Epoch(1), zxid);
-    ClientOutput::Event(WatchEvent { kind, path, zxid })
+    ClientOutput::Events(WatchEvent { kind, path, zxid }.into())
 }
 
 fn path(path: &str) -> Result<Response, ErrorCode> {

@@ -75,7 +75,7 @@ fn set_watches_hides_unreadable_changes_and_keeps_the_watches() {
     // A deletion needs no permission, because exists reveals it to any client.
     let received = harness.receive(other_client.id);
     assert_eq!(received.len(), 2, "{received:?}");
-    assert_eq!(received[0], ClientOutput::Event(gone));
+    assert_eq!(received[0], ClientOutput::Events(gone.into()));
     do_all(&mut harness, &owner, ["/data", "/list", "/new"].map(open));
     assert_eq!(
         harness.receive(other_client.id),

@@ -149,13 +149,13 @@ fn long_listing_shows_the_tree_at_the_time_of_the_request() {
     let received = harness.receive(client.id);
     let [
         ClientOutput::LongRead(list),
-        ClientOutput::Event(event),
+        ClientOutput::Events(events),
         ClientOutput::Reply { .. },
     ] = &received[..]
     else {
         panic!("{received:?}");
     };
-    assert_eq!(event.kind, EventType::ChildrenChanged);
+    assert_eq!(events.as_slice()[0].kind, EventType::ChildrenChanged);
     let all = names.into_iter().chain(["zookeeper".to_owned()]).collect();
     assert_eq!(
         ClientOutput::Reply {

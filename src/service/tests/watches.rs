@@ -73,7 +73,7 @@ fn set_watches_reports_missed_changes_and_restores_the_other_watches() {
     let missed = |kind, path: &str| {
         let path = path.into();
         let zxid = crate::watches::NO_ZXID;
-        ClientOutput::Event(WatchEvent { kind, path, zxid })
+        ClientOutput::Events(WatchEvent { kind, path, zxid }.into())
     };
     assert_eq!(
         harness.receive(client.id),
@@ -277,7 +277,7 @@ fn set_watches_with_a_zero_or_negative_zxid_reports_everything() {
         let event = |kind| {
             let path = "/a".to_owned();
             let zxid = crate::watches::NO_ZXID;
-            ClientOutput::Event(WatchEvent { kind, path, zxid })
+            ClientOutput::Events(WatchEvent { kind, path, zxid }.into())
         };
         assert_eq!(
             actual[..2],

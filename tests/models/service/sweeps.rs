@@ -103,9 +103,9 @@ fn run(mut alone: Alone, plan: Plan) -> Result<(), String> {
             alone.reload(how);
         }
     }
-    let events = Vec::from_iter(alone.outputs.iter().filter_map(|output| match output {
-        ClientOutput::Event(event) => Some(event.path.clone()),
-        _ => None,
+    let events = Vec::from_iter(alone.outputs.iter().flat_map(|output| match output {
+        ClientOutput::Events(events) => events.decode().map(|it| it.path).collect(),
+        _ => Vec::new(),
     }));
     if events != deleted && !matches!(plan, Plan::Repeatedly(_)) {
         return Err(format!(

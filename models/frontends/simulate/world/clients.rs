@@ -91,8 +91,10 @@ impl World<'_> {
     }
 
     pub(super) fn respond(&mut self, to: Id, output: ClientOutput) {
-        let message = promises::client::encode(output);
-        self.schedule(LATENCY, Event::ToClient(usize::from(to) as u64, message));
+        for output in output.into_messages() {
+            let message = promises::client::encode(output);
+            self.schedule(LATENCY, Event::ToClient(usize::from(to) as u64, message));
+        }
     }
 
     pub(super) fn on_response(&mut self, id: u64, message: Option<Vec<u8>>) {

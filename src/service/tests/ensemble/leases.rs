@@ -22,7 +22,7 @@ impl Run {
             configure: Some(|service, zab| {
                 service.read_only_mode = false;
                 service.max_session_timeout_ms = 60_000;
-                service.max_withheld_event_bytes = 10 * size_of::<ClientOutput>();
+                service.max_queued_event_bytes = 5000;
                 // The leases must not depend on the detection of a failure.
                 zab.peer_timeout *= if service.sid.0 == 3 { 100 } else { 1 };
             }),
@@ -107,7 +107,7 @@ fn client_of_a_healthy_quorum_never_waits() {
             run.ping_for(70);
             assert_eq!(run.received_at, run.sent_at);
             run.change_root(1);
-            assert!(matches!(run.receive()[..], [ClientOutput::Event(_)]));
+            assert!(matches!(run.receive()[..], [ClientOutput::Events(_)]));
         }
         assert!(!run.is_closed && !run.has_expired());
     }
@@ -176,7 +176,7 @@ fn event_for_a_silent_client_waits_and_no_read_overtakes_it() {
     let outputs = run.receive();
     assert!(matches!(
         outputs[..],
-        [ClientOutput::Event(_), ClientOutput::Reply { .. }]
+        [ClientOutput::Events(_), ClientOutput::Reply { .. }]
     ));
 }
 
@@ -196,6 +196,18 @@ fn too_many_withheld_events_close_the_connection() {
     run.ensemble.advance(700);
     run.change_root(11);
     assert_eq!(run.receive(), [ClientOutput::Close]);
+}
+
+#[test]
+fn released_events_no_longer_count_toward_the_limit() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    for _ in 0..3 {
+        run.ensemble.advance(700);
+        run.change_root(8);
+        assert_eq!(run.receive(), []);
+        run.send(Request::Ping);
+        assert_eq!(run.receive().len(), 9);
+    }
 }
 
 #[test]

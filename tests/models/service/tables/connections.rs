@@ -336,7 +336,7 @@ impl Crowd {
                 let is_due = client.has_session && client.waiting.pop_front().is_some_and(is_due);
                 ensure!(is_due && reply.result.is_ok(), "sends {reply:?}");
             }
-            ClientOutput::Event(_) => client.watch_events += 1,
+            ClientOutput::Events(events) => client.watch_events += events.as_slice().len(),
             ClientOutput::LongRead(_) => return Err("defers a short read".to_owned()),
             ClientOutput::Close => client.is_connected = false,
         }

@@ -75,7 +75,8 @@ pub fn check_relative_zxids(mut alone: Alone) -> Verdict {
                 (EventType::ChildrenChanged, node.pzxid),
             ] {
                 let events = outputs_to(connection(0), &effects)
-                    .filter(|it| matches!(it, ClientOutput::Event(event) if event.kind == kind))
+                    .flat_map(|it| it.clone().into_messages())
+.filter(|it| matches!(it, ClientOutput::Events(one) if one.as_slice()[0].kind == kind))
                     .count();
                 ensure!(
                     events == usize::from(changed.0 as i64 > seen),
@@ -218,12 +219,14 @@ pub fn check_snapshots(mut alone: Alone) -> Verdict {
             let found = before.clone().skip(&[skipped])?;
             for (number, (path, watch)) in watches.iter().enumerate() {
                 let [expected, found] = [&expected, &found].map(|all| {
-                    Vec::from_iter(
-                        outputs_to(connection(number), all).map(|output| match output {
-                            ClientOutput::Event(event) => Ok((event.kind, &event.path)),
-                            other => Err(other),
-                        }),
-                    )
+                    Vec::from_iter(outputs_to(connection(number), all).flat_map(|output| {
+                        match output {
+                            ClientOutput::Events(events) => {
+                                events.decode().map(|it| Ok((it.kind, it.path))).collect()
+                            }
+                            other => vec![Err(other)],
+                        }
+                    }))
                 });
                 let is_uncertain = match watch {
                     _ if expected.is_empty() => may_have_existed(&before, &live, path),
