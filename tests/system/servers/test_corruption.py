@@ -183,7 +183,7 @@ def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
 @pytest.mark.parametrize("settings", [[], ["snapCount=20", "autopurge.purgeInterval=1"]])
 def test_a_server_restarts_after_its_disk_was_full(keepright, settings):
     """The space comes from obsolete files, or from an operator who frees less than one log."""
-    servers = Ensemble(keepright, 1, settings)
+    servers = Ensemble(keepright, 1, ["admission.diskBytes=0", *settings])
     home = servers.home(1)
     os.makedirs(f"{home}/version-2")
     subprocess.run(
