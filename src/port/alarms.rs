@@ -7,6 +7,7 @@
 
 use client::status::{Alarm, AlarmKind};
 use config::Config;
+use service::capacity::Resources;
 use service::digest::Comparison;
 use service::quorum::QuorumStatus;
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use znode::{COUNTER_MARGIN, Counter, Tree};
 
 /// The maximum number of znodes whose counters are listed.
 const MAX_ZNODES: usize = 8;
+/// The part of a capacity whose use raises an alarm.
+const CAPACITY_PERCENT: u64 = 80;
 /// The interval at which the log repeats an alarm.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -124,6 +127,7 @@ pub(super) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
             "the disk was empty; the server does not count toward a quorum until it has caught up",
         ),
     }
+    of_capacity(quorum, &mut raise);
     // Clients read a zxid as a signed number.
     if quorum.accepted_epoch.0 >= i32::MAX as u32 - COUNTER_MARGIN {
         let text = format!(
@@ -134,6 +138,53 @@ pub(super) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
         raise(AlarmKind::Counter, &text);
     }
     alarms
+}
+
+/// Raises the alarms of this server's own resources. A quorum may have more.
+fn of_capacity(quorum: &QuorumStatus, raise: &mut dyn FnMut(AlarmKind, &str)) {
+    let resources = quorum.capacities.resources;
+    let memory = Resources {
+        disk: None,
+        ..resources
+    };
+    let disk = Resources {
+        memory_bytes: None,
+        ..resources
+    };
+    for (kind, place, part) in [
+        (AlarmKind::Memory, "memory", memory),
+        (AlarmKind::DiskSpace, "volume of dataDir", disk),
+    ] {
+        let capacity = part.capacity();
+        if !capacity.has_log_space {
+            let text = "the volume of the log is nearly full, so writes may be rejected; free some \
+                        space, and check that snapshots and purges work";
+            raise(kind, text);
+            continue;
+        }
+        for (used, most, what, remedy) in [
+            (
+                quorum.logical_size,
+                capacity.data_bytes,
+                "bytes of data",
+                "delete znodes",
+            ),
+            (
+                quorum.sessions,
+                capacity.sessions,
+                "sessions",
+                "stop the client that opens them",
+            ),
+        ] {
+            if used >= most / 100 * CAPACITY_PERCENT {
+                let text = format!(
+                    "there are {used} {what}, and the {place} allows {most}; {remedy}, or enlarge \
+                     the {place}"
+                );
+                raise(kind, &text);
+            }
+        }
+    }
 }
 
 fn of_counter(path: &str, (counter, value): (Counter, i32)) -> Alarm {
