@@ -19,8 +19,9 @@ VALUE = bytes(50_000)
 
 
 def mount(directory, mebibytes):
-    os.makedirs(directory)
-    sh(f"mount -t tmpfs -o size={mebibytes}m volume {directory}")
+    """Give the snapshots or logs in a directory their own volume."""
+    os.makedirs(f"{directory}/version-2")
+    sh(f"mount -t tmpfs -o size={mebibytes}m volume {directory}/version-2")
 
 
 def is_admitted(write, path):
@@ -100,8 +101,8 @@ def test_overwrites_are_rejected_while_a_backup_prevents_purges(keepright):
 @pytest.mark.namespaces
 def test_a_server_frees_its_log_when_another_program_fills_the_volume(keepright):
     servers = Ensemble(keepright, count=1)
-    home = servers.home(1)
-    mount(home, 256)
+    home = Path(servers.home(1), "version-2")
+    mount(servers.home(1), 256)
     with servers.running(), connected(servers.hosts) as client:
         client.create("/leak", VALUE)
         overwrite(client, 150)
