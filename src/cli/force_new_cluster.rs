@@ -1,10 +1,10 @@
 //! `keepright force-new-cluster`: starts a new ensemble from the data of one stopped server.
 
+use crate::shared_options::ConfigOptions;
 use anyhow::bail;
 use config::Config;
 use console::{errln, outln};
 use std::io::{self, IsTerminal};
-use std::path::PathBuf;
 use storage::new_ensemble::ForcedEnsemble;
 use storage::{Layout, ZooKeeperCodec};
 use types::Epoch;
@@ -14,10 +14,11 @@ Use this command if a majority of the servers is permanently lost, or to start c
 a separate ensemble. WRITES THAT THIS SERVER DID NOT RECEIVE ARE LOST.
 
 Also use it if no server has an intact copy of a transaction. The new history then ends before the
-first transaction that this server lacks, so choose the server on which that is the latest.
+first transaction that this server lacks. Let all servers run until `keepright status` reports the
+loss, so that they fetch the other transactions, and choose a server that reports it.
 
   1. Stop all servers. Choose the one with the newest data: `keepright fsck` shows the current epoch
-     and the last zxid. Compare the epochs first.
+     and the last zxid. Compare the epochs first, unless a server has lost its metadata.
   2. List the new members in its configuration file. It may be the only member.
   3. Run this command on that ONE server, as the user that runs the server.
   4. Run `keepright reset-data` on each other server that has data. Give it the same members.
@@ -35,12 +36,8 @@ Example:
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The server's configuration file (zoo.cfg), which lists the members of the new ensemble.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    /// Override a configuration key, as for `keepright server`.
-    #[arg(short = 'D', value_name = "KEY=VALUE")]
-    define: Vec<String>,
+    #[command(flatten)]
+    config: ConfigOptions,
     /// The epoch in which the new ensemble starts. It must be higher than every epoch of the old
     /// ensemble [default: this server's epoch plus 100000].
     #[arg(long, value_name = "EPOCH")]
@@ -52,13 +49,13 @@ pub struct Options {
 
 /// Describes the consequences, asks for confirmation, and replaces the server's data.
 pub fn run(options: &Options) -> anyhow::Result<()> {
-    let config = Config::load_with(&options.config, &options.define)?;
+    let config = Config::load_with(&options.config.file, &options.config.define)?;
     let me = config.my_id;
     if !config.membership().voters.contains(me) {
         bail!(
             "server {me} is not a participant in {}, so it could not lead the new ensemble; \
              list it as a participant",
-            options.config.display()
+            options.config.file.display()
         );
     }
     let codec = ZooKeeperCodec {

@@ -18,6 +18,7 @@ mod preflight;
 mod ready;
 mod serve;
 mod set_members;
+mod shared_options;
 mod shell;
 mod status;
 mod tls_options;

@@ -1,9 +1,8 @@
 //! `keepright upgrade` and `keepright migrate finalize`: show and raise the ensemble version.
 
 use crate::auth_file;
-use crate::kerberos_options::KerberosOptions;
+use crate::shared_options::ConnectionOptions;
 use crate::status::{self, cell, format_table};
-use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail, ensure};
 use client::status::migration::Step;
 use client::status::versions::Versions;
@@ -12,7 +11,6 @@ use client::{ConnectString, RequestError, Session};
 use console::outln;
 use jute::Request;
 use std::path::PathBuf;
-use std::time::Duration;
 use types::version::EnsembleVersion;
 use znode::ErrorCode;
 
@@ -45,13 +43,8 @@ pub struct Options {
     /// input.
     #[arg(long, value_name = "FILE")]
     auth: Option<PathBuf>,
-    /// How long to wait for each response.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
-    timeout: u16,
     #[command(flatten)]
-    tls: TlsOptions,
-    #[command(flatten)]
-    kerberos: KerberosOptions,
+    connection: ConnectionOptions,
 }
 
 /// Prints the versions of each server.
@@ -127,13 +120,7 @@ struct Target {
 
 impl Target {
     fn find(options: &Options) -> Result<Self> {
-        let query = QueryOptions {
-            timeout: Duration::from_secs(options.timeout.into()),
-            connector: options
-                .tls
-                .connector()?
-                .with_kerberos(options.kerberos.initiator()?),
-        };
+        let query = options.connection.load()?;
         let ensemble = discover(&options.hosts.servers, &query)?;
         ensure!(
             ensemble.servers.iter().any(|it| it.role.serves()),

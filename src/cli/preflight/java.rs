@@ -26,7 +26,11 @@ pub(super) fn check(process: Option<&ZooKeeperProcess>, options: &Options) -> Ve
         return vec![(Outcome::Unknown, text.to_owned())];
     };
     let mut all = match process.java_options() {
-        Ok(java) => compare(&options.config, &options.define, &settings(&java)),
+        Ok(java) => compare(
+            &options.config.file,
+            &options.config.define,
+            &settings(&java),
+        ),
         Err(reason) => vec![(Outcome::Unknown, reason.to_owned())],
     };
     if process.user() != Some(nix::unistd::geteuid().as_raw()) {

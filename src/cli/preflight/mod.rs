@@ -10,6 +10,7 @@ mod udp;
 
 pub use java::check_local_servers;
 
+use crate::shared_options::ConfigOptions;
 use crate::status::EXIT_UNKNOWN;
 use config::{Config, Credentials};
 use console::outln;
@@ -17,7 +18,7 @@ use members::PeerAddress;
 use peer::identity::Identity;
 use server::config_check;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 use storage::{Layout, ZooKeeperCodec, ZooKeeperProcess};
@@ -40,12 +41,8 @@ const MIN_VALID_DAYS: i64 = 7;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The configuration file of the running ZooKeeper server (zoo.cfg).
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    /// Override a configuration key, as you will for `keepright server`.
-    #[arg(short = 'D', value_name = "KEY=VALUE")]
-    define: Vec<String>,
+    #[command(flatten)]
+    config: ConfigOptions,
     /// How long to wait for the other hosts to respond over UDP.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     wait: u16,
@@ -78,9 +75,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
             worst = worst.max(outcome);
         }
     };
-    let loaded = load(&options.config, &options.define);
+    let loaded = load(&options.config.file, &options.config.define);
     report("configuration", configuration(&loaded));
-    let process = ZooKeeperProcess::all().find(|it| it.is_configured_by(&options.config));
+    let process = ZooKeeperProcess::all().find(|it| it.is_configured_by(&options.config.file));
     report("Java process", java::check(process.as_ref(), options));
     if let Ok(config) = &loaded {
         // This check comes before the slow ones, because the other hosts wait for it.

@@ -8,8 +8,7 @@ mod quota;
 mod transfer;
 mod watch;
 
-use crate::kerberos_options::KerberosOptions;
-use crate::tls_options::TlsOptions;
+use crate::shared_options::ConnectionOptions;
 use anyhow::{Result, anyhow, bail};
 pub use arguments::{Line, UsageError};
 use clap::{CommandFactory, Parser};
@@ -21,7 +20,6 @@ use rustyline::history::DefaultHistory;
 use rustyline::{Editor, ExternalPrinter};
 use std::cell::Cell;
 use std::io::{self, BufRead, IsTerminal};
-use std::time::Duration;
 use watch::Subscriber;
 use znode::ErrorCode;
 
@@ -60,13 +58,8 @@ pub struct Options {
     /// Print each result as one line of JSON.
     #[arg(long)]
     json: bool,
-    /// How long to wait for each response.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
-    timeout: u16,
     #[command(flatten)]
-    tls: TlsOptions,
-    #[command(flatten)]
-    kerberos: KerberosOptions,
+    connection: ConnectionOptions,
     /// The servers, followed by a command and its arguments.
     #[arg(
         value_name = "HOSTS] [COMMAND",
@@ -98,8 +91,7 @@ pub fn run(options: &Options) -> Result<()> {
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
     let json = options.json || json_flags > 0;
     let command = &command[json_flags..];
-    let connector = options.tls.connector()?;
-    let connector = connector.with_kerberos(options.kerberos.initiator()?);
+    let connection = options.connection.load()?;
     // Help and usage errors do not need a connection.
     if !command.is_empty() && parse(command)?.is_none() {
         return Ok(());
@@ -109,9 +101,13 @@ pub fn run(options: &Options) -> Result<()> {
     let mut editor = editor.map_err(|error| anyhow!("cannot use this terminal: {error}"))?;
     let subscriber = Subscriber::default();
     let listener = listener(editor.as_mut(), subscriber.clone());
-    let timeout = Duration::from_secs(options.timeout.into());
     let shell = Shell {
-        session: Session::open(&hosts.servers, connector, timeout, listener)?,
+        session: Session::open(
+            &hosts.servers,
+            connection.connector,
+            connection.timeout,
+            listener,
+        )?,
         chroot: hosts.chroot.clone(),
         json,
         reads_commands: command.is_empty(),
