@@ -77,6 +77,9 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         let corrupt = recovered.corrupt_files();
         let mut store = Store::new(layout, codec, disk, recovered.storage, metadata);
         store.corrupt = corrupt;
+        if let Some(completed) = recovered.completed {
+            store.apply(completed)?;
+        }
         Ok(Self {
             rebuilt,
             space: None,

@@ -144,6 +144,11 @@ impl Layout {
         self.logs().join("keepright.repaired")
     }
 
+    /// Returns the path of the transactions that an incomplete repair has [fetched](crate::fetched).
+    pub(crate) fn fetched(&self) -> PathBuf {
+        self.logs().join("keepright.fetched")
+    }
+
     /// Takes the lock of each directory. The locks are released when the files are dropped.
     pub(crate) fn lock(&self) -> Result<Vec<File>, StorageError> {
         in_memory!(|_| Ok(Vec::new()));

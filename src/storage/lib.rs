@@ -35,6 +35,7 @@ mod examined_dir;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/fault_model.rs"]
 mod fault_model;
+mod fetched;
 #[cfg(any(test, feature = "simulation"))]
 #[path = "tests/file_system.rs"]
 mod file_system;

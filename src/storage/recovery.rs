@@ -14,6 +14,7 @@ use crate::aside::set_aside;
 use crate::disk::Disk;
 use crate::epochs::{EpochFiles, epoch_files};
 use crate::error::{Flaw, StorageError};
+use crate::fetched;
 use crate::files;
 use crate::format::Codec;
 use crate::layout::{Layout, file_name};
@@ -29,14 +30,14 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use types::{Epoch, Zxid};
-use zab::{Corruption, DiskState, Lineage, Payload, Snapshot, Storage};
+use zab::{Corruption, DiskState, Lineage, Payload, Run, Snapshot, Storage};
 
 /// The response to a history that lacks transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnCorruption {
     /// Opening fails with [`StorageError::Incomplete`], and changes nothing.
     Fail,
-    /// The recovered storage has [`Corruption`]. The first save must have a complete history.
+    /// The recovered storage has [`Corruption`], which later saves reduce.
     Repair,
 }
 
@@ -125,6 +126,8 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
 /// The content of a data directory, and the repairs that it needs before new writes.
 pub(crate) struct Recovered<P: Payload> {
     pub(crate) storage: Storage<P>,
+    /// The complete storage, if the [`fetched`] transactions fill all gaps. It must still be saved.
+    pub(crate) completed: Option<Storage<P>>,
     /// The metadata that was found, and the condition of its copies.
     pub(crate) metadata: Metadata,
     copies: Copies,
@@ -157,6 +160,16 @@ impl<P: Payload> Recovered<P> {
         })
     }
 
+    fn add_fetched(&mut self, runs: Vec<Run<P::Txn>>) {
+        let mut filled = self.storage.clone();
+        filled.fill_gaps(runs);
+        if filled.corruption.is_some() {
+            self.storage = filled;
+        } else {
+            self.completed = Some(filled);
+        }
+    }
+
     /// Returns the names of the corrupt files.
     pub(crate) fn corrupt_files(&self) -> Vec<String> {
         let corrupt = self.flaws.iter().filter(|flaw| flaw.is_corrupt);
@@ -168,7 +181,8 @@ impl<P: Payload> Recovered<P> {
 
 /// A change that recovery makes to the directory.
 pub(crate) enum Repair {
-    /// Removes the last log if it has no transactions, because a new log may need its name.
+    /// Removes obsolete [`fetched`] transactions, or a last log without transactions, whose name a
+    /// new log may need.
     Remove(PathBuf),
     /// Keeps such a log aside, because it is corrupt.
     SetAside(PathBuf),
@@ -284,6 +298,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     }
     let mut found = Recovered {
         storage,
+        completed: None,
         metadata,
         copies,
         base: base.unwrap_or_default(),
@@ -296,11 +311,19 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     found
         .warnings
         .extend(found.flaws.iter().map(Flaw::to_string));
+    let may_have_changed = found.metadata.is_replacing || epochs.are_foreign(&found.metadata);
+    let uses_fetched = found.storage.corruption.is_some() && !may_have_changed;
+    if !uses_fetched && files::exists(&layout.fetched()) {
+        found.repairs.push(Repair::Remove(layout.fetched()));
+    }
     if found.storage.corruption.is_some() {
         if log.has_corrupt_end && bounds.durable == Zxid::ZERO {
             // Nothing shows how many transactions this server has acknowledged.
             found.storage.disk_state = DiskState::Wiped;
             found.storage.current_epoch = Epoch(0);
+        }
+        if uses_fetched {
+            found.add_fetched(fetched::read(layout, codec)?);
         }
         return Ok(found);
     }

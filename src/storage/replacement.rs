@@ -9,6 +9,7 @@
 use crate::aside::set_aside;
 use crate::disk::Disk;
 use crate::error::StorageError;
+use crate::fetched;
 use crate::files;
 use crate::format::{Codec, HEADER, append_record};
 use crate::layout::{Layout, file_name, zxid_of};
@@ -74,7 +75,7 @@ pub(crate) fn pending_replacement(layout: &Layout) -> Result<Option<Replacement>
 }
 
 /// Stages the transactions after the snapshot of a repaired history. Returns the future name of
-/// their log, which is empty if there are none.
+/// their log, or an empty name if the history ends with the snapshot.
 ///
 /// The transactions come from several corrupt files, so this fails unless their digests match.
 pub(crate) fn stage_log<P: Payload>(
@@ -161,5 +162,5 @@ pub(crate) fn finish_replacement(
             disk.remove(&path)?;
         }
     }
-    Ok(())
+    fetched::remove(layout, disk)
 }

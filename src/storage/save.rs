@@ -67,7 +67,9 @@ impl Saves {
             let before = std::mem::replace(&mut last.last_zxid, history.last_zxid());
             return Save::Append(history.after(before).cloned().collect());
         }
-        self.last = Some(Summary::of(&storage, history.last_zxid()));
+        // The successor of a corrupt history differs in more than its appended transactions.
+        let is_complete = storage.corruption.is_none();
+        self.last = is_complete.then(|| Summary::of(&storage, history.last_zxid()));
         storage.into()
     }
 }

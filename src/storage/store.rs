@@ -22,7 +22,7 @@
 //!    records the completion. Recovery first completes a recorded replacement, so no old log tail
 //!    survives.
 //!
-//! The first save after recovery has found corruption is also such a [replacement](crate::replacement).
+//! The save that completes a corrupt history is also such a [replacement](crate::replacement).
 //!
 //! Steps 4 and 5 of a save share one update of the metadata if no transaction lies between them.
 //!
@@ -34,6 +34,7 @@
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
 
+use crate::aside::copy_aside;
 use crate::diff::{LogChange, diff};
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -44,7 +45,7 @@ use crate::metadata::{Metadata, MetadataFile};
 use crate::replacement::{finish_replacement, stage_log};
 use crate::save::Save;
 use crate::segment::Segment;
-use crate::snapshots;
+use crate::{fetched, files, snapshots};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use types::Zxid;
@@ -66,6 +67,8 @@ pub(crate) struct Store<P: Payload, C> {
     /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
+    /// Whether the open log was deleted. No save may be reported until the files are rewritten.
+    pub(crate) has_lost_log: bool,
     /// Encoded records that are not yet written to the file.
     buffer: Vec<u8>,
     /// A new snapshot of the history that [`Self::snapshot_due`] has not yet returned.
@@ -105,6 +108,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             corrupt: Vec::new(),
             committed: Arc::default(),
             log: None,
+            has_lost_log: false,
             buffer: Vec::new(),
             snapshot_due: None,
             outdated: None,
@@ -155,6 +159,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
                     }
                 }
                 Save::Whole(storage) => {
+                    // This save may close the log without a write to it.
+                    self.check_log()?;
                     let change = diff(&self.saved.history, &storage.history);
                     if !matches!(change, LogChange::Append(_)) || self.saved.corruption.is_some() {
                         wait_for_snapshots();
@@ -210,10 +216,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Applies a full save. It is durable after the next [`Self::flush`].
     pub(crate) fn apply(&mut self, next: Storage<P>) -> Result<(), StorageError> {
-        assert!(
-            next.corruption.is_none(),
-            "a save must have a complete history"
-        );
+        if next.corruption.is_some() {
+            return self.add_fetched(next);
+        }
         if self.saved.corruption.is_some() {
             return self.repair(next);
         }
@@ -260,8 +265,12 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         Ok(())
     }
 
-    /// Makes all applied saves durable.
+    /// Makes all applied saves durable, unless it sets [`Self::has_lost_log`].
     pub(crate) fn flush(&mut self) -> Result<(), StorageError> {
+        self.flush_log().or_else(|error| self.on_log_error(error))
+    }
+
+    fn flush_log(&mut self) -> Result<(), StorageError> {
         self.write_buffer()?;
         let Some(log) = &mut self.log else {
             return Ok(());
@@ -283,6 +292,33 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let max_bytes = self.disk.limits.max_segment_bytes;
         self.log.take_if(|log| log.length >= max_bytes);
         self.metadata.advance(&self.disk, self.end)
+    }
+
+    /// Sets [`Self::has_lost_log`] if the open log was deleted, and returns any other error. If the
+    /// log, the metadata or a directory was *replaced*, the new files must stay as they are.
+    fn on_log_error(&mut self, error: StorageError) -> Result<(), StorageError> {
+        let is_deleted = |log: &mut Segment| matches!(&error, StorageError::Moved { path } if *path == log.path && !files::exists(path));
+        let Some(log) = self.log.take_if(is_deleted) else {
+            return Err(error);
+        };
+        self.metadata.ensure_not_replaced(&self.disk)?;
+        tracing::error!(path = %log.path.display(), "open log was deleted; rewriting it from memory");
+        self.has_lost_log = true;
+        self.buffer.clear();
+        let next = Metadata {
+            end: self.end,
+            ..self.metadata.content().clone()
+        };
+        self.metadata.commit(&self.disk, next)
+    }
+
+    /// Checks that the open log is still in its directory, as a flush does after a write.
+    pub(crate) fn check_log(&mut self) -> Result<(), StorageError> {
+        let checked = self
+            .log
+            .iter()
+            .try_for_each(|it| it.file.ensure_at(&it.path));
+        checked.or_else(|error| self.on_log_error(error))
     }
 
     /// Flushes the durable end in one copy of the metadata.
@@ -326,9 +362,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         // This also commits the durable end. If a power loss left it at a zxid that the snapshot covers,
         // the loss of the log file would go unnoticed, although the file extends beyond the snapshot.
         self.record(&|metadata| metadata.snapshot = due.zxid)?;
-        if let Some(ended) = self.log.take() {
-            ended.file.ensure_at(&ended.path)?;
-        }
+        self.check_log()?;
+        self.close_log();
         let max_bytes = self.max_deferred_bytes.min(self.affordable_deferred_bytes);
         if self.logged_bytes < P::snapshot_weight(&due.state).min(max_bytes) {
             return Ok(None);
@@ -392,6 +427,26 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.stage_snapshot(snapshot)?;
         self.commit_replacement(next, snapshot.zxid, &|_| ())?;
         tracing::info!(zxid = %format_args!("{:#x}", snapshot.zxid.0), "history replaced by a snapshot");
+        Ok(())
+    }
+
+    /// Stores the parts of the corrupt history `next` that the files lack.
+    fn add_fetched(&mut self, next: Storage<P>) -> Result<(), StorageError> {
+        assert!(
+            self.saved.corruption.is_some() && next.summary() == self.saved.summary(),
+            "an incomplete repair must only fill gaps"
+        );
+        let snapshot = next.history.snapshot();
+        if snapshot.zxid > self.saved.history.snapshot().zxid {
+            let path = self.layout.snapshot(snapshot.zxid);
+            self.stage_snapshot(snapshot)?;
+            copy_aside(&self.disk, &path);
+            self.disk.rename(&self.layout.incoming(), &path)?;
+            self.corrupt.retain(|name| *name != file_name(&path));
+        }
+        let runs = self.saved.missing_parts(next.intact_runs());
+        fetched::add(&self.layout, &self.codec, &self.disk, runs)?;
+        self.saved = next;
         Ok(())
     }
 

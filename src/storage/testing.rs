@@ -144,7 +144,13 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
                 let _ = write_and_purge(&layout, &codec, &disk, &snapshot);
             }
         };
-        let written = write_group(store, saves, wait_for_snapshots, report);
+        let written = write_group(
+            store,
+            saves,
+            &scrub::Shared::default(),
+            wait_for_snapshots,
+            report,
+        );
         self.failed = written.is_err();
         self.due = written?.or(self.due.take());
         Ok(())
@@ -165,7 +171,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
     /// and the corruption of this pass.
     pub fn scrub(&mut self) -> ScrubReport {
         let shared = scrub::Shared::default();
-        match scrub::survey(&self.store.layout, &self.store.codec, &mut |_| true) {
+        match scrub::scan(&self.store.layout, &self.store.codec, &mut |_| true) {
             Ok(found) if found.is_empty() || self.failed => {}
             Ok(found) => {
                 if let Some(repair) = Repair::begin(&mut self.store, found, &shared) {

@@ -10,7 +10,7 @@ use crate::error::StorageError;
 use crate::format::Codec;
 use crate::purge::free_space;
 use crate::save::Save;
-use crate::scrub::{self, CurrentTree, Repair, ScrubReport, Scrubber, Survey};
+use crate::scrub::{self, CurrentTree, Repair, Scan, ScrubReport, Scrubber, rewrite_lost_log};
 use crate::snapshots::{SnapshotWriter, Status};
 use crate::space::SpaceMonitor;
 use crate::store::Store;
@@ -46,7 +46,7 @@ pub struct LogWriter<P: Payload> {
     /// The scrubber's thread. It is declared first, because it keeps the worker's queue open.
     scrubber: Option<Worker<()>>,
     /// The check of the files, until the scrubber takes it.
-    survey: Option<Survey>,
+    scan: Option<Scan>,
     scrub: Arc<scrub::Shared>,
     committed: Arc<AtomicU64>,
     worker: Worker<Vec<Save<P>>>,
@@ -87,7 +87,7 @@ where
         Ok(Self {
             worker: Worker::spawn("log", run)?,
             scrubber: None,
-            survey: Some(Box::new(move |pace| scrub::survey(&layout, &codec, pace))),
+            scan: Some(Box::new(move |pace| scrub::scan(&layout, &codec, pace))),
             scrub,
             committed,
             snapshots: status,
@@ -124,7 +124,7 @@ where
         Ok(Self {
             worker: Worker::spawn("log", run)?,
             scrubber: None,
-            survey: None,
+            scan: None,
             scrub: Arc::default(),
             committed: Arc::default(),
             snapshots: Arc::default(),
@@ -143,9 +143,9 @@ where
         interval: Option<Duration>,
         tree: CurrentTree,
     ) -> std::io::Result<()> {
-        let (Some(bytes_per_second), Some(survey), Some(queue)) = (
+        let (Some(bytes_per_second), Some(scan), Some(queue)) = (
             NonZeroU64::new(bytes_per_second),
-            self.survey.take(),
+            self.scan.take(),
             self.worker.sender(),
         ) else {
             return Ok(());
@@ -153,7 +153,7 @@ where
         let scrubber = Scrubber {
             bytes_per_second,
             interval,
-            survey,
+            scan,
             tree,
             wake_writer: Box::new(move || drop(queue.send(Vec::new()))),
         };
@@ -300,7 +300,7 @@ fn write_log<P: Payload, C: Codec<P>>(
                 report(LogEvent::Saved(count));
             }
         };
-        let due = match write_group(store, batch.into_iter(), || snapshots.wait(), saved) {
+        let due = match write_group(store, batch.into_iter(), scrub, || snapshots.wait(), saved) {
             Ok(due) => due,
             Err(error) => {
                 // The server stops anyway, but the next process should find space for its writes.
@@ -330,6 +330,12 @@ fn write_log<P: Payload, C: Codec<P>>(
             snapshots.run(Box::new(move || repair.run(&scrub)));
         }
     }
+    let checked = store.check_log();
+    if let Err(error) =
+        checked.and_then(|()| rewrite_lost_log(store, scrub, &mut || snapshots.wait()))
+    {
+        return report(LogEvent::Failed(error));
+    }
     log_end_failure(store.finish());
 }
 
@@ -338,12 +344,16 @@ fn write_log<P: Payload, C: Codec<P>>(
 pub(crate) fn write_group<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: impl Iterator<Item = Save<P>>,
-    wait_for_snapshots: impl FnMut(),
+    scrub: &scrub::Shared,
+    mut wait_for_snapshots: impl FnMut(),
     report: impl FnOnce(usize),
 ) -> Result<Option<Snapshot<P::Snapshot>>, StorageError> {
-    let count = store.save_all(saves, wait_for_snapshots)?;
+    let count = store.save_all(saves, &mut wait_for_snapshots)?;
+    rewrite_lost_log(store, scrub, &mut wait_for_snapshots)?;
     report(count);
-    store.snapshot_due()
+    let due = store.snapshot_due()?;
+    rewrite_lost_log(store, scrub, &mut wait_for_snapshots)?;
+    Ok(due)
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
         self.notify_stray_learner(peer, &message);
         match message {
-            // Extension: a corrupt server takes part only in repairs.
+            // Extension: a repairing server takes part only in repairs.
             Message::RepairRequest(request) => self.on_repair_request(peer, request),
             Message::RepairResponse(response) => self.on_repair_response(peer, *response),
             _ if self.state.repair.is_some() => StepOutcome::Ignored(Ignored::Corrupt),
@@ -165,7 +165,7 @@ impl<P: Payload> Step<'_, '_, P> {
         self.state.to_mut().durable = mark;
         self.release_unsaved();
         match self.state.role {
-            Role::Looking(_) if self.state.repair.is_some() => self.end_repair(),
+            Role::Looking(_) if self.state.repair.is_some() => self.on_repair_saved(),
             Role::Looking(_) if declined => {
                 self.reconsider_candidacy(None, ElectionReason::DiskStalled)
             }

@@ -90,7 +90,7 @@ pub enum Message<P: Payload> {
     Notice(Notice),
     /// Repair extension, to any server: asks for the unreadable parts of the sender's history.
     RepairRequest(RepairRequest),
-    /// Repair extension, to a corrupt server: provides one such part, or states that there is none.
+    /// Repair extension, to a repairing server: provides one such part, or states that there is none.
     RepairResponse(Box<RepairResponse<P>>),
 }
 
@@ -299,7 +299,7 @@ pub struct Fetch {
     pub window_bytes: usize,
 }
 
-/// A corrupt server's request for the unreadable parts of its history.
+/// A repairing server's request for the unreadable parts of its history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct RepairRequest {
     /// The sender's current epoch and last zxid, which may be unreadable.
@@ -326,7 +326,7 @@ pub struct RepairResponse<P: Payload> {
     pub has_all_promises: bool,
     /// The last zxid that the sender knows to be in both histories.
     pub common: Zxid,
-    /// A step that reduces the corruption, if the sender has one. A DIFF lies within one gap, and a
+    /// A step that shrinks the gaps, if the sender has one. A DIFF starts within a gap, and a
     /// SNAP replaces only the transactions that its snapshot covers.
     pub step: Option<Difference<P>>,
 }

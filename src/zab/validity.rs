@@ -42,8 +42,8 @@ impl<P: Payload> State<P> {
         );
 
         assert!(
-            storage.corruption.is_none() || (self.repair.is_some() && self.pending.is_empty()),
-            "a corrupt history is used or saved"
+            storage.corruption.is_none() || self.repair.is_some(),
+            "a corrupt history is used"
         );
         assert!(
             self.repair.is_none() || (self.follower().is_none() && !self.is_leading()),

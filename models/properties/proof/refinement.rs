@@ -84,9 +84,10 @@ impl<P: Payload> Monitor<P> {
                 return disks::check_repair(self.id, &self.disk, saves, sent);
             }
             // To the specification, the server was down until now.
-            let Some(repaired) = self.pending.pop_back() else {
+            let Some(repaired) = self.pending.pop_back().filter(|it| it.corruption.is_none())
+            else {
                 return ensure(self.id, false, || {
-                    "ignores the corruption of its disk".to_owned()
+                    "ignores the gaps in its history".to_owned()
                 });
             };
             *self = Self::new(self.id, repaired);

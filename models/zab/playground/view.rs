@@ -241,7 +241,7 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
         ),
         Message::RepairResponse(_) => (
             "RepairResponse".to_owned(),
-            "A peer sends a part that the corrupt server lacks, if it has one.",
+            "A peer sends a part that the repairing server lacks, if it has one.",
         ),
         Message::Fetch(zab::Fetch { after, .. }) => (
             format!("Fetch after {after}"),

@@ -14,6 +14,12 @@ pub struct Options {
     /// Maximum number of responses that arrive late, and any number of times
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub late_responses: u8,
+    /// Maximum number of responses without a copy
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub empty_responses: u8,
+    /// Give server 1 two of four votes, so that exactly half of the votes can log a write
+    #[arg(long)]
+    pub even_votes: bool,
 }
 
 /// The number of steps of each kind that a run may take. A timeout starts an election.
@@ -25,6 +31,8 @@ pub struct Bounds {
     pub corruptions: u8,
     pub snapshots: u8,
     pub late_responses: u8,
+    pub empty_responses: u8,
+    pub even_votes: bool,
 }
 
 impl Bounds {
@@ -36,6 +44,8 @@ impl Bounds {
             corruptions,
             snapshots: 0,
             late_responses: 0,
+            empty_responses: 0,
+            even_votes: false,
         }
     }
 
@@ -50,12 +60,24 @@ impl Bounds {
         }
     }
 
+    pub const fn empty_responses(self, empty_responses: u8) -> Self {
+        Self {
+            empty_responses,
+            ..self
+        }
+    }
+
+    pub const fn even_votes(mut self) -> Self {
+        self.even_votes = true;
+        self
+    }
+
     /// Returns the command-line options that select these bounds.
     pub fn flags(mut self) -> String {
         let flags = self
             .budgets()
             .map(|(name, value)| format!("--{name} {value}"));
-        flags.join(" ")
+        flags.join(" ") + if self.even_votes { " --even-votes" } else { "" }
     }
 
     /// Returns all bounds in which exactly one budget is one lower.
@@ -70,7 +92,7 @@ impl Bounds {
         indices.filter_map(lower).collect()
     }
 
-    fn budgets(&mut self) -> [(&'static str, &mut u8); 6] {
+    fn budgets(&mut self) -> [(&'static str, &mut u8); 7] {
         [
             ("writes", &mut self.writes),
             ("timeouts", &mut self.timeouts),
@@ -78,6 +100,7 @@ impl Bounds {
             ("corruptions", &mut self.corruptions),
             ("snapshots", &mut self.snapshots),
             ("late-responses", &mut self.late_responses),
+            ("empty-responses", &mut self.empty_responses),
         ]
     }
 }
@@ -85,10 +108,14 @@ impl Bounds {
 impl Display for Bounds {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "(3,{},{},{})", self.writes, self.timeouts, self.crashes)?;
+        if self.even_votes {
+            f.write_str(" even")?;
+        }
         let others = [
             ("corruptions", self.corruptions),
             ("snapshots", self.snapshots),
             ("late", self.late_responses),
+            ("empty", self.empty_responses),
         ];
         let mut used = others.into_iter().filter(|(_, value)| *value > 0);
         used.try_for_each(|(name, value)| write!(f, " {name} {value}"))

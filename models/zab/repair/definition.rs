@@ -37,46 +37,26 @@ impl Definition for RepairModel {
             Bounds::new(2, 0, 1, 3).snapshots(1),
             Bounds::new(2, 1, 0, 2),
             Bounds::new(1, 1, 0, 2).snapshots(1).late_responses(1),
+            Bounds::new(2, 0, 1, 2).empty_responses(2),
+            Bounds::new(1, 1, 0, 2).empty_responses(2).even_votes(),
         ]
     }
 
     fn mutants(&self) -> Vec<Case<Bug, Bounds>> {
-        let case = |name, mutant, invariant, writes, corruptions| Case {
-            name,
+        let case = |(mutant, invariant, writes, corruptions): (Bug, _, _, _)| Case {
+            name: mutant.name(),
             mutant,
             invariant,
             bounds: Bounds::new(writes, 0, 0, corruptions),
         };
-        vec![
-            case(
-                "corruption_truncated",
-                Bug::CorruptionTruncated,
-                "repair_keeps_commits",
-                1,
-                1,
-            ),
-            case(
-                "lagging_peer_trusted",
-                Bug::LaggingPeerTrusted,
-                "repair_keeps_commits",
-                1,
-                1,
-            ),
-            case(
-                "intact_runs_dropped",
-                Bug::RunsDropped,
-                "repair_completes",
-                2,
-                1,
-            ),
-            case(
-                "intact_runs_dropped",
-                Bug::RunsDropped,
-                "loss_is_reported",
-                2,
-                2,
-            ),
-        ]
+        let cases = [
+            (Bug::CorruptionTruncated, "repair_keeps_commits", 1, 1),
+            (Bug::LaggingPeerTrusted, "repair_keeps_commits", 1, 1),
+            (Bug::RunsDropped, "repair_completes", 2, 1),
+            (Bug::RunsDropped, "loss_is_reported", 2, 2),
+            (Bug::PartialRepairDropped, "loss_is_reported", 2, 2),
+        ];
+        cases.map(case).into()
     }
 
     fn bounds(&self, options: Options, flags: &Flags) -> Result<Bounds, Error> {
@@ -93,6 +73,8 @@ impl Definition for RepairModel {
             corruptions: options.corruptions,
             snapshots: flags.value("snapshots"),
             late_responses: options.late_responses,
+            empty_responses: options.empty_responses,
+            even_votes: options.even_votes,
         })
     }
 
@@ -109,7 +91,7 @@ impl Definition for RepairModel {
         let invariants = invariants::ALL.iter().filter(|it| ids.contains(&it.ids.id));
         let model = Model {
             bounds,
-            code: Code::new(case.map(|case| case.mutant)),
+            code: Code::new(case.map(|case| case.mutant), bounds.even_votes),
             mutant: case.map(|case| case.name),
             invariants: invariants.collect(),
         };

@@ -8,7 +8,7 @@ use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
 use verification::{Writes, corruption};
 use zab::{
-    Config, Difference, Elections, Entry, Message, Msg, Out, RepairResponse, Snapshot, State,
+    Config, Difference, Elections, Entry, Gap, Message, Msg, Out, RepairResponse, Snapshot, State,
     Storage, Timer, Zab,
 };
 
@@ -23,11 +23,25 @@ pub enum Bug {
     LaggingPeerTrusted,
     /// Recovery drops the intact records that follow a gap.
     RunsDropped,
+    /// The store ignores the save of an incomplete repair.
+    PartialRepairDropped,
+}
+
+impl Bug {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::CorruptionTruncated => "corruption_truncated",
+            Self::LaggingPeerTrusted => "lagging_peer_trusted",
+            Self::RunsDropped => "intact_runs_dropped",
+            Self::PartialRepairDropped => "partial_repair_dropped",
+        }
+    }
 }
 
 /// The code that all servers run.
 pub struct Code {
     pub zab: Zab<Writes>,
+    pub membership: Membership,
     bug: Option<Bug>,
 }
 
@@ -35,7 +49,7 @@ pub struct Code {
 pub struct Server {
     pub state: Cow<'static, State<Writes>>,
     pub disk: Storage<Writes>,
-    /// The transactions of the last save, including those that have been corrupted since.
+    /// The transactions of the last complete save, including those that have been corrupted since.
     pub logged: Vec<Entry<u8>>,
 }
 
@@ -50,15 +64,28 @@ pub struct Ensemble {
 type Sent = VecDeque<(ServerId, ServerId, Message<Writes>)>;
 
 impl Code {
-    pub fn new(bug: Option<Bug>) -> Self {
+    pub fn new(bug: Option<Bug>, has_even_votes: bool) -> Self {
+        let membership = if has_even_votes {
+            Membership::weighted([SERVERS.into_iter().zip([2, 1, 1]).collect()])
+        } else {
+            Membership::majority(SERVERS.into_iter().collect())
+        };
         // Each response has one transaction, and a snapshot replaces all that it covers.
         let config = Config {
             elections: Elections::External,
             retain: 0,
-            ..Config::new(Membership::majority(SERVERS.into_iter().collect()))
+            ..Config::new(membership.clone())
         };
         let zab = Zab::new(config);
-        Self { zab, bug }
+        Self {
+            zab,
+            membership,
+            bug,
+        }
+    }
+
+    pub fn quorums(&self) -> impl Iterator<Item = ServerSet> {
+        groups().filter(|it| self.membership.is_quorum(it))
     }
 
     fn start(&self, id: ServerId, mut disk: Storage<Writes>) -> Cow<'static, State<Writes>> {
@@ -74,6 +101,10 @@ impl Code {
 impl Server {
     pub fn is_corrupt(&self) -> bool {
         self.state.repair().is_some()
+    }
+
+    pub fn gaps(&self) -> Option<Vec<Gap>> {
+        self.state.repair().map(zab::Repair::gaps)
     }
 
     /// Returns the transactions of the readable prefix, including those in the snapshot.
@@ -185,7 +216,8 @@ impl Ensemble {
         else {
             return None;
         };
-        if code.bug == Some(Bug::LaggingPeerTrusted) && response.step.is_none() {
+        let lacks_copy = matches!(response.step, None | Some(Difference::Trunc { .. }));
+        if code.bug == Some(Bug::LaggingPeerTrusted) && lacks_copy {
             let from = self.server(id).disk.end();
             let to = response.common;
             response.history.current_epoch = Epoch(u32::MAX);
@@ -218,8 +250,7 @@ impl Ensemble {
     }
 
     fn repair(&mut self, code: &Code, group: &ServerSet) {
-        let gaps =
-            |it: &Self| SERVERS.map(|id| it.server(id).state.repair().map(zab::Repair::gaps));
+        let gaps = |it: &Self| SERVERS.map(|id| it.server(id).gaps());
         loop {
             let before = gaps(self);
             // Two heartbeats reach both peers.
@@ -283,13 +314,18 @@ impl Ensemble {
                 Command::Send(to, Msg::Peer(message)) => {
                     sent.extend(ServerId::from_actor(to).map(|to| (id, to, message)));
                 }
+                Command::Save(disk)
+                    if disk.corruption.is_some() && code.bug == Some(Bug::PartialRepairDropped) => {
+                }
                 Command::Save(disk) => server.disk = disk,
                 _ => {}
             }
         }
         let saves = server.state.pending_saves();
         if saves > 0 {
-            server.logged = server.history();
+            if server.disk.corruption.is_none() {
+                server.logged = server.history();
+            }
             sent.extend(self.receive(code, id, id, Msg::Saved(saves)));
         }
         sent
@@ -313,10 +349,7 @@ pub fn subsets<T: Copy>(items: &[T]) -> Vec<Vec<T>> {
     all
 }
 
-/// Returns all groups of at least `size` servers.
-pub fn groups(size: usize) -> impl Iterator<Item = ServerSet> {
-    let large = subsets(&SERVERS)
-        .into_iter()
-        .filter(move |it| it.len() >= size);
-    large.map(ServerSet::from_iter)
+/// Returns all sets of servers.
+pub fn groups() -> impl Iterator<Item = ServerSet> {
+    subsets(&SERVERS).into_iter().map(ServerSet::from_iter)
 }

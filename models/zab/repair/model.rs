@@ -59,7 +59,7 @@ type Action = (ServerId, Step);
 
 impl State {
     /// Returns the steps that a server can take.
-    fn steps(&self, id: ServerId) -> Vec<Step> {
+    fn steps(&self, code: &Code, id: ServerId) -> Vec<Step> {
         let server = self.ensemble.server(id);
         let left = self.left;
         let mut steps = Vec::new();
@@ -74,14 +74,17 @@ impl State {
             steps.extend((left.crashes > 0).then_some(Step::Crash));
             return steps;
         }
-        for group in groups(2).filter(|group| left.timeouts > 0 && group.contains(id)) {
+        for group in code
+            .quorums()
+            .filter(|group| left.timeouts > 0 && group.contains(id))
+        {
             steps.extend([true, false].map(|completes| Step::Lead {
                 group: group.clone(),
                 completes,
             }));
         }
         if left.writes > 0 && server.state.next_zxid().is_some() {
-            steps.extend(groups(1).filter(|it| it.contains(id)).map(Step::Write));
+            steps.extend(groups().filter(|it| it.contains(id)).map(Step::Write));
         }
         let snapshot = server.disk.history.snapshot().zxid;
         if left.snapshots > 0 && server.state.committed > snapshot {
@@ -146,7 +149,12 @@ impl stateright::Model for Model {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         for id in SERVERS {
-            actions.extend(state.steps(id).into_iter().map(|step| (id, step)));
+            actions.extend(
+                state
+                    .steps(&self.code, id)
+                    .into_iter()
+                    .map(|step| (id, step)),
+            );
         }
     }
 
@@ -183,15 +191,17 @@ impl stateright::Model for Model {
                 ensemble.restart(code, id);
             }
             Step::Ask { peer, is_late } => {
-                // A response without a step affects only the report of a loss.
-                let response = ensemble
-                    .ask(code, id, peer)
-                    .filter(|it| it.step.is_some())?;
+                let response = ensemble.ask(code, id, peer)?;
+                let mut after = ensemble.clone();
+                after.respond(code, id, peer, response.clone());
+                if after.server(id).gaps() == ensemble.server(id).gaps() {
+                    left.empty_responses = left.empty_responses.checked_sub(1)?;
+                }
                 if is_late {
                     left.late_responses -= 1;
                     late.push((id, peer, response));
                 } else {
-                    ensemble.respond(code, id, peer, response);
+                    *ensemble = after;
                 }
             }
             Step::Receive(index) => {
@@ -248,7 +258,7 @@ impl IndexedProperties for Model {
     }
 
     fn is_witness(&self, index: usize, state: &State) -> bool {
-        (self.invariants[index].is_witness)(&state.ensemble)
+        (self.invariants[index].is_witness)(&self.code, &state.ensemble)
     }
 }
 

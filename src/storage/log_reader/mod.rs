@@ -86,12 +86,21 @@ impl<'a, T> LogReader<'a, T> {
         codec: &'a impl Codec<P>,
         bounds: Bounds,
     ) -> Result<Self, StorageError> {
+        Self::with_decoder(path, Box::new(|bytes| codec.decode_entry(bytes)), bounds)
+    }
+
+    /// Opens a file that has the framing of a log, with bodies that `decode` reads.
+    pub(crate) fn with_decoder(
+        path: &'a Path,
+        decode: Decode<'a, T>,
+        bounds: Bounds,
+    ) -> Result<Self, StorageError> {
         let mut file = Window::open(path).map_err(StorageError::io("read", path))?;
         let has_header = file.get(0..HEADER.len()) == HEADER;
         let first = zxid_of(&file_name(path), "log.").unwrap_or_default();
         Ok(Self {
             path,
-            decode: Box::new(|bytes| codec.decode_entry(bytes)),
+            decode,
             bounds,
             offset: Some(if has_header { HEADER.len() } else { 0 }),
             previous: Zxid(first.0.saturating_sub(1)),

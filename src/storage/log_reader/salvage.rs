@@ -24,7 +24,7 @@ struct Run {
     bytes: Range<usize>,
     first: Zxid,
     last: Zxid,
-    /// Whether the zxids can be consecutive. Otherwise an original cannot be told from a repeat.
+    /// Whether the zxids can be consecutive. Otherwise an original and a repeat look the same.
     is_ordered: bool,
 }
 

@@ -5,7 +5,7 @@
 //! nor a flush of the directory. Three rules make that safe:
 //!
 //! 1. At most one copy has unflushed changes, so a power loss can tear only that one.
-//! 2. An update is reported only when *both* copies are durable. If one is corrupt later, the other
+//! 2. An update is reported only when *both* copies are durable. If one becomes corrupt, the other
 //!    still has every promise. (With one write for each update, to alternating copies, corruption of
 //!    the newer copy would look like an interrupted write, and would silently undo a promise.)
 //! 3. Recovery makes both copies equal and durable before it acts on the newer one.

@@ -5,7 +5,7 @@ use super::{Copies, Metadata};
 use crate::disk::Disk;
 use crate::epochs::{epoch_file, epoch_files};
 use crate::error::StorageError;
-use crate::files::OpenFile;
+use crate::files::{self, OpenFile};
 use crate::layout::Layout;
 use crate::pairing;
 use std::path::PathBuf;
@@ -97,6 +97,19 @@ impl MetadataFile {
         (&self.content, self.are_copies_equal, self.failed)
     }
 
+    /// Fails if a copy or its directory was replaced. A copy may be missing.
+    pub(crate) fn ensure_not_replaced(&self, disk: &Disk) -> Result<(), StorageError> {
+        for (file, path) in self.files.iter().zip(&self.paths) {
+            disk.check_pinned(path)?;
+            if let Err(error) = file.ensure_at(path)
+                && files::exists(path)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Makes `next` durable in both copies.
     pub(crate) fn commit(&mut self, disk: &Disk, next: Metadata) -> Result<(), StorageError> {
         self.commit_with(disk, next, &[])
@@ -167,7 +180,7 @@ impl MetadataFile {
             .inspect_err(|_| self.failed = Some(WITH_LOGS))
     }
 
-    /// Writes both copies and both epoch files again, after corruption of any of them.
+    /// Writes both copies and both epoch files again, because one of them is corrupt.
     pub(crate) fn rewrite(&mut self, layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
         self.retry_failed(disk)?;
         self.write_copy(disk, WITH_LOGS, &[])?;

@@ -3,7 +3,7 @@
 //! A server reads its files only at startup, so corruption could otherwise accumulate on all servers
 //! and appear at the worst moment. The work has three steps:
 //!
-//! 1. The scrubber's thread reads all files at a limited rate (`survey.rs`). It takes no lock, so a
+//! 1. The scrubber's thread reads all files at a limited rate (`scan.rs`). It takes no lock, so a
 //!    concurrent purge or truncation can mislead it. Its findings are only suspicions.
 //! 2. The log writer repairs the metadata, and continues the log in a new file.
 //! 3. The snapshot thread, for which every purge and truncation waits, reads the suspected files
@@ -12,12 +12,12 @@
 //! Spec: `spec/server/server.md`, "Scrubbing".
 
 mod repair;
-mod survey;
+mod scan;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use repair::Repair;
-pub(crate) use survey::{Findings, survey};
+pub(crate) use repair::{Repair, rewrite_lost_log};
+pub(crate) use scan::{Findings, scan};
 
 use crate::error::StorageError;
 use std::num::NonZeroU64;
@@ -83,18 +83,20 @@ impl Shared {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Reports confirmed corruption, if there is any, and the result of `repair`.
-    fn repair(&self, problems: &[String], repair: &mut dyn FnMut() -> Result<(), StorageError>) {
+    /// Reports confirmed corruption, if there is any, and the success of `repair`.
+    fn repair(
+        &self,
+        problems: &[String],
+        repair: &mut dyn FnMut() -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let Some(last) = problems.last() else {
-            return;
+            return Ok(());
         };
         for problem in problems {
             tracing::error!(problem, "scrubber found corruption");
         }
         self.report().corruption = Some(last.clone());
-        if let Err(error) = repair() {
-            return tracing::error!(%error, "scrubber failed to repair corruption");
-        }
+        repair()?;
         tracing::warn!(
             files = problems.len(),
             "scrubber repaired corruption; check the disk"
@@ -103,18 +105,19 @@ impl Shared {
         report.repairs += problems.len() as u64;
         report.last_repair = Some(last.clone());
         report.corruption = None;
+        Ok(())
     }
 }
 
 /// Checks all files of the server once.
-pub(crate) type Survey = Box<dyn Fn(Pace<'_>) -> Result<Findings, StorageError> + Send>;
+pub(crate) type Scan = Box<dyn Fn(Pace<'_>) -> Result<Findings, StorageError> + Send>;
 
 /// The work of the scrubber's thread.
 pub(crate) struct Scrubber {
     pub(crate) bytes_per_second: NonZeroU64,
     /// The pause before each pass, unless it is the default.
     pub(crate) interval: Option<Duration>,
-    pub(crate) survey: Survey,
+    pub(crate) scan: Scan,
     pub(crate) tree: CurrentTree,
     /// Makes the log writer take the suspicions.
     pub(crate) wake_writer: Box<dyn Fn() + Send>,
@@ -148,7 +151,7 @@ impl Scrubber {
     }
 
     fn pass(&self, shared: &Shared, pace: Pace<'_>) {
-        let findings = (self.survey)(&mut |bytes| {
+        let findings = (self.scan)(&mut |bytes| {
             shared.report().bytes += bytes as u64;
             pace(bytes)
         });

@@ -5,7 +5,7 @@
 //! repair therefore loses no intact record.
 
 use super::Shared;
-use super::survey::{Findings, metadata_problems, survey_history, verify_snapshot};
+use super::scan::{Findings, metadata_problems, scan_history, verify_snapshot};
 use crate::aside::{copy_aside, set_aside};
 use crate::disk::Disk;
 use crate::error::StorageError;
@@ -18,6 +18,44 @@ use crate::store::Store;
 use std::path::Path;
 use types::Zxid;
 use zab::{History, Payload};
+
+/// The number of attempts after the loss of the open log. The command that has deleted the log may
+/// still be deleting other files.
+const MAX_ATTEMPTS: usize = 3;
+
+/// If the open log was deleted, writes it and all other missing files again. The log writer runs
+/// this repair itself, because it must not report a save that recovery would not find.
+pub(crate) fn rewrite_lost_log<P: Payload, C: Codec<P>>(
+    store: &mut Store<P, C>,
+    shared: &Shared,
+    wait_for_snapshots: &mut dyn FnMut(),
+) -> Result<(), StorageError> {
+    if !std::mem::take(&mut store.has_lost_log) {
+        return Ok(());
+    }
+    wait_for_snapshots();
+    let mut attempt = || {
+        Repair::new(store, Findings::default()).try_run(shared)?;
+        repair_metadata(store, shared)
+    };
+    (1..MAX_ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+}
+
+fn repair_metadata<P: Payload, C>(
+    store: &mut Store<P, C>,
+    shared: &Shared,
+) -> Result<(), StorageError> {
+    let problems = metadata_problems(&store.layout, store.metadata.content())?;
+    shared.repair(&problems, &mut || {
+        store.metadata.rewrite(&store.layout, &store.disk)
+    })
+}
+
+fn log_failure(repaired: Result<(), StorageError>) {
+    if let Err(error) = repaired {
+        tracing::error!(%error, "scrubber failed to repair corruption");
+    }
+}
 
 /// The repair of snapshots and logs. No purge or truncation may run at the same time.
 pub(crate) struct Repair<P: Payload, C> {
@@ -41,41 +79,39 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
         if store.saved().corruption.is_some() {
             return None;
         }
-        let metadata = store.metadata.content().clone();
-        match metadata_problems(&store.layout, &metadata) {
-            Ok(problems) => shared.repair(&problems, &mut || {
-                store.metadata.rewrite(&store.layout, &store.disk)
-            }),
-            Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
-        }
-        if suspicions.problems().is_empty() {
-            return None;
-        }
+        log_failure(repair_metadata(store, shared));
+        (!suspicions.problems().is_empty()).then(|| Self::new(store, suspicions))
+    }
+
+    fn new(store: &mut Store<P, C>, suspicions: Findings) -> Self {
         store.close_log();
-        Some(Self {
+        Self {
             layout: store.layout.clone(),
             codec: store.codec.clone(),
             disk: store.disk.clone(),
-            metadata,
+            metadata: store.metadata.content().clone(),
             history: store.saved().history.clone(),
             suspicions,
-        })
-    }
-
-    /// Confirms the suspicions, and repairs the corruption.
-    pub(crate) fn run(&self, shared: &Shared) {
-        match self.survey() {
-            Ok(found) => shared.repair(&found.problems(), &mut || self.repair(&found)),
-            Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
         }
     }
 
-    fn survey(&self) -> Result<Findings, StorageError> {
+    /// Confirms the suspicions, and repairs the corruption. Logs a failure.
+    pub(crate) fn run(&self, shared: &Shared) {
+        log_failure(self.try_run(shared));
+    }
+
+    fn try_run(&self, shared: &Shared) -> Result<(), StorageError> {
+        let found = self.scan()?;
+        shared.repair(&found.problems(), &mut || self.repair(&found))
+    }
+
+    fn scan(&self) -> Result<Findings, StorageError> {
         let also = |path: &Path| self.suspicions.is_corrupt(path);
-        survey_history(
+        scan_history(
             &self.layout,
             &self.codec,
             &self.metadata,
+            Some(&self.history),
             &also,
             &mut |_| true,
         )
@@ -89,7 +125,7 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
                 self.write_log(first, &path)?;
             }
         }
-        let mut left = self.survey()?;
+        let mut left = self.scan()?;
         if left.corrupt.is_empty() && !left.gaps.is_empty() {
             for gap in &left.gaps {
                 // These files have lost all of their records.
@@ -100,7 +136,7 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
                 }
                 self.write_log(gap.start, &self.layout.log(gap.start))?;
             }
-            left = self.survey()?;
+            left = self.scan()?;
         }
         left.problems().pop().map_or(Ok(()), |problem| {
             let file = self.layout.data_dir.clone();

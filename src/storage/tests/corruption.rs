@@ -229,3 +229,51 @@ fn crash_during_a_repair_leaves_the_corrupt_or_the_repaired_state() {
         }
     }
 }
+
+/// Each step adds a snapshot or a part of a missing log. Finally the last missing log returns.
+#[test]
+fn incomplete_repair_survives_a_crash_and_a_restored_file_completes_it() {
+    let (files, layout) = two_devices();
+    let (whole, memory) = Memory::run(files, None, || three_logs(&layout, 2));
+    let mut files = memory.files;
+    let at = |epoch, counter| Zxid::new(Epoch(epoch), counter);
+    let last_log = files.read(&layout.log(at(2, 1)));
+    for first in [at(1, 1), at(1, 3), at(2, 1)] {
+        files.set(&layout.log(first), None);
+    }
+    let recover = |files| {
+        Memory::run(files, None, || {
+            open_corrupt(&layout, Plain).storage().clone()
+        })
+    };
+    for counter in [4, 2, 3] {
+        let before = recover(files.clone()).0;
+        let mut next = before.clone();
+        if counter == 2 {
+            next.history = zab::History::from_snapshot(snapshot_at(&whole.history, at(1, 2)));
+        } else {
+            let after = at(1, counter - 1);
+            let entries = whole.history.after(after).take(1).cloned().collect();
+            next.fill_gaps([zab::Run { after, entries }]);
+        }
+        assert_ne!(next.gaps(), before.gaps());
+        let save = || {
+            open_corrupt(&layout, Plain)
+                .store
+                .apply(next.clone())
+                .unwrap()
+        };
+        for (later, killed) in kills(&files, save).into_iter().rev().enumerate() {
+            for left in killed.power_losses() {
+                let found = recover(left).0;
+                assert!(found == next || found == before && later > 0, "{found:?}");
+            }
+        }
+        files = Memory::run(files, None, save).1.files;
+    }
+    files.set(&layout.log(at(2, 1)), last_log);
+    let files = recover(files).1.files;
+    assert_eq!(files.read(&layout.fetched()), None);
+    let found = Memory::run(files, None, || open(&layout).unwrap()).0;
+    assert_eq!(all(&found.storage().history), all(&whole.history));
+}

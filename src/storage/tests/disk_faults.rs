@@ -311,7 +311,7 @@ fn full_disk_stops_reports_and_loses_no_reported_save() {
 #[test]
 fn full_disk_error_names_the_file_and_the_fix() {
     let saves = script(&[Op::Append(1), Op::Append(1)]);
-    // Finds the smallest disk that has room for the first save.
+    // Finds the smallest disk that has space for the first save.
     let after_first_save = |capacity| {
         let dir = scratch();
         let mut opened = open(&layout(&dir)).unwrap();

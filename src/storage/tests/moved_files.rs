@@ -44,7 +44,7 @@ type Change = fn(&Layout);
 
 #[test]
 fn no_save_is_reported_after_the_log_was_moved() {
-    let changes: [(&str, Change); 4] = [
+    let changes: [(&str, Change); 5] = [
         ("moved", |layout| {
             fs::rename(layout.logs(), layout.log_dir.join("elsewhere")).unwrap();
         }),
@@ -55,6 +55,13 @@ fn no_save_is_reported_after_the_log_was_moved() {
         ("removed and recreated", |layout| {
             fs::remove_dir_all(layout.logs()).unwrap();
             fs::create_dir(layout.logs()).unwrap();
+        }),
+        ("the files are replaced by those of a backup", |layout| {
+            fs::remove_file(layout.list_logs().unwrap().pop().unwrap().1).unwrap();
+            for path in layout.metadata() {
+                fs::copy(&path, layout.incoming()).unwrap();
+                fs::rename(layout.incoming(), path).unwrap();
+            }
         }),
         ("only the log file is replaced", |layout| {
             let (_, file) = layout.list_logs().unwrap().pop().unwrap();
@@ -83,6 +90,42 @@ fn no_save_is_reported_after_the_log_was_moved() {
                 panic!("{name}, {first:?}: {failed:?}");
             };
             assert!(path.starts_with(&layout.data_dir), "{}", path.display());
+        }
+    }
+}
+
+#[test]
+fn deleted_files_are_written_again_before_a_save_is_reported_or_the_server_stops() {
+    let cases: [&[Op]; 5] = [
+        &[],
+        &[Op::Append(1)],
+        &[Op::Compact(2, 0), Op::Append(1)],
+        &[Op::AcceptEpoch, Op::AdoptEpoch, Op::Append(1)],
+        &[Op::TruncateAndAppend(1, 1)],
+    ];
+    for ops in cases {
+        for prefix in ["log.", ""] {
+            let dir = scratch();
+            let layout = layout(&dir);
+            let mut running = Running::on(&layout);
+            for path in layout
+                .dirs()
+                .iter()
+                .flat_map(|dir| crate::files::list(dir).unwrap())
+            {
+                if crate::layout::file_name(&path).starts_with(prefix) {
+                    fs::remove_file(path).unwrap();
+                }
+            }
+            for op in ops {
+                let event = running.save(*op);
+                assert!(matches!(event, LogEvent::Saved(1)), "{ops:?}: {event:?}");
+            }
+            if ops.is_empty() {
+                drop(running.writer);
+            }
+            let found = crate::recovery::examine_complete(&layout, &Plain).unwrap();
+            assert!(is_found(&found.storage, &running.script.storage), "{ops:?}");
         }
     }
 }

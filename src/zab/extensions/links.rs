@@ -73,7 +73,7 @@ impl<P: Payload> Zab<P> {
     }
 
     /// Returns whether a server must not lead, because its service forbids it, because it is
-    /// corrupt or cannot get a quorum, or because it could start a second ensemble.
+    /// repairing or cannot get a quorum, or because it could start a second ensemble.
     fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
         state.service_declines
             || state.repair.is_some()

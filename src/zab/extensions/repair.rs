@@ -1,20 +1,21 @@
 //! Repair: a server restores the unreadable parts of its history from its peers.
 //!
-//! A corrupt server must not continue with the readable prefix of its history. It may have
+//! A server must not continue with the readable prefix of a corrupt history. It may have
 //! acknowledged the rest, and together with a lagging server it would elect a leader that lacks
-//! committed transactions. It cannot simply wait for a leader either, because all servers may be
+//! committed transactions. It cannot simply wait for a leader either, because all histories may be
 //! corrupt. Therefore:
 //!
-//! 1. **A corrupt server takes part in no phase.** To the protocol, it is still down.
-//! 2. It asks its peers for the missing parts. Any peer responds, even one that is corrupt itself.
+//! 1. **A repairing server takes part in no phase.** To the protocol, it is still down.
+//! 2. It asks its peers for the missing parts. Any peer responds, even one that has gaps itself.
 //!    Two histories that share a transaction are equal up to it, so one copy is enough.
-//! 3. It discards a part only if the history of a later epoch lacks it. A transaction that a quorum
-//!    has never logged needs no other rule, because that quorum starts such an epoch by itself.
-//! 4. It saves nothing until its history is complete. After a crash, the repair starts again.
+//! 3. It discards a part only if the history of a later epoch lacks it, or if its leader has stopped
+//!    before a quorum had logged it.
+//! 4. It saves the history when it is complete. If no peer has more, it saves the parts that it has
+//!    received, so that an operator who accepts the loss keeps them.
 //!
 //! The goals are those of "Protocol-Aware Recovery for Consensus-Based Storage" (Alagappan and
-//! others, FAST 2018). There, a corrupt server can be elected, and the leader directs the repair.
-//! Here the four phases never see a gap. The repair also counts no quorum, so it works even if the
+//! others, FAST 2018). There, a server with gaps can be elected, and the leader directs the repair.
+//! Here the four phases never see a gap. Fetching also needs no quorum, so it works even if the
 //! unreadable part contains the membership.
 //!
 //! Spec: `spec/extensions/repair.md`. Departs from ZooKeeper: D281 in `spec/deviations.toml`.
@@ -28,7 +29,7 @@ use crate::state::{Repair, State};
 use crate::step::Step;
 use types::quorum::ServerSet;
 use types::small::VecMap;
-use types::{ServerId, Zxid};
+use types::{EpochId, ServerId, Zxid};
 
 impl<P: Payload> State<P> {
     /// Returns the progress of the repair, or `None` if the durable history is complete.
@@ -49,19 +50,26 @@ impl<P: Payload> Repair<P> {
     pub fn gaps(&self) -> Vec<Gap> {
         self.storage.gaps()
     }
+
+    /// Returns whether all `servers` except `me` have responded that they have no missing part.
+    fn has_exhausted(&self, me: ServerId, servers: &ServerSet) -> bool {
+        let mut peers = servers.iter().filter(|peer| *peer != me);
+        peers.all(|peer| self.without_copy.contains_key(&peer))
+    }
 }
 
 impl<P: Payload> Zab<P> {
     /// Returns the transactions that may be committed, but of which no voter and no connected peer
-    /// has a copy. Returns `None` if there are none, or if one of those servers has not responded.
+    /// has a copy. Returns `None` if nothing is lost, if one of those servers has not responded, or
+    /// if the received parts are not durable yet.
     ///
     /// The result is only a report. The server `me` keeps asking, because a copy may return.
     pub fn lost(&self, me: ServerId, state: &State<P>) -> Option<Vec<Gap>> {
         let repair = state.repair()?;
         let voters = self.voter_config_of(&repair.storage.history);
         let peers = voters.voters().union(&state.links().unwrap_or_default());
-        let has_responded = |peer| peer == me || repair.without_copy.contains_key(&peer);
-        if !peers.iter().all(has_responded) {
+        let is_durable = !repair.has_unsaved_parts && state.pending.is_empty();
+        if !is_durable || !repair.has_exhausted(me, &peers) {
             return None;
         }
         // Nothing is committed beyond a zxid that a quorum has never passed.
@@ -75,7 +83,7 @@ impl<P: Payload> Zab<P> {
     }
 }
 
-/// The corrupt server's side.
+/// The repairing server's side.
 impl<P: Payload> Step<'_, '_, P> {
     /// Starts the repair if recovery has found corruption.
     pub(crate) fn begin_repair(&mut self) {
@@ -84,6 +92,8 @@ impl<P: Payload> Step<'_, '_, P> {
                 storage: self.state.storage.clone(),
                 asked: self.me,
                 without_copy: VecMap::new(),
+                behind: ServerSet::EMPTY,
+                has_unsaved_parts: false,
             };
             self.state.to_mut().repair = Some(Box::new(repair));
         }
@@ -95,9 +105,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(repair) = self.unfinished_repair() else {
             return;
         };
-        let members = self.zab.voter_config_of(&repair.storage.history);
-        let members = members.voters().union(&members.observers());
-        let mut peers = self.state.links().unwrap_or(members);
+        let mut peers = self.repair_sources(repair);
         peers.remove(self.me);
         let transferring = peers.intersection(&self.state.transferring);
         let next = peers.iter().find(|peer| *peer > repair.asked);
@@ -107,6 +115,18 @@ impl<P: Payload> Step<'_, '_, P> {
             self.repair_mut().asked = peer;
             self.request_repair(peer);
         }
+    }
+
+    /// Returns the connected peers, or all members if the runtime does not report links.
+    fn repair_sources(&self, repair: &Repair<P>) -> ServerSet {
+        self.state
+            .links()
+            .unwrap_or_else(|| self.known_members(repair))
+    }
+
+    fn known_members(&self, repair: &Repair<P>) -> ServerSet {
+        let config = self.zab.voter_config_of(&repair.storage.history);
+        config.voters().union(&config.observers())
     }
 
     fn request_repair(&mut self, peer: ServerId) {
@@ -124,37 +144,149 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(repair) = self.unfinished_repair() else {
             return StepOutcome::Ignored(Ignored::Duplicate);
         };
-        if response.step.is_none() {
-            // A peer that has lost its disk may have acknowledged anything.
-            let logged = if response.has_all_promises {
-                response.common
-            } else {
-                repair.storage.end()
-            };
-            self.repair_mut().without_copy.insert(peer, logged);
+        if let Some(storage) = response.apply_to(&repair.storage, self.known_committed()) {
+            if storage.corruption.is_none() {
+                self.complete_repair(storage);
+                return StepOutcome::Handled;
+            }
+            let repair = self.repair_mut();
+            repair.storage = storage;
+            repair.without_copy = VecMap::new();
+            repair.behind = ServerSet::EMPTY;
+            repair.has_unsaved_parts = true;
+            self.request_repair(peer);
             return StepOutcome::Handled;
         }
-        let Some(storage) = response.apply_to(&repair.storage, self.known_committed()) else {
-            return StepOutcome::Ignored(Ignored::Duplicate);
+        let end = repair.storage.end();
+        let is_behind = match response.step {
+            None => false,
+            // This step repeats the end, so the peer has sent it after this server had logged that
+            // transaction and had restarted. An earlier response would prove nothing.
+            Some(Difference::Trunc { from, .. }) if from == end => {
+                self.has_never_passed_prefix(peer, &response, &repair.storage)
+            }
+            Some(_) => return StepOutcome::Ignored(Ignored::Duplicate),
+        };
+        // A peer that has lost its disk may have acknowledged anything.
+        let logged = if response.has_all_promises {
+            response.common
+        } else {
+            end
         };
         let repair = self.repair_mut();
-        repair.storage = storage.clone();
-        repair.without_copy = VecMap::new();
-        if storage.corruption.is_some() {
-            self.request_repair(peer);
-        } else {
-            let state = self.state.to_mut();
-            state.committed = self.zab.committed_by_snapshot(&storage.history);
-            state.storage = storage;
-            self.save();
+        repair.without_copy.insert(peer, logged);
+        if is_behind {
+            repair.behind.insert(peer);
+        }
+        match self.without_uncommitted_tail() {
+            Some(storage) => self.complete_repair(storage),
+            None => self.save_received_parts(),
         }
         StepOutcome::Handled
     }
 
-    /// Joins the election, because the repaired history is durable.
-    pub(crate) fn end_repair(&mut self) -> StepOutcome {
-        self.state.to_mut().repair = None;
-        self.look_for_leader(self.election().round);
+    /// Returns whether `response` shows that `peer` has not acknowledged the first transaction that
+    /// `own` lacks.
+    fn has_never_passed_prefix(
+        &self,
+        peer: ServerId,
+        response: &RepairResponse<P>,
+        own: &Storage<P>,
+    ) -> bool {
+        let disk = self
+            .state
+            .consultation
+            .summaries
+            .get(&peer)
+            .map(|it| it.disk_id);
+        let is_same_disk = own
+            .lineage
+            .disks()
+            .get(peer)
+            .is_none_or(|it| Some(it) == disk);
+        is_same_disk
+            && response.has_all_promises
+            && own
+                .floor(response.history.last_zxid)
+                .is_some_and(|it| it <= own.history.last_zxid())
+            && response
+                .history_id()
+                .may_follow(own.history_id(), Zxid::ZERO)
+                .is_ok()
+    }
+
+    /// Returns the readable prefix, if no member has the next transaction and its leader has not
+    /// committed it. With an even number of voters, the servers that lack that transaction can
+    /// prevent its commit, and still be too few to start the epoch that would truncate it.
+    fn without_uncommitted_tail(&self) -> Option<Storage<P>> {
+        let repair = self.state.repair()?;
+        let own = &repair.storage;
+        let prefix = own.history.last_zxid();
+        // Only the leader of this epoch can have counted an acknowledgement of the transaction.
+        let epoch = own.lineage.last().filter(|it| {
+            it.epoch == own.current_epoch && it.after <= prefix && it.id != EpochId::NONE
+        })?;
+        // A response counts only if that leader had already stopped. Otherwise the peer could have
+        // logged the transaction afterwards, and the leader could have committed it.
+        let behind = match epoch.id.leader {
+            leader if leader == self.me => repair.behind.clone(),
+            leader => repair.behind.intersection(&ServerSet::of(leader)),
+        };
+        let config = self.zab.voter_config_of(&own.history);
+        let has_same_voters = own.history.has_membership() || epoch.voters == config.voters();
+        let mut memberships = config.memberships();
+        let is_uncommitted =
+            has_same_voters && memberships.all(|it| !it.is_quorum(&it.voters.difference(&behind)));
+        let servers = self
+            .known_members(repair)
+            .union(&self.repair_sources(repair));
+        if !is_uncommitted || !repair.has_exhausted(self.me, &servers) {
+            return None;
+        }
+        let mut storage = own.clone();
+        storage.discard_after(prefix);
+        // As after a TRUNC, the server must never return to the epoch.
+        storage.accepted_epoch = own.accepted_epoch.max(own.current_epoch.next()?);
+        Some(storage)
+    }
+
+    /// Adds the received parts to the durable history, if no connected peer has more. The epochs and
+    /// the end stay as they are, so this save is as safe as a disk that has lost fewer records.
+    fn save_received_parts(&mut self) {
+        let Some(repair) = self.state.repair().filter(|it| it.has_unsaved_parts) else {
+            return;
+        };
+        if !repair.has_exhausted(self.me, &self.repair_sources(repair)) {
+            return;
+        }
+        let mut storage = self.state.storage.clone();
+        let snapshot = repair.storage.history.snapshot();
+        if snapshot.zxid > storage.history.last_zxid() {
+            storage.restore_snapshot(snapshot.clone().into());
+        }
+        storage.fill_gaps(repair.storage.intact_runs());
+        self.repair_mut().has_unsaved_parts = false;
+        self.save_repair(storage);
+    }
+
+    fn complete_repair(&mut self, storage: Storage<P>) {
+        self.repair_mut().storage = storage.clone();
+        self.save_repair(storage);
+    }
+
+    fn save_repair(&mut self, storage: Storage<P>) {
+        let state = self.state.to_mut();
+        state.committed = self.zab.committed_by_snapshot(&storage.history);
+        state.storage = storage;
+        self.save();
+    }
+
+    /// Joins the election if the complete history is durable.
+    pub(crate) fn on_repair_saved(&mut self) -> StepOutcome {
+        if self.unfinished_repair().is_none() && self.state.pending.is_empty() {
+            self.state.to_mut().repair = None;
+            self.look_for_leader(self.election().round);
+        }
         StepOutcome::Handled
     }
 
@@ -166,13 +298,13 @@ impl<P: Payload> Step<'_, '_, P> {
 
     fn repair_mut(&mut self) -> &mut Repair<P> {
         let repair = self.state.to_mut().repair.as_mut();
-        repair.expect("the server must be corrupt")
+        repair.expect("a repair must be running")
     }
 }
 
 /// The peer's side, which changes no state.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Responds with a step that reduces the corruption of `peer`, if this server has one.
+    /// Responds with a step that shrinks the gaps of `peer`, if this server has one.
     pub(crate) fn on_repair_request(
         &mut self,
         peer: ServerId,
@@ -194,7 +326,11 @@ impl<P: Payload> Step<'_, '_, P> {
             truncation(storage, request.history.last_zxid),
         ];
         let mut steps = steps.into_iter().flatten();
-        response.step = steps.find(|step| request.allows(&response, step));
+        // A TRUNC that is not allowed by itself may still show that a tail is uncommitted.
+        let is_shorter = storage.end() < request.history.last_zxid;
+        let is_evidence =
+            |step: &Difference<P>| is_shorter && matches!(step, Difference::Trunc { .. });
+        response.step = steps.find(|step| request.allows(&response, step) || is_evidence(step));
         self.send(peer, Message::RepairResponse(Box::new(response)));
         StepOutcome::Handled
     }
@@ -212,18 +348,20 @@ impl<P: Payload> Step<'_, '_, P> {
         (is_committed && is_compacted).then(|| history.up_to_snapshot())
     }
 
-    /// Returns a DIFF with the first intact transactions of `storage` that lie in one of `gaps`. Its
-    /// size is limited to one window, or to one batch without flow control.
+    /// Returns a DIFF that starts with the first intact transaction of `storage` in one of `gaps`. It
+    /// continues through the later gaps, so that they do not need a round trip each. Its size is
+    /// limited to one window, or to one batch without flow control.
     fn missing_entries(&self, storage: &Storage<P>, gaps: &[Gap]) -> Option<Difference<P>> {
         let config = &self.zab.config;
         let window = config.flow_control.map(|flow| flow.max_window_bytes);
         let max_bytes = window.unwrap_or(config.max_batch_bytes);
+        let end = gaps.last()?.through;
         storage.intact_runs().find_map(|run| {
             let gap = gaps.iter().find(|gap| gap.through > run.after)?;
             let later = run.entries.skip(run.count_up_to(gap.after));
             let mut entries = Vec::new();
             let mut bytes = 0;
-            for entry in later.iter().take_while(|entry| entry.zxid <= gap.through) {
+            for entry in later.iter().take_while(|entry| entry.zxid <= end) {
                 entries.push(entry.clone());
                 bytes += P::weight(&entry.txn);
                 if bytes >= max_bytes {
@@ -246,7 +384,7 @@ impl RepairRequest {
         }
     }
 
-    /// Returns whether the corrupt server may apply `step`, which comes from the history that
+    /// Returns whether the repairing server may apply `step`, which comes from the history that
     /// `source` describes.
     fn allows<P: Payload>(&self, source: &RepairResponse<P>, step: &Difference<P>) -> bool {
         let own = self.history_id();
@@ -255,8 +393,8 @@ impl RepairRequest {
         let may_follow = own.may_follow(other, self.committed).is_ok();
         match step {
             Difference::Diff { after, entries } => last_of(*after, entries).is_some_and(|last| {
-                let is_within = |gap: &Gap| gap.after <= *after && last <= gap.through;
-                is_shared(last) && self.gaps.iter().any(is_within)
+                let has_first = |gap: &Gap| gap.after <= *after && entries[0].zxid <= gap.through;
+                is_shared(last) && self.gaps.iter().any(has_first)
             }),
             // A snapshot is committed. If it is beyond the corrupt history, it therefore includes
             // every transaction of that history that can ever be committed.
@@ -301,19 +439,20 @@ impl RepairRequest {
 impl<P: Payload> RepairResponse<P> {
     /// Returns the result of applying the step to a corrupt storage, or `None` if it does not apply.
     /// The response may be for an earlier request, so this checks all conditions again.
-    fn apply_to(mut self, corrupt: &Storage<P>, committed: Zxid) -> Option<Storage<P>> {
-        let step = self.step.take()?;
-        if corrupt.floor(self.common) != Some(self.common) {
-            self.common = Zxid::ZERO;
+    fn apply_to(&self, corrupt: &Storage<P>, committed: Zxid) -> Option<Storage<P>> {
+        let mut source = self.clone();
+        let step = source.step.take()?;
+        if corrupt.floor(source.common) != Some(source.common) {
+            source.common = Zxid::ZERO;
         }
-        if !RepairRequest::of(corrupt, committed).allows(&self, &step) {
+        if !RepairRequest::of(corrupt, committed).allows(&source, &step) {
             return None;
         }
         let mut storage = corrupt.clone();
         match step {
             Difference::Diff { after, entries } => {
                 let entries = entries.into();
-                storage.restore_run(Run { after, entries });
+                storage.fill_gaps([Run { after, entries }]);
             }
             Difference::Snap { snapshot, .. } => storage.restore_snapshot(snapshot),
             Difference::Trunc { to, .. } => storage.discard_after(corrupt.floor(to)?),

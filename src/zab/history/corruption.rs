@@ -72,6 +72,15 @@ impl<T: Clone> Run<T> {
         self.entries.last().map_or(self.after, |entry| entry.zxid)
     }
 
+    /// Returns the part of this run that lies in `gap`.
+    pub(crate) fn within(&self, gap: Gap) -> Self {
+        let first = self.count_up_to(gap.after);
+        let mut entries = self.entries.skip(first);
+        entries.truncate(self.count_up_to(gap.through) - first);
+        let after = self.after.max(gap.after);
+        Self { after, entries }
+    }
+
     /// Returns the number of entries up to `zxid`.
     pub(crate) fn count_up_to(&self, zxid: Zxid) -> usize {
         match self.entries.binary_search_by_key(&zxid, |entry| entry.zxid) {

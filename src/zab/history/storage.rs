@@ -35,7 +35,7 @@ pub struct Storage<P: Payload> {
     /// epochs that this process starts. Zero disables epoch ids.
     pub incarnation: u64,
     /// The rest of the history, if recovery could read only the prefix in `history`. The actor
-    /// [repairs](crate::extensions::repair) it before it saves anything.
+    /// [repairs](crate::extensions::repair) it before it takes part in the protocol.
     pub corruption: Option<Arc<Corruption<P>>>,
 }
 
@@ -182,12 +182,31 @@ impl<P: Payload> Storage<P> {
         }
     }
 
-    /// Adds a run that lies within one gap.
-    pub(crate) fn restore_run(&mut self, run: Run<P::Txn>) {
-        let mut corruption = self.take_corruption();
-        let index = corruption.runs.partition_point(|it| it.after <= run.after);
-        corruption.runs.insert(index, run);
-        self.set_corruption(corruption);
+    /// Returns the parts of `runs` that lie in the gaps.
+    pub fn missing_parts(&self, runs: impl IntoIterator<Item = Run<P::Txn>>) -> Vec<Run<P::Txn>> {
+        let gaps = self.gaps();
+        let mut parts = Vec::new();
+        for run in runs {
+            let first = gaps.partition_point(|gap| gap.through <= run.after);
+            let overlapping = gaps[first..]
+                .iter()
+                .take_while(|gap| gap.after < run.last_zxid());
+            parts.extend(overlapping.map(|gap| run.within(*gap)));
+        }
+        parts
+    }
+
+    /// Adds the missing transactions of `runs`, which belong to this history and do not overlap.
+    pub fn fill_gaps(&mut self, runs: impl IntoIterator<Item = Run<P::Txn>>) {
+        let parts = self.missing_parts(runs);
+        if !parts.is_empty() {
+            let mut corruption = self.take_corruption();
+            corruption.runs.extend(parts);
+            corruption
+                .runs
+                .sort_by_key(|run| (run.after, run.last_zxid()));
+            self.set_corruption(corruption);
+        }
     }
 
     /// Replaces everything up to a snapshot that is beyond the start of the first gap.

@@ -1,4 +1,4 @@
-//! The rules for disks that were replaced, corrupt or used standalone.
+//! The rules for disks that were replaced, corrupted or used standalone.
 //!
 //! The specification assumes that a voter keeps its disk, so no theorem covers these faults. The
 //! rules below are checked for every step, but they are **not proved** to be sufficient.
@@ -40,7 +40,7 @@ pub(super) fn check_repair<P: Payload>(
         })?;
     }
     let is_repaired = |save: &&Storage<P>| {
-        save.corruption.is_none()
+        (save.corruption.is_none() || save.end() == corrupt.end())
             && save.current_epoch == corrupt.current_epoch
             && save.accepted_epoch >= corrupt.accepted_epoch
             && (save.end() >= corrupt.end() || save.accepted_epoch > save.current_epoch)

@@ -3,9 +3,10 @@
 
 use super::*;
 use crate::testing::{Numbers, TestServer, at, history, record, set};
-use crate::{Corruption, DiskState, History, Lineage, Notification, PeerState, Snapshot};
+use crate::{Corruption, DiskId, DiskState, History, Lineage, Notification, PeerState, Snapshot};
 use stateright::actor::Actor;
 use std::borrow::Cow;
+use types::quorum::Membership;
 use types::{Epoch, Round};
 
 const PEER: ServerId = ServerId(2);
@@ -40,12 +41,16 @@ fn corrupt(mut storage: Storage<Numbers>) -> TestServer {
 
 /// Lets `server` ask a peer with this storage for as long as that helps. Returns the remaining gaps.
 fn repair(server: &mut TestServer, source: Storage<Numbers>) -> Vec<Gap> {
+    repair_from(server, PEER, source)
+}
+
+fn repair_from(server: &mut TestServer, id: ServerId, source: Storage<Numbers>) -> Vec<Gap> {
     let mut peer = start(source);
-    server.step().request_repair(PEER);
+    server.step().request_repair(id);
     let first = |server: &TestServer| server.sent().next().cloned();
     while let Some(request) = first(server) {
         let _ = peer.step().on_peer_message(PEER, request);
-        let _ = server.step().on_peer_message(PEER, first(&peer).unwrap());
+        let _ = server.step().on_peer_message(id, first(&peer).unwrap());
         server.state.assert_valid();
     }
     server.state.repair().unwrap().gaps()
@@ -161,4 +166,63 @@ fn loss_is_not_reported_while_a_voter_has_not_responded() {
     let mut server = corrupt(intact(&[1]));
     repair(&mut server, corrupt(intact(&[1])).state.storage.clone());
     assert_eq!(server.zab.lost(ServerId(1), &server.state), None);
+}
+
+#[test]
+fn partial_save_delays_the_report_and_does_not_end_the_repair() {
+    let mut source = corrupt(intact(&[1, 2])).state.storage.clone();
+    source.fill_gaps(intact(&[1]).intact_runs());
+    for is_completed in [false, true] {
+        let mut server = corrupt(intact(&[1, 2]));
+        repair(&mut server, source.clone());
+        let gaps = repair_from(&mut server, ServerId(3), source.clone());
+        assert_eq!(server.state.storage, source);
+        assert_eq!(server.zab.lost(ServerId(1), &server.state), None);
+        if is_completed {
+            repair(&mut server, intact(&[1, 2]));
+        }
+        let _ = server.step().on_saved(1);
+        assert!(server.state.repair().is_some());
+        let lost = server.zab.lost(ServerId(1), &server.state);
+        assert_eq!(lost, (!is_completed).then_some(gaps));
+    }
+}
+
+#[test]
+fn tail_is_discarded_only_if_its_stopped_leader_lacked_a_quorum() {
+    // Server 1 and all servers that are not `behind` have lost the second transaction.
+    let discards = |count, leader, behind: &[u64], change: fn(&mut Storage<Numbers>)| {
+        let voters = Vec::from_iter(1..=count);
+        let mut epoch = record(1, Zxid::ZERO, &voters);
+        epoch.id.leader = ServerId(leader);
+        let disk = |numbers| {
+            let mut disk = intact(numbers);
+            disk.lineage = Lineage::new_ensemble(epoch.clone());
+            change(&mut disk);
+            disk
+        };
+        let mut server = corrupt(disk(&[1, 2]));
+        server.zab = Zab::new(crate::Config::new(Membership::majority(set(&voters))));
+        for id in 2..=count {
+            let source = if behind.contains(&id) {
+                disk(&[1])
+            } else {
+                corrupt(disk(&[1, 2])).state.storage.clone()
+            };
+            repair_from(&mut server, ServerId(id), source);
+        }
+        assert_eq!(server.state.storage.history, history(&[1]));
+        server.state.storage.corruption.is_none()
+    };
+    assert!(discards(2, 1, &[2], |_| ()));
+    assert!(discards(2, 2, &[2], |_| ()));
+    assert!(discards(4, 1, &[2, 3], |_| ()));
+    assert!(!discards(4, 1, &[2], |_| ()));
+    assert!(!discards(4, 3, &[2, 3], |_| ()));
+    assert!(!discards(2, 1, &[2], |it| it.disk_state = DiskState::Wiped));
+    assert!(!discards(2, 1, &[2], |it| {
+        it.lineage = it
+            .lineage
+            .with_disks([(PEER, DiskId(5))].into_iter().collect());
+    }));
 }

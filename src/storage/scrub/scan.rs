@@ -13,9 +13,9 @@ use std::io::{self, ErrorKind, Read};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use types::Zxid;
-use zab::Payload;
+use zab::{History, Payload};
 
-/// The corruption that a survey has found.
+/// The corruption that a scan has found.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(super) has_corrupt_metadata: bool,
@@ -76,7 +76,7 @@ impl Findings {
 }
 
 /// Checks all files.
-pub(crate) fn survey<P: Payload>(
+pub(crate) fn scan<P: Payload>(
     layout: &Layout,
     codec: &impl Codec<P>,
     pace: Pace<'_>,
@@ -85,7 +85,7 @@ pub(crate) fn survey<P: Payload>(
     let has_corrupt_metadata = !metadata_problems(layout, &metadata)?.is_empty();
     Ok(Findings {
         has_corrupt_metadata,
-        ..survey_history(layout, codec, &metadata, &|_| true, pace)?
+        ..scan_history(layout, codec, &metadata, None, &|_| true, pace)?
     })
 }
 
@@ -118,10 +118,12 @@ pub(super) fn metadata_problems(
 }
 
 /// Checks the files that recovery needs to reach the durable end, and those that `also` selects.
-pub(super) fn survey_history<P: Payload>(
+/// The `history` in memory also reveals a gap before an epoch that the lineage does not have.
+pub(super) fn scan_history<P: Payload>(
     layout: &Layout,
     codec: &impl Codec<P>,
     metadata: &Metadata,
+    history: Option<&History<P>>,
     also: &dyn Fn(&Path) -> bool,
     pace: Pace<'_>,
 ) -> Result<Findings, StorageError> {
@@ -149,13 +151,15 @@ pub(super) fn survey_history<P: Payload>(
         if *first > metadata.end || !is_needed && !also(path) {
             continue;
         }
-        let mut on_zxid = |zxid| {
+        let mut on_zxid = |zxid: Zxid| {
+            let expected = history.and_then(|it| it.floor(Zxid(zxid.0.checked_sub(1)?)));
             let previous = reached;
             reached = reached.max(zxid);
             // Later records may belong to an epoch that `metadata` does not have yet.
             if zxid <= previous
                 || previous >= metadata.end
-                || follows(previous, zxid, &metadata.lineage, &snapshots)
+                || expected <= Some(previous)
+                    && follows(previous, zxid, &metadata.lineage, &snapshots)
             {
                 return true;
             }
