@@ -122,6 +122,11 @@ pub(super) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
             AlarmKind::DiskEmpty,
             "the disk is empty; the server counts toward a quorum only if no server has data",
         ),
+        DiskState::Wiped if quorum.last.0 > 0 || !quorum.missing.is_empty() => raise(
+            AlarmKind::DiskEmpty,
+            "the disk has data, but lost its metadata or was replaced; the server does not count \
+             toward a quorum until it has caught up",
+        ),
         DiskState::Wiped => raise(
             AlarmKind::DiskEmpty,
             "the disk was empty; the server does not count toward a quorum until it has caught up",

@@ -47,7 +47,7 @@ pub fn resolve_disk_state<P: Payload>(
         DiskState::New => DiskState::New,
         DiskState::Wiped => {
             tracing::warn!(
-                "data directory was wiped; server does not count toward quorum until it is synchronized"
+                "data directory was wiped or lost its metadata; server does not count toward quorum until it is synchronized"
             );
             DiskState::Wiped
         }

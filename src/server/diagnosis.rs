@@ -177,7 +177,7 @@ impl Obstacle {
                     "transactions are lost: no server has an intact copy of zxid {}",
                     Gap::list(&lost)
                 ),
-                "restore a corrupt file from a backup; or, to accept the loss, stop all servers \
+                "restore the corrupt file from a backup; or, to accept the loss, stop all servers \
                  and run `keepright force-new-cluster --config zoo.cfg` on the one whose first \
                  missing zxid in `keepright fsck` is the highest",
             ),
@@ -186,7 +186,7 @@ impl Obstacle {
                     "the history of this server is corrupt, and lacks zxid {}",
                     Gap::list(&gaps)
                 ),
-                "start all other servers, even corrupt ones, and do not remove any of their files",
+                "start all other servers, even those with corrupt files, and do not remove any file",
             ),
         })
     }
@@ -206,6 +206,7 @@ impl Obstacle {
             ));
         }
         let silent = match state.search()? {
+            Search::Running { .. } if state.storage().has_data() => return None,
             Search::Running { silent, .. } => silent,
             // An empty server can do nothing until it has a link to a server with data.
             Search::Found(servers) if !servers.iter().any(|id| links.peers.contains_key(&id)) => {
@@ -361,6 +362,9 @@ impl Obstacle {
             DiskState::New if is_first_start => false,
             disk_state => !disk_state.has_all_promises(it.history.current_epoch),
         });
+        let has_history = empty
+            .clone()
+            .any(|(_, it)| it.history.last_zxid > types::Zxid::ZERO);
         let empty = empty.map(|(id, _)| *id).collect();
         // In some cases, empty disks count. Only a server with data knows that, or one that has begun
         // to receive the data.
@@ -381,7 +385,7 @@ impl Obstacle {
         if rejection.is_some() {
             return rejection;
         }
-        let hint = if is_first_start || usable.difference(&empty).is_empty() {
+        let hint = if !has_history && (is_first_start || usable.difference(&empty).is_empty()) {
             "start the servers that have data, and check that they list this server; only if no \
              server has data, run `touch initialize` in each dataDir and restart the servers"
                 .to_owned()
@@ -390,8 +394,13 @@ impl Obstacle {
                 "start the other servers that have data; if there are none, {FORCE_NEW_CLUSTER}"
             )
         };
+        let cause = if has_history {
+            "have lost their metadata or were replaced"
+        } else {
+            "were empty"
+        };
         let reason = format!(
-            "the disks of servers {} were empty, and the other reachable voters are not a quorum",
+            "the disks of servers {} {cause}, and the other reachable voters are not a quorum",
             list(&empty)
         );
         Some(Self::new(reason, hint))

@@ -61,7 +61,7 @@ def combinations(options, default):
 
 
 def restart_with_corruption(servers, combination):
-    """Write four records, and restart with these copies corrupt. Return the lost zxids."""
+    """Write four records, corrupt these copies, and restart. Return the lost zxids."""
     servers.start_all()
     zxids = fill(servers, len(RECORDS))
     servers.kill(*servers.ids)

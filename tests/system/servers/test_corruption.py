@@ -96,6 +96,18 @@ def test_the_scrubber_repairs_the_same_record_on_all_running_servers(servers, tm
     assert_all_show(servers, 30)
 
 
+@pytest.mark.settings("scrub.bytesPerSecond=0")
+def test_all_servers_rewrite_their_deleted_open_logs(servers):
+    fill(servers, 30)
+    for sid in servers.ids:
+        for path in files(servers, sid, "snapshot") + files(servers, sid, "log"):
+            path.unlink()
+    assert_all_show(servers, 30)  # A new session is a write.
+    servers.kill(*servers.ids)
+    servers.start_all()
+    assert_all_show(servers, 30)
+
+
 @pytest.mark.settings("snapCount=20")
 def test_any_one_corrupt_file_on_one_server(servers):
     fill(servers, 50)
@@ -144,6 +156,7 @@ def test_servers_without_metadata_and_epochs_do_not_start_a_new_ensemble(servers
         servers.start(sid)
     for sid in (1, 2):
         eventually(lambda: "does not count" in disk(servers, sid), "the disk counts as wiped")
+        assert "lost its metadata" in disk(servers, sid)
     assert not any(map(servers.mode, servers.ids))
     servers.stop(*servers.ids)
     config = f"{servers.home(3)}/zoo.cfg"
@@ -158,7 +171,9 @@ def test_servers_without_metadata_and_epochs_do_not_start_a_new_ensemble(servers
 def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
     servers = Ensemble(keepright, count)
     cleanup.callback(servers.stop_all)
-    [lost] = restart_with_corruption(servers, {(sid, 2) for sid in servers.ids})
+    # Each member also lacks an earlier record, which it can fetch and must keep.
+    earlier = {(sid, sid % 2) for sid in servers.ids if count > 1}
+    [lost] = restart_with_corruption(servers, {(sid, 2) for sid in servers.ids} | earlier)
     if count == 1:
         assert servers.processes.pop(1).wait(30) == 1
         assert f"missing: zxid {lost:#x}." in servers.log(1)
