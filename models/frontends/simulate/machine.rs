@@ -190,11 +190,14 @@ impl Machine {
     }
 
     pub fn is_healthy(&self, now: Duration) -> bool {
+        self.is_responsive(now) && self.disk.corruption.is_none()
+    }
+
+    /// Returns whether the process and its disk work, even if the history is corrupt.
+    pub fn is_responsive(&self, now: Duration) -> bool {
         let is_running =
             self.is_awake(now) && self.process.as_ref().is_none_or(|it| it.stops_at.is_none());
-        is_running
-            && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
-            && self.disk.corruption.is_none()
+        is_running && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
     }
 
     pub fn serves(&self) -> bool {

@@ -4,6 +4,7 @@ use crate::setup::Setup;
 use promises::faults::{Fault, FaultKind, Generator, ParseFaultError};
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
+use std::sync::LazyLock;
 use types::rng::Rng;
 
 /// The kinds of faults that apply to replicas. The others need real files or a real transport.
@@ -33,24 +34,23 @@ const KINDS: [FaultKind; 23] = [
     FaultKind::Corruption,
 ];
 
-/// The kinds of faults in a mixed ensemble. ZooKeeper does not tolerate the loss of a disk.
-const MIXED_KINDS: [FaultKind; 15] = [
-    FaultKind::DegradedNetwork,
-    FaultKind::Links,
-    FaultKind::Isolation,
-    FaultKind::NarrowLinks,
-    FaultKind::Pause,
-    FaultKind::Restart,
-    FaultKind::Kill,
-    FaultKind::Power,
-    FaultKind::PowerAll,
-    FaultKind::SlowDisk,
-    FaultKind::HungDisk,
-    FaultKind::Connections,
-    FaultKind::SilentClient,
-    FaultKind::Reconfiguration,
-    FaultKind::KillAll,
+/// The kinds of faults that a mixed ensemble omits. ZooKeeper does not tolerate the loss of a disk.
+const NATIVE_KINDS: [FaultKind; 8] = [
+    FaultKind::Clock,
+    FaultKind::Corruption,
+    FaultKind::EditedFile,
+    FaultKind::EmptyDisk,
+    FaultKind::MoveLeader,
+    FaultKind::OldCopy,
+    FaultKind::OldDisk,
+    FaultKind::StaleFile,
 ];
+static MIXED_KINDS: LazyLock<Vec<FaultKind>> = LazyLock::new(|| {
+    KINDS
+        .into_iter()
+        .filter(|it| !NATIVE_KINDS.contains(it))
+        .collect()
+});
 /// The start of the text of a plan for a mixed ensemble.
 const MIXED_PREFIX: &str = "mixed/";
 /// The start of the text of a plan with limited machines.

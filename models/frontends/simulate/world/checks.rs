@@ -169,9 +169,10 @@ impl World<'_> {
     fn update_quorums(&mut self) {
         let is_degraded = self.network.is_degraded(self.now);
         let healthy = self
-            .machines
-            .iter()
-            .filter(|it| it.is_healthy(self.now) && !is_degraded);
+            .indices()
+            .filter(|it| !is_degraded && self.can_complete_history(*it))
+            .map(|it| &self.machines[it])
+            .filter(|it| it.is_responsive(self.now));
         let pairs = self
             .indices()
             .flat_map(|one| (0..one).map(move |other| (one, other)));

@@ -144,8 +144,12 @@ impl World<'_> {
                 let flush = millis(rng.pick(&[30, 200, 700, 1500]));
                 machine.slow_flush = flush;
                 extend(&mut machine.slow_until);
+                // The new delay also applies to the rest of an earlier fault.
+                let lasts = machine.slow_until - self.now;
                 self.on_failure(index);
-                format!("each flush of server {id} takes {flush:?}")
+                return Some(format!(
+                    "each flush of server {id} takes {flush:?} for {lasts:?}"
+                ));
             }
             FaultKind::HungDisk => {
                 extend(&mut machine.hung_until);

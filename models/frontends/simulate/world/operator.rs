@@ -212,7 +212,7 @@ impl World<'_> {
         };
         let id = machine.id;
         let members = with_server(members, id, false);
-        // A corrupt server may depend on its file to find a copy.
+        // A repairing server may depend on its file to find a copy.
         if !self.oracle.is_membership_active()
             || machine.disk.corruption.is_some()
             || !machine.has_data && self.could_bootstrap(index, &members)
@@ -426,7 +426,7 @@ impl World<'_> {
                     .leading()
                     .is_some_and(|it| !it.established())
             });
-        // This server may have the last copy of something that a corrupt server needs.
+        // This server may have the last copy of something that a repairing server needs.
         let is_repairing = self.machines.iter().any(|it| it.disk.corruption.is_some());
         !is_discovering && !is_repairing && memberships.iter().all(|it| it.is_quorum(&others))
     }
