@@ -30,6 +30,17 @@ fn is_failure(kind: FaultKind) -> bool {
     )
 }
 
+/// Returns whether the fault can take the data of a server out of the ensemble.
+fn removes_copies(kind: FaultKind) -> bool {
+    use FaultKind::{
+        EmptyDisk, FatalReconfiguration, ForeignData, OldCopy, Reconfiguration, StaleFile,
+    };
+    matches!(
+        kind,
+        EmptyDisk | StaleFile | ForeignData | OldCopy | Reconfiguration | FatalReconfiguration
+    )
+}
+
 /// The end of a temporary fault.
 #[derive(Clone, Copy, Debug)]
 pub enum End {
@@ -187,12 +198,9 @@ impl World {
     fn inject_random(&mut self, kind: FaultKind, lasts: Duration) -> bool {
         let sid = self.any_server();
         match kind {
+            _ if removes_copies(kind) && self.corruptions.is_unrepaired() => return false,
             FaultKind::EmptyDisk => return self.wipe_at_random(sid, false),
             FaultKind::StaleFile => return self.wipe_at_random(sid, true),
-            // The simulator can list the intact copies only in intact files.
-            FaultKind::Corruption if self.machines.values().any(|it| it.was_corrupt) => {
-                return false;
-            }
             FaultKind::Corruption => return self.corrupt_at_random(),
             FaultKind::EmptyQuorum => return self.wipe_quorum(),
             FaultKind::FailedSuccessor => return self.move_leader_to_failed_server(),

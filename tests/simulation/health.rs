@@ -76,6 +76,13 @@ impl Health {
 impl Machine {
     /// Returns why this machine cannot do its work at `now`, or `None` if it can.
     pub(super) fn defect(&self, now: Instant) -> Option<&'static str> {
+        self.outage(now)
+            .or(self.is_repairing().then_some("has a corrupt history"))
+            .or(self.foreign_data.is_some().then_some("has foreign data"))
+    }
+
+    /// Like [`Self::defect`], but ignores the content of the disk.
+    pub(super) fn outage(&self, now: Instant) -> Option<&'static str> {
         if self.process.is_none() {
             Some("is down")
         } else if now < self.paused_until {
@@ -84,10 +91,6 @@ impl Machine {
             Some("has a hung disk")
         } else if self.flush > FLUSH || now < self.slow_flush_ends {
             Some("has a slow disk")
-        } else if self.is_repairing() {
-            Some("is corrupt")
-        } else if self.foreign_data.is_some() {
-            Some("has foreign data")
         } else {
             None
         }
@@ -134,6 +137,7 @@ impl World {
         }
         self.schedule(SAMPLE_INTERVAL, Event::Sample);
         self.machines.values_mut().for_each(Machine::update_data);
+        self.check_repairs();
         let memberships = self.deciding_memberships();
         let quorums = self.healthy_quorums(&memberships);
         let quorum = quorums.first().cloned();

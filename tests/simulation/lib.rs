@@ -258,6 +258,7 @@ struct World {
     initial_members: Members,
     operator: Operator,
     health: Health,
+    corruptions: corruption::Corruptions,
     limits: Limits,
     last_fault: Option<FaultKind>,
     /// The number of elections in a row that the run has forced.
@@ -348,6 +349,7 @@ impl World {
             settings,
             operator: Operator::new(now),
             health: Health::default(),
+            corruptions: corruption::Corruptions::default(),
             limits: Limits::default(),
             last_fault: None,
             elections: 0,

@@ -76,6 +76,11 @@ impl Network {
             || self.bandwidth.is_some()
     }
 
+    /// Returns whether all links are up and have their full quality.
+    pub fn is_fault_free(&self) -> bool {
+        !self.is_degraded() && self.cut.is_empty() && self.narrow.is_empty()
+    }
+
     /// Returns the queuing and transmission delay of a datagram, or `None` if the link's queue is
     /// full.
     fn wait(&mut self, now: Instant, link: (u8, u8), length: usize) -> Option<Duration> {

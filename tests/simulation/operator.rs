@@ -239,6 +239,7 @@ impl World {
             self.kill(sid);
             self.forget_datagrams(sid);
             self.machine(sid).restore(&copy);
+            self.machine(sid).was_corrupt = self.machines.values().any(|it| it.was_corrupt);
             self.restart_later(sid);
         }
         true

@@ -132,8 +132,17 @@ fn servers_with_random_corruption_repair_each_other() {
     for seed in 0..8 {
         let act = |world: &mut World| {
             world.advance(Duration::from_secs(3));
+            world.start_monitoring();
             world.machines.values_mut().for_each(Machine::update_data);
             world.corrupt_at_random();
+            let kinds = vec![
+                FaultKind::Corruption,
+                FaultKind::Corruption,
+                FaultKind::Links,
+                FaultKind::Power,
+            ];
+            world.inject_faults(kinds, Duration::from_secs(5));
+            world.heal();
             world.recover();
         };
         let (_, marks) = simulate(seed, &Options::default(), act)

@@ -99,9 +99,7 @@ impl World {
                 && machine.has_data
                 && machine.serves()
                 && !self.routes.is_moving(sid.0 as u8)
-        }) && !self.network.is_degraded()
-            && self.network.cut.is_empty()
-            && self.network.narrow.is_empty()
+        }) && self.network.is_fault_free()
             && !self.operator.is_busy()
             && self.operator.requested.is_empty()
             && self.oracle.is_membership_active()

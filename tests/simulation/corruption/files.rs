@@ -13,9 +13,8 @@ const SECTOR_BYTES: usize = 512;
 const LOG_HEADER_BYTES: usize = 16;
 /// The size of a record's checksum, length and end marker.
 const FRAME_BYTES: usize = 13;
-/// The offsets of two fields in a record.
-const LENGTH_OFFSET: usize = 8;
-const ZXID_OFFSET: usize = 24;
+/// The offset of the zxid in the body of a record.
+const ZXID_OFFSET: usize = 12;
 
 /// A way to corrupt a file at some offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +76,7 @@ impl Stored {
 }
 
 impl Machine {
-    /// Lists the records and snapshots of an intact machine.
+    /// Lists the intact records and all snapshots.
     pub fn stored(&self) -> Vec<Stored> {
         let config = self.configure();
         let mut all = Vec::new();
@@ -117,13 +116,20 @@ impl Machine {
     }
 }
 
+/// Returns the records whose checksums match, even after corrupt bytes.
 fn records(log: &[u8]) -> impl Iterator<Item = (Zxid, Range<usize>)> {
+    let record_at = |start: usize| {
+        let (checksum, rest) = log[start..].split_first_chunk()?;
+        let (length, rest) = rest.split_first_chunk()?;
+        let (body, rest) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        let zxid = u64::from_be_bytes(*body.get(ZXID_OFFSET..)?.first_chunk()?);
+        let is_intact = rest.starts_with(b"B")
+            && u64::from_be_bytes(*checksum) == u64::from(simd_adler32::adler32(&body));
+        is_intact.then_some((Zxid(zxid), start..start + FRAME_BYTES + body.len()))
+    };
     let mut end = LOG_HEADER_BYTES;
     std::iter::from_fn(move || {
-        let start = end;
-        let length = u32::from_be_bytes(*log.get(start + LENGTH_OFFSET..)?.first_chunk()?);
-        let zxid = u64::from_be_bytes(*log.get(start + ZXID_OFFSET..)?.first_chunk()?);
-        end += FRAME_BYTES + length as usize;
-        (length > 0).then_some((Zxid(zxid), start..end))
+        let found = (end..log.len()).find_map(record_at);
+        found.inspect(|(_, bytes)| end = bytes.end)
     })
 }

@@ -8,9 +8,11 @@ mod files;
 pub use combinations::{COMBINATIONS, corrupt_copies};
 
 use super::World;
+use super::health::SAMPLE_INTERVAL;
 use super::machine::Machine;
 use files::{KINDS, Stored};
 use std::collections::BTreeSet;
+use std::fs;
 use std::time::Duration;
 use storage::testing::Plan;
 use types::Zxid;
@@ -19,6 +21,24 @@ use types::Zxid;
 const REPAIR_LIMIT: Duration = Duration::from_secs(10);
 /// The maximum number of attempts to corrupt a file, for each affected server.
 const MAX_ATTEMPTS: u64 = 6;
+
+/// The corruption that a run has injected.
+#[derive(Default)]
+pub struct Corruptions {
+    /// The contents of the snapshot files after their corruption.
+    snapshots: BTreeSet<Vec<u8>>,
+    /// The servers that have not run with a complete history since their corruption.
+    unrepaired: BTreeSet<u8>,
+    /// The time for which nothing has prevented their repair.
+    undisturbed: Duration,
+}
+
+impl Corruptions {
+    /// Returns whether some server may have the last copy of a transaction.
+    pub fn is_unrepaired(&self) -> bool {
+        !self.unrepaired.is_empty()
+    }
+}
 
 impl Machine {
     /// Returns whether the server is running, and its history is not yet repaired.
@@ -29,26 +49,36 @@ impl Machine {
 }
 
 impl World {
-    /// Stops some or all members and corrupts their files, but leaves one copy of each transaction.
-    /// Then waits for the repair, during which the power may fail. Returns whether the fault was
+    /// Stops some or all running members and corrupts their files, but leaves one copy of each
+    /// transaction. Other faults and earlier repairs may be in progress. Returns whether the fault was
     /// possible.
     pub(super) fn corrupt_at_random(&mut self) -> bool {
-        if !self.is_fault_free() {
+        // A server that leaves the ensemble must not have a last copy.
+        if !self.operator.requested.is_empty() || !self.oracle.is_membership_active() {
             return false;
         }
-        let members = Vec::from_iter(self.members().servers().keys().map(|id| id.0 as u8));
+        // The files of a crashed server may have records that its recovery discards.
+        let members = self.machines.values().filter(|it| {
+            self.is_member(it.sid)
+                && it.has_data
+                && it.foreign_data.is_none()
+                && it.process.is_some()
+        });
+        let members = Vec::from_iter(members.map(|it| it.sid));
         let mut victims = members.clone();
         if self.rng.one_in(2) {
             victims.retain(|_| self.rng.one_in(2));
         }
-        for &sid in &members {
-            self.machine(sid).break_disk(Plan::None);
-        }
         for &sid in &victims {
+            self.machine(sid).break_disk(Plan::None);
             self.end_between_writes(sid);
             self.renew_configuration(sid); // A real server rewrites its file.
         }
         let mut intact = Vec::from_iter(members.iter().flat_map(|it| self.machines[it].stored()));
+        let corrupt = &self.corruptions.snapshots;
+        intact.retain(|it| {
+            !it.is_snapshot || fs::read(&it.file).is_ok_and(|it| !corrupt.contains(&it))
+        });
         for _ in 0..=self.rng.below(MAX_ATTEMPTS) {
             victims
                 .iter()
@@ -57,8 +87,14 @@ impl World {
         for &sid in &victims {
             self.machine(sid).remount();
             self.machine(sid).was_corrupt = true;
+            self.corruptions.unrepaired.insert(sid);
+            self.corruptions.undisturbed = Duration::ZERO;
         }
         for &sid in &victims {
+            if self.rng.one_in(3) {
+                self.restart_later(sid);
+                continue;
+            }
             self.start(sid);
             let delay = Duration::from_millis(self.rng.below(300));
             self.advance(delay);
@@ -67,10 +103,34 @@ impl World {
                 self.start(sid);
             }
         }
-        self.within(REPAIR_LIMIT, "all histories are repaired", |world| {
-            !world.machines.values().any(Machine::is_repairing)
-        });
         !victims.is_empty()
+    }
+
+    /// Checks that all repairs end in time while the members run and reach each other.
+    pub(super) fn check_repairs(&mut self) {
+        let machines = &self.machines;
+        let is_unrepaired =
+            |sid: &u8| machines[sid].process.is_none() || machines[sid].is_repairing();
+        self.corruptions.unrepaired.retain(is_unrepaired);
+        let works = |it: &Machine| it.outage(self.now).is_none() && !self.routes.is_moving(it.sid);
+        let must_repair = self.corruptions.is_unrepaired()
+            && self.network.is_fault_free()
+            && machines
+                .values()
+                .filter(|it| self.is_member(it.sid))
+                .all(works);
+        let time = &mut self.corruptions.undisturbed;
+        *time = if must_repair {
+            *time + SAMPLE_INTERVAL
+        } else {
+            Duration::ZERO
+        };
+        if *time > REPAIR_LIMIT {
+            let servers = &self.corruptions.unrepaired;
+            self.fail(format!(
+                "the servers {servers:?} have not repaired their histories in {REPAIR_LIMIT:?}"
+            ));
+        }
     }
 
     /// Runs one pass of a server's scrubber. It must repair all corruption, and find none in intact files.
@@ -87,7 +147,7 @@ impl World {
         }
     }
 
-    /// Corrupts files of all running servers, even the last copies of a transaction. After one pass of
+    /// Corrupts files on all running servers, even the last copies of a transaction. After one pass of
     /// the scrubbers, every server must restart without the help of a peer.
     pub(super) fn corrupt_running_servers(&mut self) {
         for sid in self.sids() {
@@ -121,10 +181,12 @@ impl World {
 
     /// Stops or kills a server, without an interrupted write.
     fn end_between_writes(&mut self, sid: u8) {
-        if self.rng.one_in(2) {
+        if self.rng.one_in(2) && self.machines[&sid].defect(self.now).is_none() {
             return self.stop(sid);
         }
         self.machine(sid).process = None;
+        self.machine(sid).buffered = 0;
+        self.machine(sid).paused_until = self.now;
         self.kill(sid);
     }
 
@@ -156,6 +218,9 @@ impl World {
                 )
             });
             target.corrupt(kind, offset, self.rng.below(8));
+            if is_snapshot {
+                self.corruptions.snapshots.extend(fs::read(&target.file));
+            }
             *intact = left;
         }
     }
