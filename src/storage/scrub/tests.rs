@@ -103,6 +103,7 @@ fn intact_directory_is_not_changed() {
     let mut server = Server::new();
     let (report, memory) = Memory::run(server.files, None, || server.log.scrub());
     assert_eq!((report.repairs, memory.operations.len()), (0, 0));
+    assert_eq!(report.corruption, None);
 }
 
 #[test]
