@@ -144,6 +144,7 @@ fn servers_with_random_corruption_repair_each_other() {
             world.inject_faults(kinds, Duration::from_secs(5));
             world.heal();
             world.recover();
+            world.stop_monitoring();
         };
         let (_, marks) = simulate(seed, &Options::default(), act)
             .unwrap_or_else(|it| panic!("seed {seed}: {}\n{}", it.what, it.log.join("\n")));
