@@ -12,7 +12,15 @@ import pytest
 from kazoo.exceptions import ConnectionLoss
 
 from harness.clients import connected
-from harness.corruption import combinations, files, fill, flip, restart_with_corruption, shown, value
+from harness.corruption import (
+    combinations,
+    files,
+    fill,
+    flip,
+    restart_with_corruption,
+    shown,
+    value,
+)
 from harness.ensemble import Ensemble
 from harness.process import eventually
 
@@ -27,7 +35,9 @@ def tool(servers, *words):
 def disk(servers, sid):
     """Return the problems of its disk that a server reports."""
     with contextlib.suppress(OSError):
-        return " ".join(re.findall("Alarm (?:corruption|disk_empty): .*", servers.word(sid, "quor")))
+        return " ".join(
+            re.findall("Alarm (?:corruption|disk_empty): .*", servers.word(sid, "quor"))
+        )
     return ""
 
 
@@ -86,7 +96,9 @@ def test_the_scrubber_repairs_the_same_record_on_all_running_servers(servers, tm
     for sid in servers.ids:
         eventually(lambda: value(7) in files(servers, sid, "log")[0].read_bytes(), "it is repaired")
         eventually(Path(servers.home(sid), "version-2/keepright.meta").exists, "the copy is back")
-        eventually(lambda: servers.metrics(sid)["zk_alarm_corruption"] == "0.0", "the repair has ended")
+        eventually(
+            lambda: servers.metrics(sid)["zk_alarm_corruption"] == "0.0", "the repair has ended"
+        )
         assert int(servers.metrics(sid)["zk_scrub_repair_count"]) >= 1
         assert "scrubber found corruption" in servers.log(sid)
     assert tool(servers, "status", servers.hosts)[1].count("repaired files: ") == 3

@@ -154,7 +154,9 @@ def test_a_wiped_voter_counts_toward_a_quorum_only_after_it_has_caught_up(disks)
     expected = of(("first", 3), ("second", 5))
     assert [servers.names(sid) for sid in servers.ids] == [expected] * 3
     # The server soon counts toward a quorum even without writes, so another server may stop.
-    eventually(lambda: "disk_empty" not in servers.word(2, "quor"), "server 2 counts toward a quorum")
+    eventually(
+        lambda: "disk_empty" not in servers.word(2, "quor"), "server 2 counts toward a quorum"
+    )
     servers.kill(3)
     eventually(lambda: servers.leader() and servers.names(2) == expected, "two are a quorum")
     servers.write(2, "third", 2)
