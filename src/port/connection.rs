@@ -3,7 +3,8 @@
 //! The task stops reading while the client leaves its responses unread. A request that cannot be
 //! decoded closes the connection and never reaches the actor.
 //!
-//! A task is as large as its largest state, so the futures of rare work are boxed.
+//! A task is as large as its largest state, so large futures that an idle connection does not
+//! need are boxed.
 //!
 //! Spec: `spec/server/server.md`.
 //!
@@ -448,7 +449,8 @@ impl Connection<'_> {
                 }
                 let renew = || self.port.request_renewal(self.handle);
                 let write = self.handle.write(&mut writer, rest, renew);
-                let (responses, events) = self.with_stall_timeout(write, Direction::Output).await?;
+                let (responses, events) =
+                    Box::pin(self.with_stall_timeout(write, Direction::Output)).await?;
                 credit = credit.saturating_sub(events);
                 if responses > 0 {
                     rest = &rest[responses..];

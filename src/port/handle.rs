@@ -67,7 +67,7 @@ pub(super) struct Handle {
     /// Notified when a response is queued or written, which may allow more reads.
     pub(super) has_capacity: Notify,
     /// The audit state, if `audit.enable` is set.
-    pub(super) trail: Option<Mutex<AuditTrail>>,
+    pub(super) trail: Option<Box<Mutex<AuditTrail>>>,
     /// The tracer, if tracing is enabled.
     traces: Option<Arc<Traces>>,
 }
@@ -116,7 +116,7 @@ impl Handle {
             flooded: Notify::new(),
             has_output: Notify::new(),
             has_capacity: Notify::new(),
-            trail: trail.map(Mutex::new),
+            trail: trail.map(|it| Box::new(Mutex::new(it))),
             traces,
         }
     }

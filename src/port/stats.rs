@@ -216,8 +216,8 @@ impl ConnectionStats {
         self.last_response = Some(now);
         let (start, operation) = self.waiting.pop_front()?;
         if self.waiting.is_empty() {
-            // An idle connection does not keep the capacity of its longest pipeline.
-            self.waiting.shrink_to(4);
+            // An idle connection keeps no buffer.
+            self.waiting = VecDeque::new();
         }
         let millis = now.duration_since(start).as_millis() as u64;
         self.last_operation = Some(operation);
