@@ -213,7 +213,12 @@ pub fn initial_snapshot_progress(config: &Config) -> u64 {
 /// Starts or ends the serving period to match the state of the replication layer.
 fn update_period(service: &mut Service, env: &mut Env, replication: &impl Replication) {
     let me = env.config.sid;
-    let leader = service.leader_to_serve(me, replication);
+    // A period must start from a tree that has all that earlier leaders have committed.
+    let may_start = !has_unapplied(service, replication);
+    let may_serve = may_start || service.is_serving();
+    let leader = may_serve
+        .then(|| service.leader_to_serve(me, replication))
+        .flatten();
     let history = replication.history();
     record_proposal(service, history);
     service.epoch = replication.epoch();
@@ -225,14 +230,8 @@ fn update_period(service: &mut Service, env: &mut Env, replication: &impl Replic
     if leader == service.leader(me) && !is_out_of_sync {
         return;
     }
-    match leader {
+    match leader.filter(|_| may_start) {
         None => service.suspend(env),
-        // A period must start from a tree that has all that earlier leaders have committed.
-        Some(_) if has_unapplied(service, replication) => {
-            if service.is_serving() {
-                service.suspend(env);
-            }
-        }
         Some(leader) if leader == me => {
             let in_flight = history.after(service.applied());
             let in_flight = in_flight.map(|Entry { zxid, txn }| (*zxid, &**txn));

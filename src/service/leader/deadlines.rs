@@ -5,30 +5,18 @@
 //!
 //! Spec: `spec/service/jobs.md`.
 
+use super::state::Deadlines;
 use crate::clock::Clock;
 use crate::clock::checkpoint::Ages;
 use crate::jobs::{Job, cost};
 use crate::{Config, Env};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
-use types::Zxid;
 use types::persistent::{OrdMap, OrdSet};
 use znode::{Lifetime, Node, Tree};
 
 /// The deadline of a container that has lost its last child.
 pub(super) const AT_ONCE: i64 = i64::MIN;
-
-/// The deadlines of the znodes in the committed tree, according to `Clock::now_ms`.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Deadlines {
-    /// While the index is being built, the path after which that continues.
-    indexed_through: Option<Arc<str>>,
-    by_time: OrdSet<(i64, Arc<str>)>,
-    by_path: OrdMap<Arc<str>, i64>,
-    /// The offsets that are not in `ages` yet, because it needs them in the order of their mzxids.
-    ungrouped: OrdMap<Zxid, i128>,
-    pub(super) ages: Ages,
-}
 
 /// Returns the time after which a znode is unused, or `None` if only a transaction can cause that.
 pub(super) fn deadline(config: &Config, clock: &Clock, path: &str, node: &Node<'_>) -> Option<i64> {

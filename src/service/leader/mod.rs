@@ -82,7 +82,7 @@ impl LeaderState {
             last_transactions,
             expiry: Expiry::default(),
             untracked: Some(SessionId(i64::MIN)),
-            deadlines: deadlines::Deadlines::new(),
+            deadlines: state::Deadlines::new(),
             sweep: None,
             needs_checkpoint: false,
             prepared: None,

@@ -1,15 +1,15 @@
 //! The state of a leader, which is discarded when its leadership ends.
 
-use super::deadlines::Deadlines;
 use super::queue::Queue;
 use crate::capacity::Capacity;
+use crate::clock::checkpoint::Ages;
 use crate::jobs::QuotaCount;
 use crate::requests::{classify::Submission, forward::Inbox};
 use crate::sessions::tracker::Expiry;
 use crate::state::LastTransactions;
 use stateright::actor::Id;
 use std::sync::Arc;
-use types::persistent::{OrdMap, Vector};
+use types::persistent::{OrdMap, OrdSet, Vector};
 use types::quorum::{Membership, ServerSet};
 use types::small::VecMap;
 use types::version::Build;
@@ -120,6 +120,18 @@ pub(crate) struct Transfer {
     pub at: Zxid,
     /// The voters, other than the leader, that must yield.
     pub others: ServerSet,
+}
+
+/// The deadlines of the znodes in the committed tree, according to `Clock::now_ms`.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Deadlines {
+    /// While the index is being built, the path after which that continues.
+    pub(super) indexed_through: Option<Arc<str>>,
+    pub(super) by_time: OrdSet<(i64, Arc<str>)>,
+    pub(super) by_path: OrdMap<Arc<str>, i64>,
+    /// The offsets that are not in `ages` yet, because it needs them in the order of their mzxids.
+    pub(super) ungrouped: OrdMap<Zxid, i128>,
+    pub(super) ages: Ages,
 }
 
 /// The progress of a sweep for unused znodes.

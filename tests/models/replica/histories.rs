@@ -178,6 +178,7 @@ pub fn check_digest_log() -> Outcome {
     let digest = bench.service.tree().digest();
     let all = (0..128 * 1026).map(|_| (bench.log.append(NOOP, Some(digest)), digest));
     let expected = Vec::from_iter(all.skip(3 * 128 - 1).step_by(128));
+    bench.config.job_budget = usize::MAX;
     bench.settle();
     same!(
         bench.service.digests().iter().eq(&expected),
