@@ -1,5 +1,5 @@
 //! Tests of the ZooKeeper actor, and of the elections in a mixed ensemble.
 
 mod convergence;
-mod omissions;
 mod recordings;
+mod scripted;
