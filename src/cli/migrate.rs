@@ -3,16 +3,21 @@
 use crate::preflight;
 use crate::status::{self, cell, format_table};
 use client::status::migration::{self, MigrationStatus, Step};
-use client::status::{EnsembleStatus, Health, QueryOptions, locate_members, query_all};
+use client::status::{
+    EnsembleStatus, Health, QueryOptions, ServerStatus, locate_members, query_all,
+};
 use config::Config;
 use console::outln;
 use std::process::ExitCode;
 use std::time::Duration;
+use storage::Layout;
 use types::ServerId;
 
 const HELP: &str = "\
-Run this command before each step of a migration. It changes nothing. The book's chapter
+Run this command before each step of a migration. It changes no znode. The book's chapter
 \"Migrating a running ensemble\" describes the steps.
+
+It opens and closes a session on each server, which shows that the leader commits writes.
 
 Run it on the host that you will replace, as ZooKeeper's user. It then also checks the configuration
 of that server. Lines that start with \"Unknown\" list what it could not check.
@@ -29,8 +34,8 @@ Exit codes:
 Example:
   keepright migrate status one:2181,two:2181,three:2181";
 
-/// The time for which a starting server waits for the versions of its peers.
-const VERSION_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time for which a starting server waits for the status of its peers.
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -122,13 +127,39 @@ pub fn evaluate(
 /// Fails if another member is a ZooKeeper server of an unsupported version. A member that does not
 /// report its version on its plaintext client port is not checked.
 pub fn check_versions(config: &Config) -> anyhow::Result<()> {
+    match query_peers(config)?
+        .iter()
+        .find_map(migration::unsupported_version)
+    {
+        Some(problem) => anyhow::bail!("zookeeperPeers is set, but {problem}"),
+        None => Ok(()),
+    }
+}
+
+/// Fails if ZooKeeper has probably written its logs to another directory than the configured one.
+/// The server would forget transactions that it has acknowledged, and its new logs would prevent a
+/// rollback. Returns a warning if that is only possible.
+pub fn check_logs(config: &Config) -> anyhow::Result<Option<String>> {
+    let Some(missing) = Layout::from(config).missing_logs() else {
+        return Ok(None);
+    };
+    if missing.has_advanced {
+        return Err(missing.error.into());
+    }
+    if config.service.is_migrating {
+        let latest = query_peers(config)?.iter().filter_map(|it| it.zxid).max();
+        if latest.is_none_or(|it| it > missing.last_zxid) {
+            return Err(missing.error.into());
+        }
+    }
+    Ok(Some(missing.error.to_string()))
+}
+
+/// Returns the status of the other members.
+fn query_peers(config: &Config) -> anyhow::Result<Vec<ServerStatus>> {
     let members = config.members.iter().flat_map(|members| members.servers());
     let others = members.filter(|(id, _)| **id != config.my_id);
     let others = others.map(|(id, line)| (id.0, line.clone()));
     let others = locate_members(others, config.client_port.unwrap_or_default());
-    let servers = crate::runtime()?.block_on(query_all(others, &VERSION_TIMEOUT.into()));
-    match servers.iter().find_map(migration::unsupported_version) {
-        Some(problem) => anyhow::bail!("zookeeperPeers is set, but {problem}"),
-        None => Ok(()),
-    }
+    Ok(crate::runtime()?.block_on(query_all(others, &PEER_TIMEOUT.into())))
 }

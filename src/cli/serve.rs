@@ -57,6 +57,9 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     if config.service.is_migrating {
         crate::migrate::check_versions(&config)?;
     }
+    if let Some(note) = crate::migrate::check_logs(&config)? {
+        tracing::warn!(%note, "recovery warning");
+    }
     let on_hangup = || match load() {
         Ok(config) => {
             let log_level = apply_log_level(&config, log_filter);

@@ -21,7 +21,7 @@ use service::{Service, ZooKeeper};
 use std::sync::Arc;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, History, Snapshot};
-use znode::{CONFIG, CorruptZnode, Node, Tree, Txn, TxnBody};
+use znode::{CONFIG, CorruptZnode, Metadata, Node, Tree, Txn, TxnBody};
 
 /// The minimum number of transactions after which the tree of proposals is derived from the
 /// service's tree again. Until then, each changed znode is stored twice.
@@ -29,7 +29,7 @@ const SHARE_INTERVAL_TXNS: usize = 1024;
 /// The id that ZooKeeper reserves for an observer that is not a member.
 const ANONYMOUS_OBSERVER: ServerId = ServerId(i64::MAX as u64);
 
-/// The evidence about the trees of ZooKeeper leaders since this server started.
+/// The evidence about the trees of ZooKeeper leaders. Only an alarm outlasts a restart.
 #[derive(Clone, Debug, Default)]
 pub struct Audit {
     /// The tree after the last proposal.
@@ -107,6 +107,17 @@ impl Audit {
         if self.suspect.take_if(|it| is_equal && *it <= zxid).is_some() {
             self.harmless = Some(self.offset);
         }
+    }
+
+    /// Raises the alarm of an earlier process again. Only a comparison ends it, because equal
+    /// digests do not show that the ACLs are equal.
+    pub fn restore_alarm(&mut self, zxid: Zxid) {
+        self.differs = Some(zxid);
+    }
+
+    /// Returns the zxid at which the trees may differ.
+    pub fn alarm(&self) -> Option<Zxid> {
+        self.differs.or(self.suspect)
     }
 
     /// Frees the tree of proposals. Call this when a keepright server leads.
@@ -249,12 +260,21 @@ pub fn compare(
 }
 
 fn differing_part(one: &Node<'_>, other: &Node<'_>) -> Option<&'static str> {
+    let pzxid = other.numbers.pzxid;
     if one.data[..] != other.data[..] {
         Some("data")
     } else if one.acl != other.acl {
         Some("ACL")
+    } else if (Metadata {
+        pzxid,
+        ..one.numbers
+    }) != other.numbers
+    {
+        Some("stat")
     } else {
-        (one.numbers != other.numbers).then_some("stat")
+        // ZooKeeper 3.5 can leave this field too low. That is not harmless: the digest covers it, so
+        // a server that differs would stop serving under a keepright leader.
+        (one.numbers.pzxid != pzxid).then_some("pzxid")
     }
 }
 

@@ -52,6 +52,7 @@ mod manifest;
 #[path = "tests/memory.rs"]
 mod memory;
 mod metadata;
+mod migration;
 pub mod new_ensemble;
 mod other_processes;
 mod overlap;
@@ -84,6 +85,7 @@ pub use error::{Flaw, StorageError};
 pub use examined_dir::ExaminedDir;
 pub use format::{Apply, Codec, Mismatch};
 pub use layout::Layout;
+pub use migration::MissingLogs;
 pub use other_processes::ZooKeeperProcess;
 pub use recovery::{LoadStats, OnCorruption};
 pub use save::{Save, Saves};

@@ -124,7 +124,7 @@ fn move_logs(from: &Path, to: &Path) -> String {
     format!("move the files log.* and {LOG_METADATA} from {from} to {to}")
 }
 
-fn mismatch_error(layout: &Layout, problem: String, hint: String) -> StorageError {
+pub(crate) fn mismatch_error(layout: &Layout, problem: String, hint: String) -> StorageError {
     StorageError::DirectoryMismatch {
         data_dir: layout.data_dir.clone(),
         log_dir: layout.log_dir.clone(),

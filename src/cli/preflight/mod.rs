@@ -183,10 +183,14 @@ async fn certificates(config: &Config) -> Vec<Finding> {
 }
 
 fn recovery(config: &Config) -> Vec<Finding> {
+    let warning = match crate::migrate::check_logs(config) {
+        Ok(warning) => warning,
+        Err(error) => return vec![(Outcome::Failed, error.to_string())],
+    };
     let digests = config.service.digests;
     match storage::inspect::trial_recovery(&Layout::from(config), &ZooKeeperCodec { digests }) {
         Ok((last, warnings)) => {
-            let mut all = findings(Outcome::Warning, warnings);
+            let mut all = findings(Outcome::Warning, warning.into_iter().chain(warnings));
             all.push((
                 Outcome::Passed,
                 format!("the data is readable up to zxid {:#x}", last.0),

@@ -3,7 +3,7 @@
 //! Spec: `spec/server/migration.md`.
 
 use super::discover::member_list;
-use super::query::{QueryOptions, four_letter_command};
+use super::query::{QueryOptions, four_letter_command, try_write};
 use super::quorum;
 use super::report::{EnsembleStatus, Health, Role, ServerStatus};
 use futures_util::future::join_all;
@@ -70,6 +70,8 @@ pub struct MigratingServer {
 struct Responses {
     quor: String,
     hash: String,
+    /// The reason why a write failed, although the server reports that it serves.
+    write_error: Option<io::Error>,
     /// The member list of a ZooKeeper server.
     members: Option<Members>,
 }
@@ -87,7 +89,7 @@ impl Responses {
 }
 
 impl MigrationStatus {
-    /// Asks the servers of `ensemble` for their digests and settings, and evaluates `step`.
+    /// Tries a write on each server, asks for its digests and settings, and evaluates `step`.
     /// `check_hosts` examines the ZooKeeper servers that run on this machine.
     ///
     /// This function blocks. Do not call it from asynchronous code.
@@ -104,6 +106,9 @@ impl MigrationStatus {
         let queries = ensemble.servers.iter().map(async |server| {
             let mut responses = Responses::default();
             if let Some(address) = &server.address {
+                if server.role.serves() {
+                    responses.write_error = try_write(address, options).await.err();
+                }
                 let ask = |command| four_letter_command(address, command, options);
                 responses.hash = ask("hash").await.unwrap_or_default();
                 if !is_zookeeper(server) {
@@ -407,6 +412,11 @@ fn obstacle((server, own): (&MigratingServer, &Responses)) -> Option<String> {
         format!("{name}: {note}")
     } else if let Some(alarm) = status.alarms.iter().find(|it| !it.kind.is_early_warning()) {
         format!("{name}: {}", alarm.text)
+    } else if let Some(error) = &own.write_error {
+        format!(
+            "{name} did not open a session ({error}), so writes may be stalled; see its log and \
+             the leader's"
+        )
     } else if status.lag > Some(MAX_LAG) {
         format!("{name} is still catching up")
     } else {
@@ -450,6 +460,7 @@ mod tests {
         let responses = [0, 1, 2].map(|index| Responses {
             quor: servers[index].1.to_owned(),
             hash: hashes[index].to_owned(),
+            write_error: None,
             members: quorum::of_zookeeper(&format!("{lines}{}", rules[index])),
         });
         MigrationStatus::new(

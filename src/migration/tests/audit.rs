@@ -177,3 +177,19 @@ fn difference_remains_until_a_comparison_finds_none() {
         assert_eq!(pair.status(), Agrees);
     }
 }
+
+#[test]
+fn new_child_repairs_a_low_pzxid() {
+    let mut pair = Pair::new();
+    pair.write("/a", |_| None);
+    pair.write("/a/b", |_| None);
+    // The leader applies this delete with an earlier zxid than the follower.
+    let path = "/a/b".to_owned();
+    let delete = pair.change_leader(TxnBody::Delete { path });
+    pair.leader.zxid.0 += 1;
+    pair.history.append(pair.leader.zxid, Arc::new(delete));
+    let expected = Difference::Content("/a".to_owned(), "pzxid");
+    assert_eq!(pair.compare(pair.leader.clone()), Err(expected));
+    pair.write("/a/c", |_| None);
+    pair.compare(pair.leader.clone()).unwrap();
+}

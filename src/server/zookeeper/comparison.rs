@@ -4,18 +4,20 @@
 //! Spec: `spec/server/migration.md`.
 
 use super::ports::{Context, READ_BYTES, limit, malformed, read};
-use crate::process::Server;
+use crate::process::{Control, Server};
 use migration::audit::{self, Download, Progress};
 use migration::wire::{self, Decoder, Frame};
 use service::digest::Comparison;
 use std::io;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
+use storage::{Layout, StorageError};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::oneshot;
-use tokio::task::spawn_blocking;
+use tokio::task::{spawn_blocking, spawn_local};
 use tokio::time::sleep;
-use types::{Epoch, ServerId};
+use types::{Epoch, ServerId, Zxid};
 use zab::Snapshot;
 use znode::Tree;
 
@@ -27,8 +29,52 @@ const PAUSE_FACTOR: u32 = 10;
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
+/// Restores the alarm of the previous process, and starts the tasks.
+pub(super) fn start(context: &Rc<Context>, layout: Layout) -> Result<(), StorageError> {
+    let stored = layout.tree_alarm()?;
+    if let Some(zxid) = stored {
+        tracing::warn!(
+            hint = "see the alert KeeprightDiffersFromZooKeeper in the book",
+            "data tree may have differed from ZooKeeper's before the restart"
+        );
+        let restore = move |server: &mut Server| {
+            if let Some(migration) = &mut server.app.migration {
+                migration.audit.restore_alarm(zxid);
+            }
+            ControlFlow::Continue(())
+        };
+        // Status requests use the same queue, so none of them misses the alarm.
+        let _ = context.queue.send(Control::Call(Box::new(restore)));
+    }
+    spawn_local(store_alarm(Rc::clone(context), layout, stored));
+    spawn_local(run(Rc::clone(context)));
+    Ok(())
+}
+
+/// Records each start and end of the alarm in the data directory, also during a long comparison.
+async fn store_alarm(
+    context: Rc<Context>,
+    layout: Layout,
+    mut stored: Option<Zxid>,
+) -> io::Result<()> {
+    loop {
+        let alarm = ask(&context, |it| it.app.migration.as_ref()?.audit.alarm()).await?;
+        if alarm.is_some() != stored.is_some() {
+            let layout = layout.clone();
+            match spawn_blocking(move || layout.store_tree_alarm(alarm)).await? {
+                Ok(()) => stored = alarm,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot store the alarm about ZooKeeper's tree");
+                    sleep(MIN_BACKOFF).await;
+                }
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
 /// Runs the comparisons of one server, one at a time.
-pub(super) async fn run(context: Rc<Context>) {
+async fn run(context: Rc<Context>) {
     let mut previous = None;
     let mut backoff = MIN_BACKOFF;
     let mut not_before = Instant::now();
@@ -90,7 +136,7 @@ async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Resul
         Err(difference) => tracing::error!(
             %leader,
             %difference,
-            hint = "read the znode on each server, and reset the data of those that are wrong",
+            hint = "see the alert KeeprightDiffersFromZooKeeper in the book",
             "data tree differs from ZooKeeper's; do not continue the migration"
         ),
     }

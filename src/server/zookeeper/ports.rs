@@ -77,7 +77,7 @@ pub(super) struct Context {
     pub(super) security: Security,
     /// The silence after which a connection to a quorum port ends (initLimit).
     pub(super) read_timeout: Duration,
-    queue: mpsc::UnboundedSender<Control>,
+    pub(super) queue: mpsc::UnboundedSender<Control>,
     /// The accepted connections that wait for the event loop.
     accepted: RefCell<Vec<Accepted>>,
     /// The last error of each connection. A server that is down fails alike at every poll.
@@ -125,7 +125,7 @@ impl Ports {
             let task = spawn_local(Rc::clone(&context).listen(listener, is_election));
             listeners.push((own, task.abort_handle()));
         }
-        spawn_local(super::comparison::run(Rc::clone(&context)));
+        super::comparison::start(&context, config.into())?;
         let polling = Rc::clone(&context);
         spawn_local(async move {
             loop {

@@ -11,6 +11,7 @@ from mixed import KEEPRIGHT, ZOOKEEPER
 
 from harness import TLS
 from harness.clients import connected
+from harness.ensemble import Ensemble
 from harness.process import attempt, eventually, run
 
 pytestmark = pytest.mark.namespaces
@@ -90,6 +91,71 @@ def test_each_check_finds_its_problem(keepright, zookeeper):
 
     Path(servers.home(3), "version-2/currentEpoch").write_text("corrupt")
     expect(preflight(servers, 3, wait=1), 1, "FAILED +recovery.*currentEpoch")
+
+
+def test_a_step_is_not_safe_while_writes_do_not_commit(keepright, zookeeper):
+    # The servers report their roles as before until syncLimit has passed.
+    lines = [KEY, "syncLimit=300", "4lw.commands.whitelist=*"]
+    servers = Hosts(keepright, zookeeper, "ZZZ", lines).started()
+    servers.wait_safe()
+    drop("tcp sport 2888")
+    expect(status(servers), 1, "Not safe.*writes may be stalled")
+
+
+def test_a_forgotten_log_directory_stops_the_start(keepright, zookeeper):
+    servers = Hosts(keepright, zookeeper, "ZKZ", [KEY])
+    forgotten = servers.config(1).read_text()
+    line = f"dataLogDir={servers.home(1)}/logs"
+    servers.configure(1, line)
+    servers.started()
+    servers.config(1).write_text(forgotten)
+    # No transaction can be missing before the first write.
+    expect(preflight(servers, 1, wait=0), 4, "warning +recovery.*set dataLogDir")
+    servers.wait_safe()
+    expect(preflight(servers, 1, wait=0), 1, "FAILED +recovery.*set dataLogDir")
+    servers.stop(1)
+    before = files(servers, 1)
+    for options in [[], [f"-D{line}-misspelled"]]:
+        start = attempt(*servers.command_of(1, KEEPRIGHT), *options, timeout=60)
+        expect(start, 1, "has no log.*set dataLogDir")
+        assert files(servers, 1) == before
+    servers.configure(1, line)
+    servers.kinds[1] = KEEPRIGHT
+    servers.start(1)
+    servers.wait_safe()
+    servers.replace(1, ZOOKEEPER)
+    servers.wait_safe()
+
+
+def test_snapshots_without_logs_start_unless_logs_are_likely(keepright):
+    with Ensemble(keepright, 1, ["snapCount=10", "autopurge.purgeInterval=0"]).running() as source:
+        with connected(source.hosts) as session:
+
+            def write_snapshots():
+                session.set("/", b"kept")
+                found = sorted(Path(source.home(1)).glob("version-2/snapshot.1????????"))
+                return len(found) > 1 and found
+
+            snapshots = [shutil.copy(it, ".") for it in eventually(write_snapshots, "snapshots")]
+    for count, others, starts in [
+        (2, [], True),
+        (1, ["currentEpoch"], True),
+        (2, ["currentEpoch"], False),
+        (2, ["currentEpoch", "keepright.nologs"], True),
+    ]:
+        server = Ensemble(keepright, 1)
+        directory = Path(server.home(1), "version-2")
+        directory.mkdir(parents=True)
+        for snapshot in snapshots[-count:]:
+            shutil.copy(snapshot, directory)
+        for name in others:
+            (directory / name).write_text("1")
+        if starts:
+            with server.running(), connected(server.hosts) as session:
+                assert session.get("/")[0] == b"kept"
+        else:
+            server.start(1)
+            assert server.processes[1].wait(60) == 1 and "set dataLogDir" in server.log(1)
 
 
 def test_udp_must_work_in_both_directions(keepright, zookeeper):

@@ -14,7 +14,7 @@ from mixed import KEEPRIGHT, VERSIONS, ZOOKEEPER, Mixed
 
 from harness.clients import connected
 from harness.ensemble import Ensemble
-from harness.process import eventually, output
+from harness.process import attempt, eventually, output
 
 LIMIT_S = 120
 PATHS = [f"/jobs/{number}" for number in range(300)]
@@ -65,18 +65,38 @@ def test_name_beyond_ascii(keepright, charset, monkeypatch):
             servers.wait_safe()
 
 
+def create_container_with_plain_opcode(session):
+    # Some libraries request a container with the opcode of an ordinary create.
+    result = session.handler.async_result()
+    session._call(Create("/container", b"", OPEN_ACL_UNSAFE, 4), result)
+    result.get(LIMIT_S)
+
+
 def test_write_whose_digest_the_leader_predicts_wrongly(keepright):
     with led_by_zookeeper(keepright, "3.9") as servers, connected(servers.host(3)) as session:
-        # Some libraries request a container with the opcode of an ordinary create.
-        result = session.handler.async_result()
-        session._call(Create("/container", b"", OPEN_ACL_UNSAFE, 4), result)
-        result.get(LIMIT_S)
+        create_container_with_plain_opcode(session)
         eventually(lambda: "digest differs" in servers.log(1), "the alarm", LIMIT_S)
         for sid in [1, 3]:
             servers.wait_safe()
             servers.replace(sid, KEEPRIGHT)
         servers.wait_safe()
         write_everywhere(servers)
+
+
+def test_next_write_repairs_a_wrong_digest_at_the_start_of_an_epoch(keepright):
+    with (
+        led_by_zookeeper(keepright, "3.9", "maxSessionTimeout=300000") as servers,
+        connected(servers.host(3), timeout=300) as session,
+    ):
+        servers.replace(3, ZOOKEEPER)
+        eventually(lambda: servers.mode(3) == "leader" and session.connected, "an epoch", LIMIT_S)
+        create_container_with_plain_opcode(session)
+        assert session.last_zxid % 2**32 == 1
+        fsck = lambda: attempt(keepright, "fsck", servers.home(3))
+        eventually(lambda: "digest mismatch" in fsck().stdout, "recovery would fail")
+        servers.wait_safe()
+        servers.replace(3, KEEPRIGHT)
+        servers.wait_safe()
 
 
 def rewrite_log(path, old, new):
@@ -99,6 +119,7 @@ def test_different_tree_blocks_the_next_step_but_no_client(keepright, version):
         for log in logs():
             rewrite_log(log, b"right", b"wrong")
         servers.start(3)
+        alarm = files(servers, 1) / "keepright.differs"
         for count in [1, 2]:
             eventually(
                 lambda: 'data of the znode "/a"' in servers.log(1), f"alarm {count}", LIMIT_S
@@ -107,15 +128,20 @@ def test_different_tree_blocks_the_next_step_but_no_client(keepright, version):
             write_everywhere(servers)
             assert servers.metrics(1)["zk_alarm_zookeeper_tree"] == "1.0"
             assert "(differs at" in str(servers.migration_status()["obstacles"])
+            eventually(alarm.exists, "the alarm is stored")
             servers.stop(1)
             Path(servers.home(1), "log").unlink()
             servers.start(1)
 
         servers.stop(3)
         shutil.rmtree(files(servers, 3))
+        # Without a ZooKeeper leader, no comparison can raise the alarm again.
+        servers.replace(1, KEEPRIGHT)
         servers.wait_serving()
+        assert "server 1 has not confirmed" in str(servers.migration_status("--finalize"))
         servers.start(3)
         servers.wait_safe()
+        eventually(lambda: not alarm.exists(), "the end of the alarm is stored")
         with connected(servers.host(3)) as session:
             assert session.get("/a")[0] == b"right"
 
