@@ -17,7 +17,8 @@ const HELP: &str = "\
 Run this command before each step of a migration. It changes no znode. The book's chapter
 \"Migrating a running ensemble\" describes the steps.
 
-It opens and closes a session on each server, which shows that the leader commits writes.
+If the leader has received any write, the command opens and closes a session on each server, which
+shows that writes still commit.
 
 Run it on the host that you will replace, as ZooKeeper's user. It then also checks the configuration
 of that server. Lines that start with \"Unknown\" list what it could not check.

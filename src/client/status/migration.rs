@@ -103,10 +103,16 @@ impl MigrationStatus {
         check_hosts: fn(&Members) -> HostChecks,
     ) -> io::Result<Self> {
         let runtime = crate::runtime()?;
+        // The command leaves an ensemble unchanged if no client has written in this epoch.
+        let is_unused = ensemble.servers.iter().any(|it| {
+            it.role == Role::Leader
+                && it.outstanding == Some(0)
+                && it.zxid.is_some_and(|zxid| zxid.counter() == 0)
+        });
         let queries = ensemble.servers.iter().map(async |server| {
             let mut responses = Responses::default();
             if let Some(address) = &server.address {
-                if server.role.serves() {
+                if server.role.serves() && !is_unused {
                     responses.write_error = try_write(address, options).await.err();
                 }
                 let ask = |command| four_letter_command(address, command, options);
@@ -125,7 +131,12 @@ impl MigrationStatus {
         }
         let members = responses.iter().find_map(|it| it.members.as_ref());
         let hosts = members.map(check_hosts).unwrap_or_default();
-        Ok(Self::new(&ensemble, &responses, &hosts, step))
+        let mut status = Self::new(&ensemble, &responses, &hosts, step);
+        if is_unused {
+            let text = "whether writes commit; no client has written since the election";
+            status.unknowns.push(text.to_owned());
+        }
+        Ok(status)
     }
 
     fn new(

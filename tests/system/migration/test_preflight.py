@@ -98,6 +98,9 @@ def test_a_step_is_not_safe_while_writes_do_not_commit(keepright, zookeeper):
     lines = [KEY, "syncLimit=300", "4lw.commands.whitelist=*"]
     servers = Hosts(keepright, zookeeper, "ZZZ", lines).started()
     servers.wait_safe()
+    expect(status(servers), 0, "Unknown.*whether writes commit")
+    with connected(servers.host(1)) as session:
+        session.create("/a")
     drop("tcp sport 2888")
     expect(status(servers), 1, "Not safe.*writes may be stalled")
 
@@ -111,7 +114,8 @@ def test_a_forgotten_log_directory_stops_the_start(keepright, zookeeper):
     servers.config(1).write_text(forgotten)
     # No transaction can be missing before the first write.
     expect(preflight(servers, 1, wait=0), 4, "warning +recovery.*set dataLogDir")
-    servers.wait_safe()
+    with connected(servers.host(1)) as session:
+        session.create("/a")
     expect(preflight(servers, 1, wait=0), 1, "FAILED +recovery.*set dataLogDir")
     servers.stop(1)
     before = files(servers, 1)
