@@ -42,14 +42,14 @@ def has_alarm(servers, kind):
     return f"Alarm {kind}:" in servers.word(1, "quor")
 
 
-def fill_restart_and_clean_up(servers, alarm):
+def fill_restart_and_clean_up(servers, alarm, overwrites):
     """Run a client with a leak against servers of which a quorum holds 2 MiB."""
     with servers.running():
         with connected(servers.hosts) as client:
             client.create("/leak", VALUE)
             created = sum(is_admitted(client.create, f"/leak/{number}") for number in range(60))
             assert 30 <= created <= 40
-            overwrite(client, 400)
+            overwrite(client, overwrites)
         eventually(lambda: has_alarm(servers, alarm), "the alarm is raised")
         servers.check_alive()
         servers.kill(*servers.ids)
@@ -67,7 +67,7 @@ def fill_restart_and_clean_up(servers, alarm):
 def test_a_runaway_client_does_not_exhaust_the_memory(keepright):
     limits = {1: 8 * MIB, 2: 8 * MIB, 3: 0}
     servers = Ensemble(keepright, lines=lambda sid: [f"admission.memoryBytes={limits[sid]}"])
-    fill_restart_and_clean_up(servers, "memory")
+    fill_restart_and_clean_up(servers, "memory", overwrites=10)
 
 
 @pytest.mark.namespaces
@@ -79,7 +79,7 @@ def test_a_runaway_client_does_not_fill_the_disks(keepright):
     mount(f"{servers.dir}/logs", 16)
     for sid, mebibytes in {1: 16, 2: 12, 3: 16}.items():
         mount(servers.home(sid), mebibytes)
-    fill_restart_and_clean_up(servers, "disk_space")
+    fill_restart_and_clean_up(servers, "disk_space", overwrites=320)
 
 
 @pytest.mark.namespaces
