@@ -22,6 +22,9 @@ use std::time::Duration;
 pub const LARGE_RESPONSE_BYTES: usize = service::requests::view::MAX_RESPONSE_BYTES;
 /// The maximum number of outstanding requests of one connection.
 const MAX_OUTSTANDING: usize = 500;
+/// For each group of this many outstanding requests, a connection leaves one request of the global
+/// limit to the others. Busy connections thus converge to equal shares, whichever came first.
+const OUTSTANDING_PER_RESERVED: usize = 16;
 /// The server neither reads nor schedules the requests of a connection that has this much unread
 /// output.
 const MAX_UNREAD_BYTES: usize = 1 << 20;
@@ -314,7 +317,8 @@ impl Scheduler {
             queue.map_or((0, 0), |queue| (queue.outstanding(), queue.unread_bytes));
         let global_capacity = match self.global_limit {
             0 => MAX_OUTSTANDING,
-            global_limit => (global_limit + 1).saturating_sub(self.outstanding),
+            global_limit => (global_limit + 1)
+                .saturating_sub(self.outstanding + outstanding / OUTSTANDING_PER_RESERVED),
         };
         let read_capacity = global_capacity.max(usize::from(outstanding == 0));
         if unread_bytes < MAX_UNREAD_BYTES {
@@ -373,6 +377,25 @@ mod tests {
         let (id, _) = scheduler.next(size)?;
         scheduler.on_served(id, MILLISECOND);
         Some(id.0)
+    }
+
+    #[test]
+    fn a_late_connection_gets_its_share_of_the_global_limit() {
+        let mut scheduler = Scheduler::new(300, 0);
+        let ids = [1, 2, 3].map(ConnectionId);
+        let ping = ClientInput::Request {
+            xid: -2,
+            request: Request::Ping,
+        };
+        for id in ids.repeat(300) {
+            scheduler.on_output(id, 1, 0);
+            scheduler.push_all(id, vec![ping.clone(); scheduler.read_capacity(id)]);
+            while let Some((id, _)) = scheduler.next(|_| 0) {
+                scheduler.on_served(id, Duration::ZERO);
+            }
+        }
+        let shares = ids.map(|id| scheduler.queues[&id].outstanding());
+        assert!(shares.iter().all(|it| *it >= 80), "{shares:?}");
     }
 
     #[test]

@@ -1,20 +1,34 @@
 //! The leader's queue of writes that wait for a zxid.
 //!
-//! Transactions commit in order, so every write that follows a large one waits until a quorum has
-//! stored the large one. To keep latency low, small writes overtake queued large writes. While
-//! small writes keep arriving, the leader also limits the size of the large transactions in flight.
+//! Transactions commit in order, so a write waits until a quorum has stored all earlier proposals.
+//! The leader therefore limits the bytes in flight, and chooses which write is proposed next.
+//!
+//! A *small* write is proposed at once. It may use only a fraction of what is left of the window for
+//! small writes, so writes of one size can never exclude smaller ones. Every other write is *large*,
+//! and waits in a [`FairQueue`] for a window of its own. That window shrinks while much smaller
+//! writes keep arriving, which keeps their latency low.
 //!
 //! The writes of one session are never reordered, and a large write is never delayed when no other
 //! large write is in flight.
 //!
 //! Spec: `spec/service/service.md`.
 
+use crate::requests::fair_queue::FairQueue;
 use types::Zxid;
 use types::persistent::Vector;
 use znode::SessionId;
 
-/// A write is large if its size exceeds this.
-const LARGE_WRITE_BYTES: usize = 64 << 10;
+/// Writes up to this size count toward no window. The client port limits their number.
+const UNCOUNTED_BYTES: usize = 512;
+/// The maximum size of the small writes that are queued or uncommitted.
+const SMALL_WINDOW_BYTES: usize = 4 << 20;
+/// A write is small if this number of equal writes would still fit in that window.
+const SMALL_WINDOW_WRITES: usize = 64;
+/// A write above this size is always large.
+const LARGE_WRITE_BYTES: usize = SMALL_WINDOW_BYTES / SMALL_WINDOW_WRITES;
+/// A small write throttles only writes that are larger by this factor. Otherwise a load of equal
+/// writes would throttle itself.
+const THROTTLING_RATIO: usize = 4;
 /// While throttled, the maximum size of the large transactions that are not yet durable on the
 /// leader. Twice this size may be uncommitted, so the leader can send the next one while the
 /// followers write the previous one. A single transaction may exceed both limits.
@@ -27,112 +41,166 @@ const THROTTLED_WRITES: u8 = 16;
 /// The writes that have no zxid yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Queue<T> {
-    /// Small writes, in arrival order.
-    small: Vector<Item<T>>,
-    /// Large writes and all later writes of the same sessions, in arrival order.
-    large: Vector<Item<T>>,
-    /// The large transactions that are proposed but not known to be committed, with their sizes.
-    in_flight: Vector<(Zxid, u64)>,
-    /// The last transaction that is durable on this server.
-    saved: Zxid,
+    /// The writes that fit in their windows, in the order in which they will be proposed.
+    ready: Vector<(Size, T)>,
+    /// The total size of the small writes in `ready`.
+    small_bytes: usize,
+    /// The total size of the large writes in `ready`.
+    large_bytes: usize,
+    /// Large writes and all later writes of the same sessions.
+    large: FairQueue<T>,
+    /// Whether the write that is being prepared is from `large`.
+    is_preparing_large: bool,
+    /// The small transactions that are proposed but not known to be committed.
+    small_uncommitted: InFlight,
+    /// The large transactions that are proposed but not known to be committed.
+    uncommitted: InFlight,
+    /// Those of them that are not durable on this server.
+    unsaved: InFlight,
     /// The number of large writes that will still be throttled.
     throttled: u8,
 }
 
-/// A write with its session and its size in bytes.
-type Item<T> = (SessionId, usize, T);
-
 impl<T: Clone> Queue<T> {
     pub(crate) fn new() -> Self {
         Self {
-            small: Vector::new(),
-            large: Vector::new(),
-            in_flight: Vector::new(),
-            saved: Zxid::ZERO,
+            ready: Vector::new(),
+            small_bytes: 0,
+            large_bytes: 0,
+            large: FairQueue::new(),
+            is_preparing_large: false,
+            small_uncommitted: InFlight::default(),
+            uncommitted: InFlight::default(),
+            unsaved: InFlight::default(),
             throttled: 0,
         }
     }
 
     /// Adds an item that belongs to no session.
     pub(crate) fn push(&mut self, item: T) {
-        self.small.push_back((SessionId::default(), 0, item));
+        self.ready.push_back((Size::Small(0), item));
     }
 
     /// Adds a write of `weight` bytes behind all earlier writes of its session.
     pub(crate) fn push_write(&mut self, session: SessionId, weight: usize, write: T) {
-        if weight > LARGE_WRITE_BYTES || self.large.iter().any(|(of, ..)| *of == session) {
-            return self.large.push_back((session, weight, write));
+        let counted = if weight > UNCOUNTED_BYTES { weight } else { 0 };
+        let used = self.small_bytes + self.small_uncommitted.bytes;
+        let max_small = SMALL_WINDOW_BYTES.saturating_sub(used) / SMALL_WINDOW_WRITES;
+        if counted > max_small || self.large.contains(session) {
+            return self.large.push(session, weight, write);
         }
-        if !(self.large.is_empty() && self.in_flight.is_empty()) {
+        let in_flight = self.uncommitted.sizes.back().map(|(_, weight)| *weight);
+        if in_flight.max(self.large.next_weight()) > Some(weight * THROTTLING_RATIO) {
             self.throttled = THROTTLED_WRITES;
         }
-        self.small.push_back((session, weight, write));
+        self.small_bytes += counted;
+        self.ready.push_back((Size::Small(counted), write));
     }
 
     /// Returns removed writes to the front of the queue, in the given order.
     pub(crate) fn put_back(&mut self, writes: impl Iterator<Item = T>) {
-        let later = std::mem::take(&mut self.small);
-        let writes = writes.map(|write| (SessionId::default(), 0, write));
-        self.small = writes.chain(later.iter().cloned()).collect();
+        let later = std::mem::take(&mut self.ready);
+        let writes = writes.map(|write| (Size::Small(0), write));
+        self.ready = writes.chain(later.iter().cloned()).collect();
     }
 
-    /// Removes the next write that may be proposed now. A large write is returned only when no
-    /// small write is queued, so it cannot overtake an earlier write of its session.
+    /// Removes the next write that may be proposed now.
     pub(crate) fn next(&mut self) -> Option<T> {
-        if let Some((.., small)) = self.small.pop_front() {
-            return Some(small);
+        self.release_large();
+        let (size, write) = self.ready.pop_front()?;
+        match size {
+            Size::Small(bytes) => self.small_bytes -= bytes,
+            Size::Large(bytes) => self.large_bytes -= bytes,
         }
-        let (_, weight, _) = self.large.front()?;
-        let fits = |bytes: usize, limit| bytes == 0 || bytes + weight <= limit;
+        self.is_preparing_large = matches!(size, Size::Large(_));
+        Some(write)
+    }
+
+    /// Makes the next large write ready if it fits. It then neither overtakes an earlier write of its
+    /// session, nor waits for small writes that arrive later.
+    fn release_large(&mut self) {
+        let Some(weight) = self.large.next_weight() else {
+            return;
+        };
+        let fits = |in_flight: usize, limit| {
+            let bytes = in_flight + self.large_bytes;
+            bytes == 0 || bytes + weight <= limit
+        };
         let may_propose = match self.throttled {
-            0 => fits(self.after(Zxid::ZERO), WINDOW_BYTES),
+            0 => fits(self.uncommitted.bytes, WINDOW_BYTES),
             _ => {
-                fits(self.after(self.saved), THROTTLED_WINDOW_BYTES)
-                    && fits(self.after(Zxid::ZERO), 2 * THROTTLED_WINDOW_BYTES)
+                fits(self.unsaved.bytes, THROTTLED_WINDOW_BYTES)
+                    && fits(self.uncommitted.bytes, 2 * THROTTLED_WINDOW_BYTES)
             }
         };
-        if !may_propose {
-            return None;
+        if may_propose && let Some(write) = self.large.pop() {
+            self.throttled = self.throttled.saturating_sub(1);
+            self.large_bytes += weight;
+            self.ready.push_back((Size::Large(weight), write));
         }
-        self.throttled = self.throttled.saturating_sub(1);
-        let (.., write) = self.large.pop_front()?;
-        Some(write)
     }
 
     /// Records that a transaction of `weight` bytes has been proposed.
     pub(crate) fn on_proposed(&mut self, zxid: Zxid, weight: usize) {
-        if weight > LARGE_WRITE_BYTES {
-            self.in_flight.push_back((zxid, weight as u64));
+        // A small request can cause a large transaction, such as the end of a session.
+        let is_large = std::mem::take(&mut self.is_preparing_large) || weight > LARGE_WRITE_BYTES;
+        if weight <= UNCOUNTED_BYTES {
+            return;
+        }
+        if is_large {
+            self.uncommitted.push(zxid, weight);
+            self.unsaved.push(zxid, weight);
+        } else {
+            self.small_uncommitted.push(zxid, weight);
         }
     }
 
     /// Records that all transactions up to `committed` are committed.
     pub(crate) fn on_committed(&mut self, committed: Zxid) {
-        while let Some((zxid, _)) = self.in_flight.front()
-            && *zxid <= committed
-        {
-            self.in_flight.pop_front();
-        }
+        self.small_uncommitted.remove_through(committed);
+        self.uncommitted.remove_through(committed);
+        self.unsaved.remove_through(committed);
     }
 
     /// Records that all transactions up to `saved` are durable on this server.
     pub(crate) fn on_saved(&mut self, saved: Zxid) {
-        // The value is used only while a large transaction is in flight.
-        self.saved = if self.in_flight.is_empty() {
-            Zxid::ZERO
-        } else {
-            saved
-        };
-    }
-
-    /// Returns the total size in bytes of the large in-flight transactions after `zxid`.
-    fn after(&self, zxid: Zxid) -> usize {
-        let later = self.in_flight.iter().filter(|(of, _)| *of > zxid);
-        later.map(|(_, weight)| *weight as usize).sum()
+        self.unsaved.remove_through(saved);
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.small.len() + self.large.len()
+        self.ready.len() + self.large.len()
+    }
+}
+
+/// The bytes that a write needs in one of the two windows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Size {
+    Small(usize),
+    Large(usize),
+}
+
+/// The sizes of proposed transactions, and their sum.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct InFlight {
+    sizes: Vector<(Zxid, usize)>,
+    bytes: usize,
+}
+
+impl InFlight {
+    fn push(&mut self, zxid: Zxid, weight: usize) {
+        self.sizes.push_back((zxid, weight));
+        self.bytes += weight;
+    }
+
+    #[inline]
+    fn remove_through(&mut self, last: Zxid) {
+        while self.bytes > 0
+            && let Some(&(zxid, weight)) = self.sizes.front()
+            && zxid <= last
+        {
+            self.sizes.pop_front();
+            self.bytes -= weight;
+        }
     }
 }
 
@@ -226,7 +294,7 @@ mod tests {
         leader.save(3);
         assert_eq!(leader.ahead(), 1_800_100);
         leader.commit(1);
-        assert_eq!(leader.ahead(), 900_100, "the second is not saved");
+        assert_eq!(leader.ahead(), 1_800_100, "the second is already saved");
     }
 
     #[test]
@@ -282,6 +350,28 @@ mod tests {
         assert_eq!(leader.proposed, [(3, 100), (1, 900_000)]);
     }
 
+    #[test]
+    fn load_of_any_size_fills_its_window_and_lets_a_smaller_write_pass() {
+        for size in [3_000, 20_000, 60_000, 70_000, 900_000] {
+            let mut leader = Leader::new();
+            (0..15_000_000 / size).for_each(|index| leader.push(index as u64 % 4, size));
+            let expected = WINDOW_BYTES - size..=WINDOW_BYTES + SMALL_WINDOW_BYTES;
+            assert!(expected.contains(&leader.ahead()), "{size}");
+            leader.push(9, 1000);
+            assert_eq!(leader.proposed.last(), Some(&(9, 1000)), "{size}");
+        }
+    }
+
+    #[test]
+    fn endless_small_writes_do_not_starve_a_large_one() {
+        let mut queue = Queue::new();
+        queue.push_write(SessionId(1), 900_000, "large");
+        assert!((0..2).any(|_| {
+            queue.push_write(SessionId(2), 1, "small");
+            queue.next() == Some("large")
+        }));
+    }
+
     proptest! {
         #[test]
         fn every_write_is_proposed_in_session_order(
@@ -290,7 +380,7 @@ mod tests {
             let mut leader = Leader::new();
             let mut requested = Vec::new();
             for (session, size, commits) in steps {
-                let weight = [10, 20, LARGE_WRITE_BYTES + 1, 500_000, 3 << 20][size];
+                let weight = [10, 62_000, LARGE_WRITE_BYTES + 1, 500_000, 3 << 20][size];
                 requested.push((session, weight));
                 leader.push(session, weight);
                 leader.commit(commits);

@@ -5,7 +5,8 @@
 //! interruption. The service sends the writes of an ended stream again if they were lost.
 //!
 //! The leader accepts the writes of a stream strictly in sequence and acknowledges them
-//! cumulatively. The origin retransmits unacknowledged writes.
+//! cumulatively. The origin retransmits unacknowledged writes. While its window is full, further
+//! writes have no number yet, and the sessions share the window by bytes.
 //!
 //! A new leader has no record of streams. If a stream began under an earlier leadership, its first
 //! writes may already have been proposed, and accepting them again would apply them twice. Each
@@ -15,6 +16,7 @@
 //! Deviations from ZooKeeper: D20 in `spec/deviations.toml`. Spec: `spec/service/service.md`.
 
 use crate::requests::classify::Submission;
+use crate::requests::fair_queue::FairQueue;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use types::Epoch;
@@ -94,10 +96,11 @@ pub struct Outbox {
     began: Epoch,
     /// The sequence number of the first write in `unaccepted`.
     first: u64,
+    /// The writes that have been sent.
     unaccepted: Vector<Arc<Submission>>,
-    /// The number of writes in `unaccepted` that have been sent.
-    sent: usize,
     sent_bytes: usize,
+    /// The writes that wait for the window. There are none while `unaccepted` is empty.
+    unsent: Box<FairQueue<Arc<Submission>>>,
     limits: Limits,
 }
 
@@ -109,8 +112,8 @@ impl Outbox {
             began,
             first: 1,
             unaccepted: Vector::new(),
-            sent: 0,
             sent_bytes: 0,
+            unsent: Box::new(FairQueue::new()),
             limits: Limits::default(),
         }
     }
@@ -127,31 +130,35 @@ impl Outbox {
 
     /// Returns the number of unacknowledged writes.
     pub fn len(&self) -> usize {
-        self.unaccepted.len()
+        self.unaccepted.len() + self.unsent.len()
     }
 
     /// Returns the sequence numbers of the first unacknowledged write and of the first unsent
     /// write.
     pub fn in_flight(&self) -> (u64, u64) {
-        (self.first, self.first + self.sent as u64)
+        (self.first, self.first + self.unaccepted.len() as u64)
     }
 
     /// Appends a write and returns the message to send. If the window is full, returns `None`, and
     /// the write is sent after a later acknowledgement.
     pub fn push(&mut self, write: Arc<Submission>) -> Option<Forward> {
-        self.unaccepted.push_back(write);
+        let weight = write.write.weight();
+        if self.unsent.is_empty() && self.fits(weight) {
+            let message = self.message(self.unaccepted.len(), vec![write.clone()]);
+            self.on_sent(write, weight);
+            return Some(message);
+        }
+        self.unsent.push(write.session, weight, write);
         self.send_more()
     }
 
     /// Handles an acknowledgement of all writes up to `through`. Returns a message with the writes
     /// that now fit in the window.
     pub fn on_accepted(&mut self, through: u64) -> Option<Forward> {
-        while self.sent > 0
-            && self.first <= through
+        while self.first <= through
             && let Some(taken) = self.unaccepted.pop_front()
         {
             self.first += 1;
-            self.sent -= 1;
             self.sent_bytes -= taken.write.weight();
         }
         self.send_more()
@@ -159,8 +166,7 @@ impl Outbox {
 
     /// Returns a message that repeats the oldest unacknowledged writes, if there are any.
     pub fn retransmission(&self) -> Option<Forward> {
-        let count = self.sent.min(self.limits.burst_writes);
-        let writes = self.unaccepted.iter().take(count);
+        let writes = self.unaccepted.iter().take(self.limits.burst_writes);
         let mut bytes = 0;
         let fitting = writes.enumerate().take_while(|(index, write)| {
             bytes += write.write.weight();
@@ -172,20 +178,27 @@ impl Outbox {
 
     /// Returns a message with the unsent writes that fit in the window.
     fn send_more(&mut self) -> Option<Forward> {
-        let begin = self.sent;
+        let begin = self.unaccepted.len();
         let mut writes = Vec::new();
-        while let Some(write) = self.unaccepted.get(self.sent)
-            && (self.sent as u64) < self.limits.window_writes
+        while let Some(weight) = self.unsent.next_weight()
+            && self.fits(weight)
+            && let Some(write) = self.unsent.pop()
         {
-            let weight = write.write.weight();
-            if self.sent > 0 && self.sent_bytes + weight > self.limits.window_bytes {
-                break;
-            }
             writes.push(write.clone());
-            self.sent += 1;
-            self.sent_bytes += weight;
+            self.on_sent(write, weight);
         }
         (!writes.is_empty()).then(|| self.message(begin, writes))
+    }
+
+    /// Returns whether a write of `weight` bytes fits in the window.
+    fn fits(&self, weight: usize) -> bool {
+        (self.unaccepted.len() as u64) < self.limits.window_writes
+            && (self.unaccepted.is_empty() || self.sent_bytes + weight <= self.limits.window_bytes)
+    }
+
+    fn on_sent(&mut self, write: Arc<Submission>, weight: usize) {
+        self.unaccepted.push_back(write);
+        self.sent_bytes += weight;
     }
 
     fn message(&self, index: usize, writes: Vec<Arc<Submission>>) -> Forward {

@@ -11,6 +11,7 @@
 
 pub mod classify;
 pub mod connection;
+pub(crate) mod fair_queue;
 pub mod forward;
 pub mod keeper;
 pub mod long_read;
