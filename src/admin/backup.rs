@@ -7,11 +7,11 @@
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 
 use super::connections::Lease;
+use super::superuser::{self, Rejection, Requester, forbid};
 use super::{Response, page, text};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use http_body_util::Either;
 use hyper::body::{Body, Bytes, Frame};
-use hyper::header::{AUTHORIZATION, HeaderValue, WWW_AUTHENTICATE};
+use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
 use port::ClientPort;
 use std::cell::Cell;
@@ -20,11 +20,10 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use storage::Layout;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_blocking;
-use znode::AuthId;
 
 /// The path of the endpoint.
 pub(super) const PATH: &str = "/backup";
@@ -39,20 +38,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A response whose body is either complete or a stream.
 pub(super) type AnyResponse = hyper::Response<Either<http_body_util::Full<Bytes>, Archive>>;
-
-/// The status and the reason with which a request is rejected.
-type Rejection = (StatusCode, String);
-
-fn forbid(reason: impl Into<String>) -> Result<(), Rejection> {
-    Err((StatusCode::FORBIDDEN, reason.into()))
-}
-
-/// The client at the other end of a connection.
-#[derive(Clone, Copy)]
-pub(super) struct Requester {
-    pub(super) address: IpAddr,
-    pub(super) uses_tls: bool,
-}
 
 /// The backup endpoint of one server.
 pub(super) struct Backups {
@@ -81,7 +66,7 @@ impl Backups {
         lease: &Lease,
     ) -> AnyResponse {
         let archive = match self.authorize(headers, requester) {
-            Ok(()) => self.start(requester.address, lease).await,
+            Ok(_) => self.start(requester.address, lease).await,
             Err(rejection) => Err(self.reject(requester.address, rejection)),
         };
         match archive {
@@ -92,58 +77,13 @@ impl Backups {
         }
     }
 
-    /// Checks the credentials. They must not be weaker than those that the client port requires.
-    fn authorize(&self, headers: &HeaderMap, requester: Requester) -> Result<(), Rejection> {
+    /// Checks that backups are enabled, and that the requester is a superuser.
+    fn authorize(&self, headers: &HeaderMap, requester: Requester) -> Result<String, Rejection> {
         let config = self.port.config();
         if config.monitoring.backup_interval.is_none() {
             return forbid("backups over HTTP are disabled by admin.snapshot.enabled=false");
         }
-        if config.client_port.is_none() && !requester.uses_tls {
-            return forbid("this server requires TLS from clients; set admin.forceHttps=true");
-        }
-        let header = headers
-            .get(AUTHORIZATION)
-            .map_or(&[][..], HeaderValue::as_bytes);
-        if let Some(password) = header.strip_prefix(b"digest ") {
-            self.check_password(password)
-        } else if let Some(token) = header.strip_prefix(b"kerberos ") {
-            self.check_token(token)
-        } else {
-            let problem = "a backup needs the credentials of a superuser";
-            Err((StatusCode::UNAUTHORIZED, problem.to_owned()))
-        }
-    }
-
-    fn check_password(&self, password: &[u8]) -> Result<(), Rejection> {
-        let security = &self.port.config().security;
-        if security.no_digest || !self.suffices("digest") {
-            return forbid("this server rejects clients that use only the scheme digest");
-        }
-        if security.super_digest != Some(AuthId::digest(password).id) {
-            return forbid("these are not the credentials of the digest superuser");
-        }
-        Ok(())
-    }
-
-    fn check_token(&self, base64: &[u8]) -> Result<(), Rejection> {
-        let Some(acceptor) = self.port.kerberos().filter(|_| self.suffices("sasl")) else {
-            return forbid("this server rejects clients that use only Kerberos");
-        };
-        let Ok(token) = BASE64_STANDARD.decode(base64) else {
-            return forbid("the Kerberos token is not valid Base64");
-        };
-        match acceptor.accept_backup_token(&token, SystemTime::now()) {
-            Ok(user) if self.port.config().security.super_users.contains(&user) => Ok(()),
-            Ok(user) => forbid(format!("{user:?} is not a superuser")),
-            Err(error) => forbid(error.to_string()),
-        }
-    }
-
-    /// Returns whether an identity of this scheme satisfies `enforce.auth.schemes`. Every client
-    /// also has an identity of the scheme `ip`.
-    fn suffices(&self, scheme: &str) -> bool {
-        let enforced = &self.port.config().security.enforced;
-        enforced.is_empty() || enforced.contains(scheme) || enforced.contains("ip")
+        superuser::authenticate(&self.port, headers, requester)
     }
 
     fn reject(&self, client: IpAddr, (status, reason): Rejection) -> Response {

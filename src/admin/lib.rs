@@ -1,6 +1,6 @@
 //! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
 //!
-//! Both are read-only. They run on the event loop's thread and request its status as four-letter
+//! They change no data. They run on the event loop's thread and request its status as four-letter
 //! commands do. Their connections are limited in number and duration, and a failure to bind their
 //! ports does not affect clients.
 //!
@@ -13,10 +13,12 @@ mod html;
 mod pages;
 mod rates;
 mod response;
+mod shed;
 mod status_page;
+mod superuser;
 mod template;
 
-use backup::{AnyResponse, Backups, Requester};
+use backup::{AnyResponse, Backups};
 use config::{HttpAddress, Monitoring};
 use connections::{Connections, Lease};
 use http_body_util::Either;
@@ -35,6 +37,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use superuser::Requester;
 use tls::{ReloadingAcceptor, TlsError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -186,6 +189,13 @@ impl Site {
         requester: Requester,
         lease: &Lease,
     ) -> AnyResponse {
+        if let Pages::Admin(admin, _) = &self.pages
+            && shed::is_requested(&request, &admin.commands)
+        {
+            return shed::post(&self.port, request, requester)
+                .await
+                .map(Either::Left);
+        }
         lease.on_request();
         match &self.backups {
             Some(backups)
@@ -202,7 +212,7 @@ impl Site {
 
     async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            let problem = "this server is read-only: use GET\n";
+            let problem = "this page is read-only: use GET\n";
             let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
             let allowed = HeaderValue::from_static("GET, HEAD");
             response.headers_mut().insert(ALLOW, allowed);

@@ -154,7 +154,7 @@ fn download(
     let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
     let timeout = Duration::from_secs(options.timeout.into());
     let credentials = download::credentials(url, auth, options.kerberos.initiator()?)?;
-    let mut archive = download::request(url, credentials, &options.tls, timeout)?;
+    let mut archive = download::request(url, "/backup", None, credentials, &options.tls, timeout)?;
     let received = backup::receive(&mut archive, Path::new(url), scratch.path())?;
     match stream {
         Some(out) => received.write(out)?,

@@ -1,4 +1,4 @@
-//! Requests a backup from the AdminServer of a running server.
+//! Sends authenticated requests to the AdminServer of a running server.
 
 use crate::tls_options::TlsOptions;
 use anyhow::{Result, anyhow, bail};
@@ -35,9 +35,12 @@ pub fn credentials(
     })
 }
 
-/// Returns the archive that the AdminServer at `url` sends. Reading it fails after `timeout`.
+/// Requests `path` from the AdminServer at `url`, with POST if there is a `body`. Returns the body
+/// of the response. Reading it fails after `timeout`.
 pub fn request(
     url: &str,
+    path: &str,
+    body: Option<String>,
     credentials: Option<Vec<u8>>,
     tls: &TlsOptions,
     timeout: Duration,
@@ -51,12 +54,18 @@ pub fn request(
         // Only the named server may receive the password.
         .max_redirects(0)
         .proxy(None);
-    let endpoint = format!("{}/backup", url.trim_end_matches('/'));
-    let mut request = config.build().new_agent().get(endpoint);
+    let endpoint = format!("{}{path}", url.trim_end_matches('/'));
+    let mut request = ureq::http::Request::builder().uri(endpoint);
     if let Some(credentials) = credentials {
         request = request.header("Authorization", credentials);
     }
-    let response = request.call().map_err(|error| {
+    let agent = config.build().new_agent();
+    let invalid = |error| anyhow!("cannot send a request to {url}: {error}");
+    let response = match body {
+        Some(body) => agent.run(request.method("POST").body(body).map_err(invalid)?),
+        None => agent.run(request.body(()).map_err(invalid)?),
+    };
+    let response = response.map_err(|error| {
         anyhow!("{url}: {error}; specify the address of the AdminServer, usually at port 8080")
     })?;
     let status = response.status();
@@ -65,6 +74,8 @@ pub fn request(
         return Ok(body);
     }
     let message = std::io::read_to_string(body.take(MAX_MESSAGE_BYTES)).unwrap_or_default();
+    let fields: serde_json::Value = serde_json::from_str(&message).unwrap_or_default();
+    let message = fields["error"].as_str().unwrap_or(&message);
     // The text is untrusted, and a terminal would interpret control characters.
     let message = message.replace(char::is_control, " ");
     let hint = if status == 401 {

@@ -21,6 +21,7 @@ mod set_members;
 mod shared_options;
 mod shell;
 mod status;
+mod tenants;
 mod tls_options;
 mod version;
 
@@ -65,6 +66,18 @@ enum Command {
     /// Show the role, address, version, epoch, lag and latency of each server.
     #[command(after_help = status::HELP)]
     Status(status::Options),
+    /// Show the busiest sessions and subtrees.
+    #[command(after_help = tenants::top::HELP)]
+    Top(tenants::top::Options),
+    /// Limit the rate, the watches and the ephemerals of an identity or a subtree.
+    #[command(subcommand)]
+    Limit(tenants::limit::Command),
+    /// End the session of a client, and delete its ephemerals.
+    #[command(after_help = tenants::end_session::HELP)]
+    EndSession(tenants::end_session::Options),
+    /// Close a percentage of the client connections of one server. Their sessions stay open.
+    #[command(after_help = tenants::shed::HELP)]
+    ShedConnections(tenants::shed::Options),
     /// Check whether one server is ready for clients.
     #[command(after_help = ready::HELP)]
     Ready(ready::Options),
@@ -185,6 +198,10 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Upgrade(version::Command::Finalize(options)) => {
             version::finalize_upgrade(options)?
         }
+        Command::Top(options) => tenants::top::run(options)?,
+        Command::Limit(command) => tenants::limit::run(command)?,
+        Command::EndSession(options) => tenants::end_session::run(options)?,
+        Command::ShedConnections(options) => tenants::shed::run(options)?,
         Command::Ready(options) => ready::run(options)?,
         Command::SetMembers(options) => set_members::run(options)?,
         Command::ResetData(directory) => data_dir::reset_data(directory)?,

@@ -4,8 +4,8 @@ use crate::parser::Parser;
 use std::collections::BTreeSet;
 
 /// The four-letter commands that are enabled by default.
-pub const DEFAULT_COMMANDS: [&str; 9] = [
-    "ruok", "srvr", "stat", "mntr", "conf", "cons", "envi", "isro", "quor",
+pub const DEFAULT_COMMANDS: [&str; 10] = [
+    "ruok", "srvr", "stat", "mntr", "conf", "cons", "envi", "isro", "quor", "busy",
 ];
 
 /// The commands that reveal znodes, sessions or files to unauthenticated callers. They are disabled

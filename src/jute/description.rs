@@ -78,6 +78,7 @@ macro_rules! path_of {
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
+            | Request::EndSession { .. }
             | Request::CloseSession
             | Request::Sync { path: None }
             | Request::Ping
@@ -106,6 +107,7 @@ impl Request {
             Self::Reconfig(_) => (Class::OtherWrite, "reconfig", "RECO"),
             Self::MoveLeader { .. } => (Class::OtherWrite, "moveLeader", "MOVE"),
             Self::RaiseVersion { .. } => (Class::OtherWrite, "raiseVersion", "VERS"),
+            Self::EndSession { .. } => (Class::OtherWrite, "endSession", "ENDS"),
             Self::CloseSession => (Class::OtherWrite, "closeSession", "CLOS"),
             Self::Sync { .. } => (Class::Sync, "sync", "SYNC"),
             Self::Exists { .. } => (Class::SmallRead, "exists", "EXIS"),

@@ -1,7 +1,7 @@
 //! The opcodes of requests, which also identify transactions and the results of a multi.
 //!
 //! The numbers are those of ZooKeeper's `ZooDefs.OpCode`. The numbers from 500 belong to ClickHouse
-//! Keeper, and [`MOVE_LEADER`] and [`RAISE_VERSION`] belong to keepright.
+//! Keeper, and [`MOVE_LEADER`], [`RAISE_VERSION`] and [`END_SESSION`] belong to keepright.
 //!
 //! Spec: `spec/service/service.md`.
 
@@ -89,6 +89,8 @@ pub const ERROR: i32 = -1;
 pub const MOVE_LEADER: i32 = -1000;
 /// Raises the ensemble version (keepright only).
 pub const RAISE_VERSION: i32 = -1001;
+/// Ends the session of another client (keepright only).
+pub const END_SESSION: i32 = -1002;
 
 /// The ClickHouse Keeper operations that a multi may contain.
 pub const KEEPER_WRITES: [i32; 5] = [

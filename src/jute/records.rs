@@ -295,6 +295,11 @@ pub enum Request {
         /// The new version.
         to: types::version::EnsembleVersion,
     },
+    /// Ends the session of another client. Only keepright has this request.
+    EndSession {
+        /// The session to end.
+        session: SessionId,
+    },
 }
 
 /// The body of a successful reply.

@@ -216,6 +216,7 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
         | Request::CloseSession
         | Request::MoveLeader { .. }
         | Request::RaiseVersion { .. }
+        | Request::EndSession { .. }
         | Request::Unimplemented(_)
         | Request::Malformed(_) => Response::Empty,
     })

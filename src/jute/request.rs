@@ -250,6 +250,9 @@ fn decode_body(
         opcode::RAISE_VERSION => Request::RaiseVersion {
             to: types::version::EnsembleVersion(reader.i32()?.cast_unsigned()),
         },
+        opcode::END_SESSION => Request::EndSession {
+            session: znode::SessionId(reader.i64()?),
+        },
         opcode::MOVE_LEADER => Request::MoveLeader {
             to: decode_successor(reader)?,
         },
@@ -425,6 +428,7 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::KeeperRead(read) => read.opcode(),
         Request::MoveLeader { .. } => opcode::MOVE_LEADER,
         Request::RaiseVersion { .. } => opcode::RAISE_VERSION,
+        Request::EndSession { .. } => opcode::END_SESSION,
     }
 }
 
@@ -503,6 +507,7 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         Request::KeeperWrite(write) => write.encode(writer),
         Request::KeeperRead(read) => read.encode(writer),
         Request::RaiseVersion { to } => writer.i32(to.0.cast_signed()),
+        Request::EndSession { session } => writer.i64(session.0),
         Request::MoveLeader { to } => match *to {
             None => writer.i32(ANY_SERVER),
             Some(ServerId(id)) => match i32::try_from(id) {

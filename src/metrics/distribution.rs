@@ -52,6 +52,13 @@ pub struct Distribution {
     recent: VecDeque<u64>,
 }
 
+impl From<Aggregate> for Distribution {
+    fn from(all: Aggregate) -> Self {
+        let recent = VecDeque::new();
+        Self { all, recent }
+    }
+}
+
 impl Distribution {
     /// Records a sample.
     pub fn add(&mut self, value: u64) {

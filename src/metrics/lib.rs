@@ -17,6 +17,7 @@ pub use protocol::{Advance, ProtocolMetrics, ProtocolTracker, between};
 pub use sizes::Sizes;
 
 use serde_json::{Map, Value as Json};
+use std::collections::BTreeMap;
 
 /// The percentiles that `mntr` reports, by name and in thousandths.
 const PERCENTILES: [&str; 4] = ["p50", "p95", "p99", "p999"];
@@ -47,6 +48,13 @@ pub enum Value {
     Percentiles(Distribution),
     /// The name of a label, and a gauge for each of its values. `mntr` appends the value to the name.
     Labeled(&'static str, Vec<(String, f64)>),
+    /// A counter for each key. As in ZooKeeper, `mntr` puts the key before the name, and Prometheus
+    /// gets it as the label `key`. A key must not need escaping.
+    CounterSet(BTreeMap<String, u64>),
+    /// A gauge for each key, in the same format.
+    GaugeSet(BTreeMap<String, i64>),
+    /// A summary without quantiles for each key, in the same format.
+    SummarySet(BTreeMap<String, Aggregate>),
 }
 
 impl Metrics {
@@ -103,6 +111,20 @@ impl Metrics {
                 Value::Counter(count) => single((*count).into()),
                 Value::Gauge(number) => single((*number).into()),
                 Value::Decimal(number) | Value::Total(number) => single(rounded(*number).into()),
+                Value::CounterSet(all) => all
+                    .iter()
+                    .map(|(key, it)| (format!("{key}_{name}"), (*it).into()))
+                    .collect(),
+                Value::GaugeSet(all) => all
+                    .iter()
+                    .map(|(key, it)| (format!("{key}_{name}"), (*it).into()))
+                    .collect(),
+                Value::SummarySet(all) => all
+                    .iter()
+                    .flat_map(|(key, it)| {
+                        mntr_summary(&format!("{key}_{name}"), &(*it).into(), &[])
+                    })
+                    .collect(),
                 Value::Summary(samples) => mntr_summary(name, samples, &[]),
                 Value::Percentiles(samples) => mntr_summary(name, samples, &PERCENTILES),
                 Value::Labeled(_, gauges) => gauges
@@ -118,12 +140,28 @@ impl Metrics {
         let mut text = String::new();
         for (name, value) in &self.0 {
             let line = |number: f64| format!("{name} {number:?}\n");
+            let keyed =
+                |suffix, key, number: f64| format!("{name}{suffix}{{key=\"{key}\",}} {number:?}\n");
             let (kind, lines) = match value {
                 Value::Text(_) => continue,
                 Value::Counter(count) => ("counter", line(*count as f64)),
                 Value::Total(number) => ("counter", line(*number)),
                 Value::Gauge(number) => ("gauge", line(*number as f64)),
                 Value::Decimal(number) => ("gauge", line(*number)),
+                Value::CounterSet(all) => {
+                    let lines = all.iter().map(|(key, it)| keyed("", key, *it as f64));
+                    ("counter", lines.collect())
+                }
+                Value::GaugeSet(all) => {
+                    let lines = all.iter().map(|(key, it)| keyed("", key, *it as f64));
+                    ("gauge", lines.collect())
+                }
+                Value::SummarySet(all) => {
+                    let lines = all.iter().map(|(key, it)| {
+                        keyed("_count", key, it.count as f64) + &keyed("_sum", key, it.sum as f64)
+                    });
+                    ("summary", lines.collect())
+                }
                 Value::Summary(samples) => ("summary", quantiles(name, samples, &QUANTILES[..1])),
                 Value::Percentiles(samples) => ("summary", quantiles(name, samples, &QUANTILES)),
                 Value::Labeled(label, gauges) => {
@@ -216,6 +254,20 @@ mod tests {
         );
         assert_eq!(metrics.mntr(), "zk_peer_up_2\t1.0\nzk_peer_up_3\t0.0\n");
         let end = "peer_up gauge\npeer_up{peer=\"2\",} 1.0\npeer_up{peer=\"3\",} 0.0\n";
+        assert!(metrics.prometheus().ends_with(end));
+    }
+
+    #[test]
+    fn a_set_has_a_prefix_or_the_label_key() {
+        let mut sizes = Aggregate::default();
+        sizes.add(7);
+        let mut metrics = Metrics::default();
+        metrics.add(
+            "write",
+            Value::SummarySet([("app".to_owned(), sizes)].into()),
+        );
+        assert!(metrics.mntr().ends_with("zk_sum_app_write\t7\n"));
+        let end = "summary\nwrite_count{key=\"app\",} 1.0\nwrite_sum{key=\"app\",} 7.0\n";
         assert!(metrics.prometheus().ends_with(end));
     }
 

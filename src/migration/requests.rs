@@ -118,7 +118,10 @@ fn packets(submission: &Submission) -> Option<Vec<u8>> {
             cxid,
             &Request::Reconfig(jute::Reconfiguration::clone(change)),
         ),
-        Write::MoveLeader { .. } | Write::RaiseVersion { .. } | Write::Reattach { .. } => {
+        Write::MoveLeader { .. }
+        | Write::RaiseVersion { .. }
+        | Write::EndSession { .. }
+        | Write::Reattach { .. } => {
             return None;
         }
     };

@@ -230,6 +230,9 @@ fn change(request: &Request) -> Option<Change> {
             KeeperWrite::CheckNotExists { .. } | KeeperWrite::CheckStat { .. } => return None,
         },
         Request::CloseSession => return None,
+        Request::EndSession { session } => {
+            Change::new("endSession", None).with("target", session.to_string())
+        }
         _ if request.class().is_write() => Change::new(request.description().name, request.path()),
         _ => return None,
     })
@@ -281,6 +284,20 @@ pub fn on_server(operation: &str) {
 pub fn on_backup(address: IpAddr) {
     let line = format!("user=super\tip={address}\toperation=backup\tresult=success");
     write(Outcome::Success, &line);
+}
+
+/// Logs a request from `address` to shed connections. `result` has the user and the number of closed
+/// connections, unless the request was rejected.
+pub fn on_shed(address: IpAddr, result: Option<(&str, usize)>) {
+    let request = format!("ip={address}\toperation=shedConnections");
+    match result {
+        Some((user, count)) => {
+            let user = sanitize(user);
+            let line = format!("user={user}\t{request}\tcount={count}\tresult=success");
+            write(Outcome::Success, &line);
+        }
+        None => write(Outcome::Failure, &format!("{request}\tresult=failure")),
+    }
 }
 
 /// Returns the operating system user that runs the server.

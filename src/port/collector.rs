@@ -25,6 +25,8 @@ pub(super) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
         add_leader(&mut metrics, port, status);
     }
     add_extensions(&mut metrics, port, status);
+    let usage = port.stats.lock().usage.clone();
+    super::usage::add_metrics(&mut metrics, &usage, &status.tree);
     metrics
 }
 

@@ -15,8 +15,9 @@ use super::exchange::InputBatch;
 use super::four_letter;
 use super::frames::Frames;
 use super::handle::{Handle, WriterAction};
+use super::rate_limit::{self, Limiter};
 use super::scheduler::{MAX_TOTAL_UNREAD_BYTES, Scheduler};
-use super::stats::LENGTH_PREFIX_BYTES;
+use super::stats::{LENGTH_PREFIX_BYTES, PING};
 use super::throttle::SessionKind;
 use super::tls_records::RecordPerMessage;
 use super::wrong_protocol::WrongProtocol;
@@ -33,8 +34,8 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::{spawn_blocking, yield_now};
-use tokio::time::{sleep, timeout};
-use znode::{AuthId, SessionId};
+use tokio::time::{sleep, timeout, timeout_at};
+use znode::{AuthId, Identities, SessionId};
 
 /// The size limit of a connect request. A typical one has fewer than 100 bytes.
 const MAX_CONNECT_BYTES: usize = 1 << 10;
@@ -201,8 +202,8 @@ async fn serve_stream(
     let handle = &*handle;
     let connection = Connection { port, id, handle };
     let end = tokio::select! {
-        end = connection.read(frames, first, auth_ids) => end,
-        end = connection.write(write) => end,
+        end = connection.read(&mut frames, first, auth_ids) => end,
+        end = connection.write(&mut write) => end,
         () = handle.flooded.notified() => Ok(()),
     };
     let end = if handle.is_flooded() {
@@ -265,7 +266,7 @@ struct Connection<'a> {
 impl Connection<'_> {
     async fn read(
         &self,
-        mut frames: Frames<impl AsyncRead + Unpin>,
+        frames: &mut Frames<impl AsyncRead + Unpin>,
         first: [u8; 4],
         mut auth_ids: Vec<AuthId>,
     ) -> io::Result<()> {
@@ -288,6 +289,7 @@ impl Connection<'_> {
         let security = &self.port.config.security;
         let kerberos = self.port.kerberos.as_ref();
         let mut authenticator = Authenticator::new(security, kerberos, address, &auth_ids);
+        self.add_identities(&auth_ids);
         if self.port.config.skip_acl {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
             auth_ids.push(AuthId::new("super", "skipACL"));
@@ -298,7 +300,7 @@ impl Connection<'_> {
             auth_ids,
         }];
         self.submit(InputBatch { inputs, size });
-        let inputs = vec![self.read_requests(&mut frames, &mut authenticator).await?];
+        let inputs = vec![self.read_requests(frames, &mut authenticator).await?];
         self.port.stats.lock().connects.auth_failures += 1;
         sleep(AUTH_FAILURE_DELAY).await;
         self.submit(InputBatch { inputs, size: 0 });
@@ -317,13 +319,14 @@ impl Connection<'_> {
     ) -> io::Result<ClientInput> {
         let small = LARGE_REQUEST_BYTES.min(self.port.config.max_request);
         let mut served_bytes = 0;
+        let mut limiter = Limiter::new(&self.port.rate_limits);
         loop {
             let length = self.length(frames).await?;
             let mut max_requests = self.read_capacity().await.min(MAX_BATCH_REQUESTS);
             // A large request reserves memory first, and keeps the reservation until its response.
             let (first, reservation) = if length > LARGE_REQUEST_BYTES {
                 max_requests = 1;
-                let reservation = self.port.reserve_memory(length).await;
+                let reservation = Box::pin(self.port.reserve_memory(length)).await;
                 let message = self.with_stall_timeout(frames.take(length), Direction::Request);
                 (Box::pin(message).await?, Some(reservation))
             } else {
@@ -332,6 +335,7 @@ impl Connection<'_> {
             let mut batch = InputBatch::default();
             let expected = 1 + frames.buffered_bytes() / (LENGTH_PREFIX_BYTES + length);
             batch.inputs.reserve(expected.min(max_requests));
+            let mut pause = Duration::ZERO;
             let others = std::iter::from_fn(|| frames.take_now(small));
             for message in std::iter::once(first).chain(others).take(max_requests) {
                 batch.size += LENGTH_PREFIX_BYTES + message.len();
@@ -340,20 +344,75 @@ impl Connection<'_> {
                         self.submit(batch);
                         return last;
                     }
-                    Ok(input) => batch.inputs.push(input),
+                    Ok(input) => {
+                        if let ClientInput::Auth { auth_ids, .. } = &input {
+                            self.add_identities(auth_ids);
+                            limiter.on_new_identity();
+                        }
+                        pause = limiter.charge(&input, self);
+                        batch.inputs.push(input);
+                    }
+                }
+                if !pause.is_zero() {
+                    break;
                 }
             }
             // A later write would force the service to restore all watches in one step.
             let restores_watches = batch.inputs.iter().any(is_set_watches);
             served_bytes += self.submit(batch);
+            let paused_until = (!pause.is_zero()).then(|| Instant::now() + pause);
             if reservation.is_some() || restores_watches {
                 self.until(|scheduler| scheduler.is_idle(self.id)).await;
+            }
+            drop(reservation);
+            if limiter.end_read_ahead(frames.buffered_bytes()) {
+                frames.shrink();
+            }
+            if let Some(end) = paused_until {
+                Box::pin(self.pause(frames, &mut limiter, end)).await?;
             }
             if served_bytes > YIELD_AFTER_BYTES {
                 served_bytes = 0;
                 yield_now().await;
             }
         }
+    }
+
+    /// Submits only pings until `end`. Some clients disconnect if a ping has no response, even while
+    /// they receive other responses.
+    async fn pause(
+        &self,
+        frames: &mut Frames<impl AsyncRead + Unpin>,
+        limiter: &mut Limiter<'_>,
+        end: Instant,
+    ) -> io::Result<()> {
+        let session = self.handle.stats.lock().session;
+        self.port.stats.lock().usage.on_pause(session);
+        let submit_pings = async {
+            loop {
+                self.read_capacity().await;
+                let before = frames.buffered_bytes();
+                if frames.take_ping() {
+                    let inputs = vec![ClientInput::Request {
+                        xid: PING,
+                        request: Request::Ping,
+                    }];
+                    let size = before - frames.buffered_bytes();
+                    self.submit(InputBatch { inputs, size });
+                    yield_now().await;
+                } else if limiter.may_read_ahead(before) {
+                    frames.read_ahead().await?;
+                } else {
+                    return std::future::pending().await;
+                }
+            }
+        };
+        timeout_at(end.into(), submit_pings).await.unwrap_or(Ok(()))
+    }
+
+    fn add_identities(&self, ids: &[AuthId]) {
+        let mut identities = self.handle.identities.lock();
+        ids.iter().for_each(|id| identities.add(id.clone()));
     }
 
     /// Waits until the connection may read requests, and returns how many. This applies
@@ -499,6 +558,9 @@ impl Connection<'_> {
             let mut server = port.stats.lock();
             let mut stats = handle.stats.lock();
             handle.on_reply(&mut stats, &mut server, session, &reply, Instant::now());
+            stats
+                .usage
+                .on_reply(&mut server.usage, session, &reply, message.len());
             server.on_response_bytes(message.len());
         }
         // Replace the estimated size with the real size.
@@ -544,6 +606,25 @@ impl Connection<'_> {
                 return Err(invalid(problem));
             }
         }
+    }
+}
+
+impl rate_limit::Client for Connection<'_> {
+    fn identities(&self) -> Identities {
+        let mut all = self.handle.identities.lock().clone();
+        all.add(AuthId::ip(self.handle.address.ip()));
+        all
+    }
+
+    fn session_timeout(&self) -> Duration {
+        // The handshake may be incomplete.
+        let shortest = self.port.config.service.min_session_timeout_ms;
+        let timeout_ms = self.handle.stats.lock().timeout_ms.max(shortest);
+        Duration::from_millis(timeout_ms.unsigned_abs().into())
+    }
+
+    fn now(&self) -> Instant {
+        Instant::now()
     }
 }
 

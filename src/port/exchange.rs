@@ -68,6 +68,7 @@ impl ClientPort {
             server.bytes_received += size as u64;
             for input in &inputs {
                 stats.on_received(&mut server, Operation::of(input), now);
+                stats.usage.on_input(&server.usage, input);
                 self.mask.on_input(handle.address, input);
             }
         }

@@ -51,6 +51,11 @@ pub(super) async fn run(port: &ClientPort, requester: ConnectionId, word: &str) 
             format!("{word} is not supported by keepright; commands: {commands}\n")
         }
         "ruok" => "imok".to_owned(),
+        "busy" => {
+            // `dump` reveals paths too.
+            let report = port.sampler.report(port, is_allowed(port, "dump")).await;
+            report.unwrap_or_else(|| NOT_SERVING.to_owned())
+        }
         "envi" => envi(),
         "gtmk" | "stmk" => port.mask.get().to_string(),
         _ => {

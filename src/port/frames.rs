@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -17,6 +17,8 @@ const MIN_READ_BYTES: usize = 2 << 10;
 const MAX_READ_BYTES: usize = 16 << 10;
 /// The buffer is freed after a message above this size, if it is then empty.
 const RETAINED_BYTES: usize = 64 << 10;
+/// A ping: its length, the xid -2 and the opcode 11.
+const PING: [u8; 12] = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];
 
 /// A buffered reader of length-prefixed messages.
 pub struct Frames<R> {
@@ -24,6 +26,8 @@ pub struct Frames<R> {
     buffer: BytesMut,
     /// The number of bytes that the last read returned.
     last: usize,
+    /// The size of the buffered messages that [`Self::take_ping`] has already passed.
+    searched: usize,
 }
 
 impl<R: AsyncRead + Unpin> Frames<R> {
@@ -34,6 +38,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
             reader,
             buffer,
             last: 0,
+            searched: 0,
         }
     }
 
@@ -59,8 +64,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
         while self.buffer.len() < 4 + length {
             self.fill().await?;
         }
-        self.buffer.advance(4);
-        let message = self.buffer.split_to(length);
+        let message = self.consume(length);
         if self.buffer.is_empty() && message.len() > RETAINED_BYTES {
             self.buffer = BytesMut::new();
         }
@@ -71,10 +75,50 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     pub fn take_now(&mut self, max_bytes: usize) -> Option<BytesMut> {
         let (length, rest) = self.buffer.split_first_chunk()?;
         let length = usize::try_from(i32::from_be_bytes(*length)).ok()?;
-        (length <= max_bytes.min(rest.len())).then(|| {
-            self.buffer.advance(4);
-            self.buffer.split_to(length)
-        })
+        (length <= max_bytes.min(rest.len())).then(|| self.consume(length))
+    }
+
+    fn consume(&mut self, length: usize) -> BytesMut {
+        self.searched = self.searched.saturating_sub(4 + length);
+        self.buffer.advance(4);
+        self.buffer.split_to(length)
+    }
+
+    /// Removes the first ping from the buffered messages, and returns whether there was one.
+    pub(crate) fn take_ping(&mut self) -> bool {
+        while let Some(rest) = self
+            .buffer
+            .get(self.searched..)
+            .filter(|it| it.len() >= PING.len())
+        {
+            if rest.starts_with(&PING) {
+                self.buffer
+                    .copy_within(self.searched + PING.len().., self.searched);
+                self.buffer.truncate(self.buffer.len() - PING.len());
+                return true;
+            }
+            let length = (&rest[..4]).get_u32() as usize;
+            self.searched = self.searched.saturating_add(length).saturating_add(4);
+        }
+        false
+    }
+
+    /// Buffers more bytes. The read is short, because [`Self::take_ping`] has to move them.
+    pub(crate) async fn read_ahead(&mut self) -> io::Result<()> {
+        self.buffer.reserve(MIN_READ_BYTES);
+        match self
+            .reader
+            .read_buf(&mut (&mut self.buffer).limit(MAX_READ_BYTES))
+            .await?
+        {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Frees the unused memory of the buffer.
+    pub(crate) fn shrink(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
     }
 
     /// Returns the number of bytes that have been read but not consumed.
@@ -174,6 +218,28 @@ mod tests {
             assert_eq!(frames.take_now(1), None);
             assert_eq!(frames.take_now(2).unwrap(), b"ab"[..]);
             assert_eq!(frames.take_now(2), None);
+        });
+    }
+
+    #[test]
+    fn pings_overtake_other_messages_but_are_not_found_in_their_data() {
+        run(async {
+            let ping = jute::encode_request(-2, &jute::Request::Ping);
+            let stream = [&[0, 0, 0, 12], &ping[..], &ping].concat().repeat(3);
+            for split in 1..stream.len() {
+                let mut frames =
+                    Frames::new(AsyncReadExt::chain(&stream[..split], &stream[split..]));
+                let mut pings = 0;
+                let mut others = Vec::new();
+                while frames.read_ahead().await.is_ok() {
+                    while frames.take_ping() {
+                        pings += 1;
+                    }
+                    others.extend(std::iter::from_fn(|| frames.take_now(100)));
+                }
+                assert_eq!(pings, 3);
+                assert_eq!(others, [&ping[..]; 3]);
+            }
         });
     }
 

@@ -59,6 +59,8 @@ pub(super) struct Handle {
     /// The time of connection, in milliseconds since the Unix epoch.
     pub(super) established: u64,
     pub(super) stats: Mutex<ConnectionStats>,
+    /// The identities with which the client has authenticated.
+    pub(super) identities: Mutex<znode::Identities>,
     outbox: Mutex<Outbox>,
     /// Notified when the queued events have been discarded.
     pub(super) flooded: Notify,
@@ -109,6 +111,7 @@ impl Handle {
             is_secure,
             established: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
             stats: Mutex::default(),
+            identities: Mutex::default(),
             outbox: Mutex::new(Outbox {
                 events: EventQueue::new(event_memory),
                 ..Outbox::default()
@@ -152,6 +155,9 @@ impl Handle {
                 }
                 ClientOutput::Reply { session, reply } => {
                     self.on_reply(&mut stats, server, *session, reply, now);
+                    stats
+                        .usage
+                        .on_reply(&mut server.usage, *session, reply, length);
                     server.on_response_bytes(length);
                     responses += 1;
                 }
@@ -196,6 +202,12 @@ impl Handle {
     /// Records the size of the response that [`WriterAction::Make`] has requested.
     pub(super) fn on_built(&self, length: usize) {
         self.outbox.lock().events.on_built(length);
+    }
+
+    /// Closes the connection after its queued output.
+    pub(super) fn close(&self) {
+        self.outbox.lock().closes = true;
+        self.has_output.notify_one();
     }
 
     pub(super) fn set_lease(&self, until: Option<Instant>) {

@@ -42,6 +42,7 @@ mod operation;
 mod output_queue;
 mod overview;
 mod quorum;
+mod rate_limit;
 pub mod scheduler;
 mod stats;
 mod status;
@@ -49,6 +50,7 @@ mod threads;
 mod throttle;
 mod tls_records;
 mod trace_mask;
+mod usage;
 mod view_slot;
 mod wrong_protocol;
 
@@ -168,6 +170,8 @@ pub struct ClientPort {
     /// Limits the connections that write many events between two polls of the sockets.
     event_writers: Semaphore,
     throttle: Mutex<Throttle>,
+    rate_limits: rate_limit::RateLimits,
+    sampler: usage::Sampler,
     log_limiter: LogLimiter,
     mask: TraceMask,
     /// The accept task of the plaintext port.
@@ -278,6 +282,8 @@ impl ClientPort {
             event_memory: Arc::default(),
             event_writers: Semaphore::new(connection::MAX_EVENT_WRITERS),
             throttle: Mutex::new(throttle),
+            rate_limits: rate_limit::RateLimits::new(),
+            sampler: usage::Sampler::default(),
             log_limiter: LogLimiter::default(),
             mask: TraceMask::default(),
             accept_task: Mutex::default(),
@@ -488,6 +494,30 @@ impl ClientPort {
     /// Returns the configuration of the server.
     pub fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// Counts newly applied transactions, and adopts the rate limits in the resulting tree.
+    pub fn on_applied(
+        &self,
+        tree: &znode::Tree,
+        bodies: &mut dyn Iterator<Item = &znode::TxnBody>,
+    ) {
+        self.rate_limits.update(tree);
+        let usage = &mut self.stats.lock().usage;
+        bodies.for_each(|body| usage.on_applied(body));
+    }
+
+    /// Closes a percentage of the connections that have requested a session, and returns their
+    /// number. They are evenly spread over old and new connections.
+    pub fn shed_connections(&self, percentage: usize) -> usize {
+        let mut closed = 0;
+        for (seen, handle) in (1..).zip(self.connections.lock().values()) {
+            if closed < (seen * percentage + 50) / 100 {
+                handle.close();
+                closed += 1;
+            }
+        }
+        closed
     }
 
     /// Counts a plaintext request to an AdminServer that also offers TLS.

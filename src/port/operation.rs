@@ -2,8 +2,9 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use jute::Class;
+use jute::{Class, KeeperWrite, Request};
 use service::ClientInput;
+use znode::Acl;
 
 /// The type of a request, without its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,4 +45,32 @@ impl Operation {
         };
         Self { kind, name, full }
     }
+}
+
+/// Returns the operations of a multi or a multiRead. Any other request is one operation, and so is
+/// an empty multi.
+pub(super) fn operations(request: &Request) -> &[Request] {
+    match request {
+        Request::Multi(parts) | Request::MultiRead(parts) if !parts.is_empty() => parts,
+        request => std::slice::from_ref(request),
+    }
+}
+
+/// Returns the size of the path, the data and the ACL of one operation.
+pub(super) fn request_bytes(operation: &Request) -> usize {
+    let of_acl = |acl: &[Acl]| {
+        acl.iter()
+            .map(|it| it.who.scheme.len() + it.who.id.len())
+            .sum::<usize>()
+    };
+    let contents = match operation {
+        Request::Create { data, acl, .. }
+        | Request::KeeperWrite(KeeperWrite::CreateIfNotExists { data, acl, .. }) => {
+            data.len() + of_acl(acl)
+        }
+        Request::SetData { data, .. } => data.len(),
+        Request::SetAcl { acl, .. } => of_acl(acl),
+        _ => 0,
+    };
+    operation.path().map_or(0, str::len) + contents
 }

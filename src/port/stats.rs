@@ -6,6 +6,7 @@
 
 use super::auth::EnsembleMatch;
 use super::operation::{Kind, Operation};
+use super::usage::{ConnectionUsage, Usage};
 use jute::{EventType, Reply};
 use metrics::{Aggregate, Distribution, Sizes};
 use service::watches::{Event, Events};
@@ -15,7 +16,7 @@ use types::Zxid;
 use znode::SessionId;
 
 /// The xid that clients use for pings.
-const PING: i32 = -2;
+pub(super) const PING: i32 = -2;
 
 /// The size of a message's length prefix.
 pub(super) const LENGTH_PREFIX_BYTES: usize = 4;
@@ -45,6 +46,7 @@ pub(crate) struct Stats {
     pub read_pauses: u64,
     /// Reads that were served from the read view, without the event loop.
     pub from_view: u64,
+    pub usage: Usage,
 }
 
 impl Stats {
@@ -162,6 +164,7 @@ pub(super) struct ConnectionStats {
     pub(super) last_xid: i32,
     pub(super) last_zxid: Zxid,
     pub(super) latency: Aggregate,
+    pub(super) usage: ConnectionUsage,
     /// The outstanding requests with their arrival times. Responses come in the same order.
     waiting: VecDeque<(Instant, Operation)>,
 }

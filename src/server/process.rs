@@ -425,6 +425,8 @@ pub(crate) async fn start(
         writes: traces.map(WriteTracer::new),
         start,
         audited: config.audit.then_some(storage.history.last_zxid()),
+        counted: storage.history.last_zxid(),
+        applied: Zxid::ZERO,
         stop_at: None,
     };
     let seed = u64::from_ne_bytes(random()?);
@@ -539,6 +541,10 @@ pub(crate) struct Machine {
     start: StartupTimes,
     /// The zxid of the last transaction in the audit log, if that log is enabled.
     audited: Option<Zxid>,
+    /// The last transaction that was recovered, or counted in the metrics per namespace.
+    counted: Zxid,
+    /// The last transaction that was applied in an earlier iteration.
+    applied: Zxid,
     /// The time at which a stopping server no longer waits for its successor.
     stop_at: Option<Instant>,
 }
@@ -598,6 +604,13 @@ impl Io for Machine {
         if state.zab().serving() {
             self.log.set_committed(state.zab().committed());
         }
+        let applied = state.service().applied();
+        if std::mem::replace(&mut self.applied, applied) != applied {
+            let entries = metrics::between(&state.zab().storage().history, self.counted, applied);
+            self.port
+                .on_applied(state.service().tree(), &mut entries.map(|it| &it.txn.body));
+            self.counted = self.counted.max(applied);
+        }
         let has_views = self.has_views;
         let view = || has_views.then(|| state.view(replica.config()))?;
         self.port.end_iteration(&mut self.output, view);
@@ -608,7 +621,6 @@ impl Io for Machine {
             writes.on_iteration(&state.zab().storage().history, advance);
         }
         if let Some(audited) = self.audited {
-            let applied = state.service().applied();
             audit::on_applied(&state.zab().storage().history, audited, applied);
             self.audited = Some(applied.max(audited));
         }

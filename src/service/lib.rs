@@ -10,6 +10,7 @@
 //! | [`sessions`] | connections, handshakes, session timeouts and passwords |
 //! | [`requests`] | reads, and the path of a write from the client to the commit |
 //! | [`watches`] | watches and the events that they fire |
+//! | [`tenants`] | the limits that an operator has set for identities and subtrees |
 //! | [`leader`] | work that only the leader does |
 //! | [`jobs`] | long work, which runs in slices |
 //! | [`capacity`] | the amount of data that the ensemble can hold |
@@ -44,6 +45,7 @@ pub mod replication;
 pub mod requests;
 pub mod sessions;
 pub mod stats;
+pub mod tenants;
 pub mod version;
 pub mod watches;
 

@@ -49,6 +49,20 @@ impl Identities {
         }
     }
 
+    /// Returns whether the client is `named`. Unlike in an ACL, a user name is enough for the scheme
+    /// `digest`, and the SASL user `super` is only itself.
+    pub fn includes(&self, named: &AuthId) -> bool {
+        match named.scheme.as_str() {
+            "world" | "ip" => self.matches_entry(named),
+            "digest" if !named.id.contains(':') => {
+                let first = AuthId::new("digest", format!("{}:", named.id));
+                let next = self.0.range::<_, AuthId>(&first..).next();
+                next.is_some_and(|it| it.scheme == first.scheme && it.id.starts_with(&first.id))
+            }
+            _ => self.0.contains(named),
+        }
+    }
+
     /// Iterates over the identities of one scheme. The search starts at the end, because `digest`
     /// sorts first and is the only scheme of which a client can have many identities.
     fn of_scheme<'a>(&'a self, scheme: &'a str) -> impl Iterator<Item = &'a AuthId> {

@@ -49,7 +49,7 @@ impl StatsTrack {
     }
 
     /// Returns the value for a key, or -1 if it is not set.
-    fn get(&self, name: &str) -> i64 {
+    pub fn get(&self, name: &str) -> i64 {
         self.0.get(name).copied().unwrap_or(-1)
     }
 
@@ -227,6 +227,14 @@ impl Tree {
             })
         });
         excess.collect()
+    }
+
+    /// Iterates over the paths that have a quota, each with its limits and its usage.
+    pub fn quotas(&self) -> impl Iterator<Item = (&str, StatsTrack, StatsTrack)> {
+        self.quotas.iter().filter_map(|path| {
+            let track = |name| Some(StatsTrack::of(&self.node(&quota_node(path, name))?.data));
+            Some((&**path, track(LIMITS)?, track(STATS)?))
+        })
     }
 
     /// Returns the path itself or its nearest ancestor that has a quota.

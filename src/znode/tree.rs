@@ -146,6 +146,12 @@ impl Tree {
         self.owned.get(&session).map_or(0, |paths| paths.len())
     }
 
+    /// Iterates over the paths of all ephemeral znodes.
+    pub fn all_ephemerals(&self) -> impl Iterator<Item = &str> {
+        let of_sessions = self.owned.iter().filter(|(owner, _)| is_session(**owner));
+        of_sessions.flat_map(|(_, paths)| paths).map(|path| &**path)
+    }
+
     /// Iterates over sessions that own ephemeral znodes but are not open. keepright never produces
     /// such a tree, but ZooKeeper does if it writes a snapshot while a session is being opened.
     pub fn owners_without_session(&self) -> impl Iterator<Item = SessionId> {

@@ -371,6 +371,7 @@ fn every_metric_is_in_the_book() {
         for line in server.word("mntr").lines() {
             let (name, _) = line.split_once('\t').unwrap();
             let name = name.trim_start_matches("zk_");
+            let name = &*name.replace("_zookeeper_write_per_", "_write_per_");
             let parts = [
                 "avg_", "min_", "max_", "cnt_", "sum_", "p50_", "p95_", "p99_", "p999_",
             ];

@@ -13,6 +13,7 @@ mod parse;
 mod query;
 mod quorum;
 mod report;
+pub mod top;
 pub mod versions;
 
 pub use alarm::{Alarm, AlarmKind};

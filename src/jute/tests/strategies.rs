@@ -158,6 +158,9 @@ pub(super) fn requests() -> impl Strategy<Value = Request> {
         any::<u32>()
             .prop_map(types::version::EnsembleVersion)
             .prop_map(|to| Request::RaiseVersion { to }),
+        any::<i64>()
+            .prop_map(znode::SessionId)
+            .prop_map(|session| Request::EndSession { session }),
         prop_oneof![Just(20), 23..100i32, 108..i32::MAX].prop_map(Request::Unimplemented),
     ]
 }
@@ -338,6 +341,7 @@ pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
             | Request::CloseSession
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
+            | Request::EndSession { .. }
             | Request::Unimplemented(_)
             | Request::Malformed(_) => Just(Response::Empty).boxed(),
         };

@@ -135,6 +135,9 @@ fn writes() -> Vec<Write> {
         Write::RaiseVersion {
             to: EnsembleVersion(2),
         },
+        Write::EndSession {
+            session: SessionId(7),
+        },
     ]
 }
 

@@ -9,6 +9,7 @@ use super::state::LeaderState;
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::prepare::{self, Requester};
+use crate::tenants::LIMITS_PATH;
 use jute::KeeperWrite;
 use types::Zxid;
 use znode::{ErrorCode, SessionId, TxnBody};
@@ -17,14 +18,24 @@ use znode::{ErrorCode, SessionId, TxnBody};
 const SMALL_WRITE_BYTES: u64 = 256;
 
 impl LeaderState {
-    /// Returns the transaction if it stays within the limit of the ensemble.
+    /// Returns the transaction if it stays within the limits of its tenants and of the ensemble.
     pub(super) fn admit(
         &mut self,
         zxid: Zxid,
-        session: SessionId,
+        requester: Requester,
         body: TxnBody,
     ) -> Result<TxnBody, ErrorCode> {
+        let Requester { session, auth, .. } = requester;
+        if !self.ephemerals.admits(&self.tree, session, auth, &body) {
+            return Err(ErrorCode::QuotaExceeded);
+        }
         let fits = match body {
+            // The operator must be able to limit the client that has filled the ensemble.
+            TxnBody::Create { ref path, .. } | TxnBody::SetData { ref path, .. }
+                if path == LIMITS_PATH =>
+            {
+                true
+            }
             TxnBody::CreateSession { .. } => {
                 (self.tree.sessions().len() as u64) < self.limit.sessions
             }
@@ -56,7 +67,7 @@ impl LeaderState {
         let body = prepare::multi(&self.tree, zxid, requester, operations);
         match first {
             Some(first) => self
-                .admit(zxid, requester.session, body)
+                .admit(zxid, requester, body)
                 .unwrap_or_else(|error| prepare::failed_multi(count, first, error)),
             None => body,
         }

@@ -80,6 +80,7 @@ impl LeaderState {
             delayed: None,
             owners: OrdMap::new(),
             last_transactions,
+            ephemerals: Default::default(),
             expiry: Expiry::default(),
             untracked: Some(SessionId(i64::MIN)),
             deadlines: state::Deadlines::new(),
@@ -229,7 +230,7 @@ impl LeaderState {
                 }
                 // A resumption has set a new timeout since, and a lease may rely on it.
                 Queued::Expired { session } if self.keeps_open(session) => None,
-                Queued::Expired { session } => {
+                Queued::Expired { session } | Queued::Ended { session } => {
                     let body = self.close(session);
                     body.map(|body| new_txn(session, NO_CXID, time, body))
                 }
@@ -242,6 +243,9 @@ impl LeaderState {
                 Queued::Members => self
                     .update_members(config, zxid, ensemble, moves, lists)
                     .map(internal),
+                Queued::Confirmation { session, cxid } => {
+                    Some(new_txn(session, cxid, time, TxnBody::Error(None)))
+                }
                 Queued::Probe => Some(internal(TxnBody::Error(None))),
                 Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),
             };
@@ -267,6 +271,7 @@ impl LeaderState {
     /// Applies a proposed transaction, from the service or from Zab, to the leader's tree.
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
         let count = self.quota_count.take();
+        self.ephemerals.on_proposed(&self.tree, txn);
         // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply_with(zxid, txn, false, count.as_deref());
         self.last_transactions.record(zxid, txn, &self.tree);
@@ -308,7 +313,7 @@ impl LeaderState {
                 Err(ErrorCode::SessionExpired)
             }
             Write::CreateSession { timeout_ms } => {
-                let admitted = self.admit(zxid, session, TxnBody::CreateSession { timeout_ms });
+                let admitted = self.admit(zxid, requester, TxnBody::CreateSession { timeout_ms });
                 if admitted.is_ok() {
                     self.owners.insert(session, owner);
                 }
@@ -344,7 +349,7 @@ impl LeaderState {
             _ if !is_open || !is_owner => return None,
             Write::CloseSession => return self.close(session),
             Write::Operation(operation) => prepare::operation(&self.tree, requester, operation)
-                .and_then(|body| self.admit(zxid, session, body)),
+                .and_then(|body| self.admit(zxid, requester, body)),
             Write::Multi(operations) => Ok(self.admit_multi(zxid, requester, operations)),
             Write::MoveLeader { to } => transfer::validate(&self.tree, requester, ensemble(), to)
                 .map(|others| {
@@ -352,6 +357,12 @@ impl LeaderState {
                     TxnBody::Error(None)
                 }),
             Write::RaiseVersion { to } => self.raise_version(env, requester, &ensemble(), to),
+            Write::EndSession { session } => {
+                match self.end_for_operator(env, requester, submission.cxid, session) {
+                    Ok(()) => return None, // The queue now has its transactions.
+                    Err(error) => Err(error),
+                }
+            }
             Write::Reconfigure(request) => {
                 let mut ensemble = ensemble();
                 ensemble.is_changing |= self.delayed.is_some();

@@ -7,6 +7,7 @@ use crate::jobs::QuotaCount;
 use crate::requests::{classify::Submission, forward::Inbox};
 use crate::sessions::tracker::Expiry;
 use crate::state::LastTransactions;
+use crate::tenants::ephemerals::Ephemerals;
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::{OrdMap, OrdSet, Vector};
@@ -48,6 +49,8 @@ pub struct LeaderState {
     pub(super) owners: OrdMap<SessionId, Owner>,
     /// The last proposed transaction of each session.
     pub(super) last_transactions: LastTransactions,
+    /// The ephemerals of the tenants that have a limit.
+    pub(super) ephemerals: Ephemerals,
     /// The time that each session has left.
     pub expiry: Expiry,
     /// The first session of an earlier leader whose timeout has not been started yet.
@@ -86,6 +89,10 @@ pub(crate) enum Queued {
     },
     /// The session has timed out.
     Expired { session: SessionId },
+    /// An operator has ended the session.
+    Ended { session: SessionId },
+    /// The preceding transaction has carried out this request, which still needs its response.
+    Confirmation { session: SessionId, cxid: i32 },
     /// The leadership has begun or a server has moved, so `/zookeeper/config` may need an update.
     Members,
     /// A reconfiguration needs proof that the new voters can write to their disks.

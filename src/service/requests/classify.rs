@@ -68,6 +68,11 @@ pub enum Write {
         /// The new version.
         to: types::version::EnsembleVersion,
     },
+    /// Ends the session of another client.
+    EndSession {
+        /// The session to end.
+        session: SessionId,
+    },
 }
 
 impl Write {
@@ -102,13 +107,15 @@ impl Operation {
 
     fn weight(&self) -> usize {
         match self {
-            Self::Create { path, data, .. }
-            | Self::SetData { path, data, .. }
-            | Self::Keeper(KeeperWrite::CreateIfNotExists { path, data, .. }) => {
-                path.len() + data.len()
-            }
+            Self::Create {
+                path, data, acl, ..
+            } => path.len() + data.len() + acl_weight(acl),
+            Self::Keeper(KeeperWrite::CreateIfNotExists {
+                path, data, acl, ..
+            }) => path.len() + data.len() + acl_weight(acl),
+            Self::SetData { path, data, .. } => path.len() + data.len(),
+            Self::SetAcl { path, acl, .. } => path.len() + acl_weight(acl),
             Self::Delete { path, .. }
-            | Self::SetAcl { path, .. }
             | Self::Check { path, .. }
             | Self::Keeper(
                 KeeperWrite::CheckNotExists { path, .. }
@@ -118,6 +125,16 @@ impl Operation {
             ) => path.len(),
         }
     }
+}
+
+/// Estimates the size of an ACL in bytes. Messages omit the open ACL.
+fn acl_weight(list: &[Acl]) -> usize {
+    if acl::is_open(list) {
+        return 0;
+    }
+    list.iter()
+        .map(|it| size_of::<i32>() + it.who.scheme.len() + it.who.id.len())
+        .sum()
 }
 
 /// A change to the tree, or a check in a multi.
@@ -238,6 +255,9 @@ impl Disposition {
             Request::RaiseVersion { to } => {
                 Self::Write(Write::RaiseVersion { to }, ResponseKind::Hidden)
             }
+            Request::EndSession { session } => {
+                Self::Write(Write::EndSession { session }, ResponseKind::Empty)
+            }
             Request::MoveLeader { to } => {
                 Self::Write(Write::MoveLeader { to }, ResponseKind::Empty)
             }
@@ -325,6 +345,7 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
         | Request::Reconfig(_)
         | Request::MoveLeader { .. }
         | Request::RaiseVersion { .. }
+        | Request::EndSession { .. }
         | Request::CloseSession
         | Request::Sync { .. }
         | Request::Exists { .. }

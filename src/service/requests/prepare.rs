@@ -14,6 +14,7 @@ use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::keeper;
 use crate::requests::visible;
+use crate::tenants::{LIMITS_PATH, Limits};
 use jute::CreateMode;
 use std::fmt::Write;
 use types::Zxid;
@@ -70,6 +71,7 @@ pub fn operation(
             if path == CONFIG {
                 return Err(ErrorCode::BadArguments); // Only reconfig may change the membership.
             }
+            protect_limits(tree, requester, &path, &data)?;
             let bytes = data.len() as i64 - node.data.len() as i64;
             stay_within_quota(tree, requester, &path, Growth { count: 0, bytes })?;
             Ok(TxnBody::SetData {
@@ -83,6 +85,7 @@ pub fn operation(
             let acl = acl::fixup(&acl, requester.auth, requester.config.schemes)?;
             let node = valid_node(tree, &path)?;
             permit(&node, Perms::ADMIN, requester)?;
+            protect_limits(tree, requester, &path, &[])?;
             Ok(TxnBody::SetAcl {
                 version: next_version(node.aversion, version)?,
                 path,
@@ -175,6 +178,7 @@ pub(crate) fn create(
         let _ = write!(path, "{sequence:010}"); // Writing to a string cannot fail.
     }
     validate(&path)?;
+    protect_limits(tree, requester, &path, &data)?;
     if tree.contains(&path) {
         return Err(ErrorCode::NodeExists);
     }
@@ -212,6 +216,23 @@ fn lifetime(config: &Config, mode: CreateMode) -> Result<(Lifetime, bool), Error
     })
 }
 
+/// Lets only an operator change the limits of tenants, and only to valid `data`. ACLs cannot ensure
+/// this, because every client may create and delete the children of `/zookeeper`.
+fn protect_limits(
+    tree: &Tree,
+    requester: Requester,
+    path: &str,
+    data: &[u8],
+) -> Result<(), ErrorCode> {
+    // A child would prevent the deletion of the znode.
+    let rest = path.strip_prefix(LIMITS_PATH);
+    if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+        crate::reconfig::permit(tree, requester)?;
+        Limits::parse(data).map_err(|_| ErrorCode::BadArguments)?;
+    }
+    Ok(())
+}
+
 fn stay_within_quota(
     tree: &Tree,
     requester: Requester,
@@ -239,6 +260,7 @@ pub(crate) fn delete(
     permit(&parent, Perms::DELETE, requester)?;
     let node = visible::node(tree, &path).ok_or(ErrorCode::NoNode)?;
     next_version(node.version, version)?;
+    protect_limits(tree, requester, &path, &[])?;
     if node.num_children > 0 {
         return Err(ErrorCode::NotEmpty);
     }

@@ -103,6 +103,7 @@ impl Reader<'_> {
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
+            | Request::EndSession { .. }
             | Request::CloseSession
             | Request::Sync { .. }
             | Request::Check { .. }

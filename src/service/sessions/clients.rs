@@ -162,7 +162,9 @@ impl Service {
             Write::Reconfigure(_) if config.is_migrating => {
                 Some("restart the servers one at a time first")
             }
-            Write::RaiseVersion { .. } if self.may_follow_zookeeper(config) => {
+            Write::RaiseVersion { .. } | Write::EndSession { .. }
+                if self.may_follow_zookeeper(config) =>
+            {
                 Some("replace all ZooKeeper servers first")
             }
             _ => None,
@@ -228,6 +230,12 @@ impl Service {
         {
             env.warn("rejected a request because of a migration", hint);
             disposition = Disposition::Read(Read::Decided(Err(ErrorCode::ReconfigDisabled)));
+        }
+        if let Disposition::Write(Write::EndSession { session }, _) = disposition
+            && self.local.contains(session)
+        {
+            let result = self.end_local_for_operator(env, id, session);
+            disposition = Disposition::Read(Read::Decided(result.map(|()| Response::Empty)));
         }
         if self.local.contains(session) {
             disposition = self.adjust_for_local(env, id, session, disposition);
@@ -371,6 +379,12 @@ impl Service {
         };
         let session = connection.session;
         let zxid = self.applied;
+        let read = match read {
+            Read::Request(request) if !self.admits_watches(id, auth, &request) => {
+                Read::Decided(Err(ErrorCode::QuotaExceeded))
+            }
+            read => read,
+        };
         let ends = matches!(read, Read::EndLocal);
         let mut reader = Reader {
             tree: &self.tree,

@@ -3,6 +3,7 @@
 //! A change looks up only the kinds that it can fire, so other watches add nothing to its cost.
 
 use crate::jobs::{Budget, Job, cost};
+use crate::tenants::{Tenant, counts::Counts};
 use stateright::actor::Id;
 use std::sync::Arc;
 use types::persistent::{OrdMap, OrdSet};
@@ -90,6 +91,8 @@ pub struct Watches {
     closed: OrdSet<Id>,
     count: usize,
     path_count: usize,
+    /// The watches of the tenants that have a limit.
+    pub(crate) tenants: Counts<Id>,
 }
 
 /// The connections that have the same watch. Most watches have one, which needs no allocation.
@@ -111,6 +114,7 @@ impl Watches {
             return;
         }
         self.count += 1;
+        self.tenants.apply((connection, &path, 1));
         let by_path = &mut self.by_kind[kind as usize];
         match by_path.get_mut(&path) {
             Some(watchers) => watchers.insert(connection),
@@ -141,6 +145,7 @@ impl Watches {
             self.closed.remove(&connection);
         }
         self.count -= 1;
+        self.tenants.apply((connection, &key.0, -1));
         let (path, kind) = key;
         let by_path = &mut self.by_kind[*kind as usize];
         if !by_path
@@ -155,6 +160,8 @@ impl Watches {
 
     /// Marks the watches of a connection for [`Self::remove_closed`].
     pub(crate) fn close(&mut self, connection: Id) {
+        let own = self.count_of(connection);
+        self.tenants.remove_owner(connection, own);
         if self.by_connection.contains_key(&connection) {
             self.closed.insert(connection);
         }
@@ -226,6 +233,20 @@ impl Watches {
     /// Returns the number of connections that have watches.
     pub fn connection_count(&self) -> usize {
         self.by_connection.len()
+    }
+
+    /// Returns the number of watches in a subtree. It visits each watched path there.
+    pub(crate) fn count_in(&self, subtree: &Tenant) -> usize {
+        let root: Arc<str> = subtree.to_string().into();
+        let candidates = self.by_kind.iter().flat_map(|by_path| {
+            by_path
+                .range(root.clone()..)
+                .take_while(|(path, _)| path.starts_with(&*root))
+        });
+        candidates
+            .filter(|(path, _)| subtree.has_path(path))
+            .map(|(_, watchers)| watchers.len())
+            .sum()
     }
 
     /// Returns the number of watches of one connection.

@@ -180,6 +180,7 @@ impl ReferenceTree {
             | Request::Reconfig(_)
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
+            | Request::EndSession { .. }
             | Request::CloseSession
             | Request::Check { .. }
             | Request::Auth { .. }

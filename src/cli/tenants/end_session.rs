@@ -1,0 +1,72 @@
+//! `keepright end-session`: ends the session of another client.
+
+use super::credentials::Credentials;
+use anyhow::{Result, bail};
+use client::status::{QueryOptions, discover};
+use client::{ConnectString, RequestError, Session};
+use console::outln;
+use jute::Request;
+use std::time::Duration;
+use znode::{ErrorCode, SessionId};
+
+pub const HELP: &str = "\
+For its client, the session has expired. Most applications then open a new one, so set a limit first.
+The locks of the session are released at once, possibly before the client notices.
+
+You must be the superuser or have WRITE permission on /zookeeper/config.
+
+Example:
+  keepright end-session one.example.org 0x1a3f09c51e70001 --auth super.txt";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    hosts: ConnectString,
+    /// The id of the session, as `keepright top` shows it or in decimal.
+    #[arg(value_parser = parse_session, allow_negative_numbers = true)]
+    session: SessionId,
+    #[command(flatten)]
+    credentials: Credentials,
+}
+
+fn parse_session(text: &str) -> Result<SessionId, &'static str> {
+    let id = match text.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).map(u64::cast_signed),
+        None => text.parse(),
+    };
+    id.map(SessionId)
+        .or(Err("expected an id such as 0x1a3f09c51e70001"))
+}
+
+/// Ends the session, and prints the outcome.
+pub fn run(options: &Options) -> Result<()> {
+    let session = options.session;
+    let login = options.credentials.login()?;
+    let end = |own: &Session| match own.call(Request::EndSession { session }) {
+        Ok(_) => Ok(true),
+        Err(RequestError::Rejected(ErrorCode::NoNode)) => Ok(false),
+        Err(RequestError::Rejected(ErrorCode::ReconfigDisabled | ErrorCode::Unimplemented)) => {
+            bail!("ZooKeeper cannot end a session; replace all ZooKeeper servers first")
+        }
+        Err(error) => Err(error.into()),
+    };
+    let mut has_ended = login.run(&options.hosts.servers, end)?;
+    if !has_ended {
+        // Only one server knows a local session.
+        let query = QueryOptions {
+            timeout: Duration::from_secs(3),
+            connector: login.connector.clone(),
+        };
+        let servers = discover(&options.hosts.servers, &query)?.servers;
+        let is_candidate =
+            |it: &&client::status::ServerStatus| it.role.serves() && it.connections > Some(1);
+        for server in servers.iter().filter(is_candidate) {
+            has_ended = has_ended || login.run(server.address.as_slice(), end)?;
+        }
+    }
+    if !has_ended {
+        bail!("session {session} is not open; `keepright top` shows the ids of sessions");
+    }
+    outln!("ended session {session}");
+    Ok(())
+}

@@ -1,0 +1,169 @@
+//! Tests of the limits of tenants, and of ending a session.
+
+use super::*;
+use crate::tenants::LIMITS_PATH;
+
+const EXCEEDED: Result<Response, ErrorCode> = Err(ErrorCode::QuotaExceeded);
+
+/// Returns an ensemble with `/a`. A superuser and two clients of the user `anna` use its follower.
+fn start() -> (Harness, [Client; 3]) {
+    let mut harness = Harness::new(2);
+    let clients = [1, 2, 3].map(|client| harness.connect(2, client));
+    let [operator, others @ ..] = &clients;
+    harness.send_auth_result(operator.id, vec![AuthId::superuser()], Ok(Response::Empty));
+    harness.receive(operator.id);
+    others
+        .iter()
+        .for_each(|it| harness.authenticate(it, "anna:secret"));
+    harness
+        .call(operator, 1, create("/a", CreateMode::Persistent))
+        .unwrap();
+    (harness, clients)
+}
+
+fn set_limits(harness: &mut Harness, client: &Client, text: &str) -> Result<Response, ErrorCode> {
+    let data = text.as_bytes().to_vec().into();
+    let request = if harness.service(LEADER).tree().contains(LIMITS_PATH) {
+        Request::SetData {
+            path: LIMITS_PATH.into(),
+            data,
+            version: -1,
+        }
+    } else {
+        with_data(create(LIMITS_PATH, CreateMode::Persistent), data)
+    };
+    harness.call(client, 1, request)
+}
+
+fn ephemeral(path: &str) -> Request {
+    create(path, CreateMode::Ephemeral)
+}
+
+#[test]
+fn only_an_operator_changes_the_limits_and_only_to_valid_ones() {
+    let (mut harness, [operator, other, _]) = start();
+    for _ in 0..2 {
+        assert_eq!(set_limits(&mut harness, &other, ""), Err(ErrorCode::NoAuth));
+        assert_eq!(
+            set_limits(&mut harness, &operator, "x"),
+            Err(ErrorCode::BadArguments)
+        );
+        set_limits(&mut harness, &operator, "writes=1 /a").unwrap();
+    }
+    assert_eq!(
+        harness.call(&other, 1, delete(LIMITS_PATH)),
+        Err(ErrorCode::NoAuth)
+    );
+    let child = create("/zookeeper/limits/x", CreateMode::Persistent);
+    assert_eq!(harness.call(&other, 1, child), Err(ErrorCode::NoAuth));
+    harness.call(&operator, 1, delete(LIMITS_PATH)).unwrap();
+}
+
+#[test]
+fn operator_ends_a_global_or_local_session() {
+    for is_local in [false, true] {
+        let (mut harness, [operator, other, _]) = start();
+        harness.servers.get_mut(&2).unwrap().0.local_sessions = is_local;
+        let target = harness.connect(2, 4);
+        assert_eq!(harness.call(&target, 1, ephemeral("/e")).is_err(), is_local);
+        let end = |client: &Client| Request::EndSession {
+            session: client.session,
+        };
+        assert_eq!(
+            harness.call(&other, 1, end(&target)),
+            Err(ErrorCode::NoAuth)
+        );
+        assert_eq!(
+            harness.call(&operator, 1, end(&operator)),
+            Err(ErrorCode::BadArguments)
+        );
+        assert_eq!(harness.receive(target.id), []);
+        harness.call(&operator, 1, end(&target)).unwrap();
+        assert_eq!(harness.receive(target.id), [ClientOutput::Close]);
+        assert!(!harness.service(2).tree().contains("/e"));
+        assert_eq!(
+            harness.call(&operator, 1, end(&target)),
+            Err(ErrorCode::NoNode)
+        );
+        let again = harness.handshake(2, 5, target.resumption());
+        harness.settle();
+        assert_eq!(harness.receive(again), rejection());
+    }
+}
+
+#[test]
+fn ephemerals_of_a_tenant_are_limited_across_its_sessions() {
+    for tenant in ["/a", "digest:anna"] {
+        let (mut harness, [operator, first, second]) = start();
+        harness.call(&first, 1, ephemeral("/a/1")).unwrap();
+        set_limits(&mut harness, &operator, &format!("ephemerals=2 {tenant}")).unwrap();
+        harness.call(&second, 1, ephemeral("/a/2")).unwrap();
+        assert_eq!(harness.call(&second, 1, ephemeral("/a/3")), EXCEEDED);
+        harness.call(&operator, 1, ephemeral("/ab")).unwrap();
+        harness
+            .call(&second, 1, create("/a/p", CreateMode::Persistent))
+            .unwrap();
+
+        let growth = vec![delete("/a/p"), ephemeral("/a/3")];
+        let results = [None, Some(ErrorCode::QuotaExceeded)].map(MultiResult::Error);
+        assert_eq!(
+            harness.call(&second, 1, Request::Multi(growth)),
+            Ok(Response::Multi(results.into()))
+        );
+        let exchange = vec![
+            ephemeral("/a/x"),
+            delete("/a/x"),
+            ephemeral("/a/3"),
+            delete("/a/2"),
+        ];
+        harness.call(&second, 1, Request::Multi(exchange)).unwrap();
+        harness.call(&operator, 1, delete("/a/3")).unwrap();
+        harness.send(first.id, 1, Request::CloseSession);
+        harness.settle();
+        let paths = ["/a/4", "/a/5", "/a/6"];
+        let results = paths.map(|it| harness.call(&second, 1, ephemeral(it)).is_ok());
+        assert_eq!(results, [true, true, false]);
+        set_limits(&mut harness, &operator, &format!("ephemerals=3 {tenant}")).unwrap();
+        let results = ["/a/6", "/a/7"].map(|it| harness.call(&second, 1, ephemeral(it)).is_ok());
+        assert_eq!(results, [true, false]);
+    }
+}
+
+#[test]
+fn watches_of_a_tenant_are_limited_across_its_connections() {
+    for tenant in ["/a", "digest:anna"] {
+        let (mut harness, [operator, first, second]) = start();
+        let admits = |harness: &mut Harness, client: &Client, path: &str| {
+            harness.call(client, 1, exists(path, true)) != EXCEEDED
+        };
+        assert!(admits(&mut harness, &first, "/a/1"));
+        set_limits(&mut harness, &operator, &format!("watches=2 {tenant}")).unwrap();
+        assert!(admits(&mut harness, &second, "/a/2"));
+        assert!(!admits(&mut harness, &second, "/a/3"));
+        assert!(admits(&mut harness, &second, "/a/2"), "the watch exists");
+        assert!(admits(&mut harness, &operator, "/ab"));
+        for request in [
+            Request::MultiRead(vec![get("/a", true)]),
+            Request::AddWatch {
+                path: "/a".into(),
+                mode: 1,
+            },
+        ] {
+            assert_eq!(harness.call(&second, 1, request), EXCEEDED);
+        }
+        harness.call(&second, 1, get("/a", false)).unwrap();
+
+        harness
+            .call(&operator, 1, create("/a/1", CreateMode::Persistent))
+            .unwrap();
+        assert_eq!(harness.receive(first.id).len(), 1);
+        assert!(admits(&mut harness, &first, "/a/3"), "a watch has fired");
+        assert!(!admits(&mut harness, &second, "/a/4"));
+        harness.send(first.id, 1, Request::CloseSession);
+        harness.settle();
+        assert!(admits(&mut harness, &second, "/a/4"));
+        assert!(!admits(&mut harness, &second, "/a/5"));
+        set_limits(&mut harness, &operator, "").unwrap();
+        assert!(admits(&mut harness, &second, "/a/5"));
+    }
+}
