@@ -234,7 +234,7 @@ impl Service {
         let Some(connection) = self.connections.get_mut(&id).filter(|it| it.gap.is_none()) else {
             return false;
         };
-        let form = match connection.pending.front() {
+        let form = match connection.pending.front().map(|it| &**it) {
             Some(Pending {
                 xid,
                 request: Waiting::ForTransaction(form, _),

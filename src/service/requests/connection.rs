@@ -39,7 +39,9 @@ pub struct Connection {
     pub auth: Identities,
     /// Requests without a response, oldest first. While the connection is open and attached, the
     /// first is always a write, a sync or a setWatches.
-    pub pending: Vector<Pending>,
+    ///
+    /// A vector stores a few pointers inline, so a short queue allocates no block of 64 elements.
+    pub pending: Vector<Arc<Pending>>,
     /// Whether the connection may send writes.
     pub attachment: Attachment,
     /// If a snapshot has skipped transactions since the connection was last attached, the last
@@ -119,11 +121,12 @@ impl Connection {
     /// Appends a request to the queue.
     pub fn wait(&mut self, xid: i32, request: Waiting) {
         let auth = self.auth.clone();
-        self.pending.push_back(Pending { xid, auth, request });
+        self.pending
+            .push_back(Arc::new(Pending { xid, auth, request }));
     }
 
     /// Removes the oldest request.
-    pub fn pop_pending(&mut self) -> Option<Pending> {
+    pub fn pop_pending(&mut self) -> Option<Arc<Pending>> {
         let oldest = self.pending.pop_front();
         if self.pending.is_empty() {
             // An emptied vector keeps the memory for 64 requests or more.
@@ -166,7 +169,7 @@ impl Connection {
             Waiting::ForRound(round, _) if round > last_round => return None,
             Waiting::ForEarlierRequests(_) | Waiting::ForRound(..) => {}
         }
-        let Pending { xid, auth, request } = self.pop_pending()?;
+        let Pending { xid, auth, request } = Arc::unwrap_or_clone(self.pop_pending()?);
         match request {
             Waiting::ForEarlierRequests(read) | Waiting::ForRound(_, read) => {
                 Some((xid, auth, read))

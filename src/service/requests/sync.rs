@@ -94,7 +94,7 @@ impl Service {
         };
         let is_write = |it: &&Pending| matches!(it.request, Waiting::ForTransaction(..));
         let connection = self.connections.get(&id);
-        let write = connection.and_then(|it| it.pending.iter().find(is_write));
+        let write = connection.and_then(|it| it.pending.iter().map(|it| &**it).find(is_write));
         if write.is_some_and(|write| write.xid == txn.cxid) {
             self.serve_reads_through(env, id, u64::MAX);
         }

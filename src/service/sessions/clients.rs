@@ -9,9 +9,7 @@
 use crate::hooks::condition::Condition::{ConnectionIsIdle, ServerIsBehind};
 
 use crate::requests::classify::{Disposition, Read, Write};
-use crate::requests::connection::{
-    Attachment, Connection, Handshake, Pending, SessionStage, Waiting,
-};
+use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage, Waiting};
 use crate::requests::long_read::{self, LongRead, Query};
 use crate::requests::response::Reader;
 use crate::requests::size;
@@ -464,7 +462,7 @@ impl Service {
         }
         let is_certain = |it: &&Connection| it.gap.is_none() && !env.config.is_migrating;
         if let Some(connection) = self.connections.get(&id).filter(is_certain) {
-            for &Pending { xid, .. } in connection.pending.iter() {
+            for xid in connection.pending.iter().map(|it| it.xid) {
                 let zxid = self.applied;
                 let result = Err(error);
                 env.reply(id, connection.session, Reply { xid, zxid, result });

@@ -32,7 +32,8 @@ impl Service {
     /// whether the caller may serve the request. Otherwise a later slice continues with it.
     pub(crate) fn restore_leading_parts(&mut self, env: &mut Env, id: Id) -> bool {
         while let Some(connection) = self.connections.get_mut(&id)
-            && let Some(Pending { auth, request, .. }) = connection.pending.front_mut()
+            && let Some(Pending { auth, request, .. }) =
+                connection.pending.front_mut().map(std::sync::Arc::make_mut)
             && let Waiting::ForEarlierRequests(Read::Request(Request::SetWatches(rest))) = request
         {
             let count: usize = lists(rest).iter().map(|it| it.len()).sum();
