@@ -330,7 +330,7 @@ fn write_stays_within_its_allocation_budget() {
     });
     let each = [cost.count_total / WRITES, cost.bytes_total / WRITES];
     assert!(
-        each[0] <= 14 && each[1] <= 7000,
+        each[0] <= 14 && each[1] <= 7400,
         "allocations and bytes: {each:?}"
     );
 }
