@@ -397,11 +397,13 @@ impl RepairRequest {
                 is_shared(last) && self.gaps.iter().any(has_first)
             }),
             // A snapshot is committed. If it is beyond the corrupt history, it therefore includes
-            // every transaction of that history that can ever be committed.
+            // every transaction of that history that can ever be committed. If it is from an earlier
+            // epoch, that history includes it, even if the lineages no longer have a common epoch.
             Difference::Snap { snapshot, .. } => {
                 let zxid = snapshot.zxid;
                 let is_needed = self.gaps.first().is_some_and(|gap| gap.after < zxid);
-                is_needed && (is_shared(zxid) || (zxid > own.last && may_follow))
+                let is_inherited = zxid.epoch() < own.last.epoch() && own.may_share(other, zxid);
+                is_needed && (is_shared(zxid) || is_inherited || (zxid > own.last && may_follow))
             }
             // An epoch starts with everything that earlier epochs can commit. Within one epoch, a
             // shorter history proves nothing, because its server may only be lagging.
@@ -454,7 +456,13 @@ impl<P: Payload> RepairResponse<P> {
                 let entries = entries.into();
                 storage.fill_gaps([Run { after, entries }]);
             }
-            Difference::Snap { snapshot, .. } => storage.restore_snapshot(snapshot),
+            Difference::Snap { snapshot, .. } => {
+                let zxid = snapshot.zxid;
+                if zxid < corrupt.end() && corrupt.floor(zxid).is_some_and(|it| it != zxid) {
+                    return None; // The readable records contradict the snapshot.
+                }
+                storage.restore_snapshot(snapshot);
+            }
             Difference::Trunc { to, .. } => storage.discard_after(corrupt.floor(to)?),
         }
         if storage.end() > corrupt.end() {

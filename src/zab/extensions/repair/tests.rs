@@ -96,6 +96,28 @@ fn same_zxids_of_another_epoch_or_ensemble_are_not_copies() {
 }
 
 #[test]
+fn snapshot_of_a_forgotten_epoch_is_a_copy() {
+    let first_of = |epoch| Zxid::new(Epoch(epoch), 1);
+    let mut own = intact(&[1, 2]);
+    own.history.append(first_of(2), 3);
+    own.history.append(first_of(3), 4);
+    own.accepted_epoch = Epoch(3);
+    own.current_epoch = Epoch(3);
+    let newest = record(3, first_of(2), &[1, 2, 3]);
+    own.lineage = own.lineage.with_records(vec![newest]);
+    let zxid = at(2);
+    let source = Storage {
+        history: History::from_snapshot(Snapshot { zxid, state: 9 }),
+        ..intact(&[])
+    };
+    let rest = Gap {
+        after: zxid,
+        through: first_of(3),
+    };
+    assert_eq!(repair(&mut corrupt(own), source), [rest]);
+}
+
+#[test]
 fn only_an_intact_disk_proves_that_a_later_epoch_lacks_the_tail() {
     let source = |disk_state| Storage {
         accepted_epoch: Epoch(2),
