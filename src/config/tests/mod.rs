@@ -300,7 +300,7 @@ fn whitelist_replaces_the_default_commands() {
     let config = load(&format!("{THREE}4lw.commands.whitelist=*\n"), Some("1")).unwrap();
     assert!(config.four_letter_commands.contains("*"));
     let defaults = load(THREE, Some("1")).unwrap().four_letter_commands;
-    assert!(defaults.len() == 9 && !defaults.contains("dump"));
+    assert!(defaults.len() == 10 && !defaults.contains("dump"));
 }
 
 #[test]
