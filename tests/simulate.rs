@@ -129,6 +129,15 @@ fn replaced_disk_does_not_win_an_election() {
 }
 
 #[test]
+fn server_that_is_many_epochs_behind_provides_the_last_copy() {
+    assert_passes(
+        "14005714/2/EditedFile,4700,0,3608,1,63,54657/EditedFile,7707,0,4165,1,382,11976/\
+         StaleFile,8299,0,11464,1,110,49720/Power,8956,1,19414,1,32,16549/\
+         Reconfiguration,14607,0,3782,1,100,40835/Corruption,18063,1,76,1,3,62684",
+    );
+}
+
+#[test]
 fn server_that_has_missed_its_promotion_joins_an_earlier_round() {
     assert_passes(
         "4019650/1/Reconfiguration,4114,1,2179,1,786,24539/\
