@@ -100,7 +100,9 @@ fn only_the_superuser_can_download_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let right = credentials(&dir, "right");
     let wrong = credentials(&dir, "wrong");
-    let (mut server, port) = with_admin_server(&format!("superDigestAuthFile={right}\n"));
+    // The scrubber would repair the files that this test corrupts.
+    let keys = format!("superDigestAuthFile={right}\nscrub.bytesPerSecond=0\n");
+    let (mut server, port) = with_admin_server(&keys);
     // Random data does not compress, so the archive needs several chunks.
     let mut data = vec![0; 300_000];
     let mut random = fs::File::open("/dev/urandom").unwrap();
