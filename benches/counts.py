@@ -1,0 +1,154 @@
+"""Counts the system calls, wake-ups and datagrams of one write, and of an idle ensemble.
+
+The counts are sums over all servers. This needs Linux and root.
+
+One client sets 100 bytes and waits for each response. Other work on the machine delays some writes,
+and the servers' timers then add events. The writes are therefore counted in short windows, and only
+the fastest quarter of the windows is used. The servers also get the highest CPU priority.
+"""
+
+import argparse
+import contextlib
+import os
+import shutil
+import signal
+import socket
+import statistics
+import struct
+import sys
+import time
+from collections import Counter, namedtuple
+from pathlib import Path
+
+from harness import counters, namespaces
+from harness.ensemble import PRODUCTION_SETTINGS, Ensemble
+from harness.network import Writer
+from harness.process import LIMIT, background
+
+WINDOWS = 20
+WRITES_PER_WINDOW = 50
+# The time in which new connections finish their handshakes and probe their paths.
+SETTLE_S = 1.5
+IDLE_S = 2
+
+Counts = namedtuple("Counts", "system_calls wake_ups datagrams")
+
+
+@contextlib.contextmanager
+def ensemble(program, voters):
+    """Yield running servers, and a function that returns their counts."""
+    with contextlib.redirect_stdout(None):
+        servers = Ensemble(program, voters, PRODUCTION_SETTINGS)
+    with servers.running():
+        time.sleep(SETTLE_S)
+        pids = [process.pid for process in servers.processes.values()]
+        with counters.system_calls(pids) as calls:
+
+            def read():
+                datagrams = counters.sent("Udp", "OutDatagrams")
+                return Counts(calls(), counters.wake_ups(pids), datagrams)
+
+            yield servers, read
+    shutil.rmtree(servers.dir)
+
+
+@contextlib.contextmanager
+def writer(servers, sid):
+    """Yield a function that makes the writes of one window."""
+    with socket.create_connection(("127.0.0.1", servers.client_ports[sid]), LIMIT) as connection:
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        Writer.ask(connection, struct.pack(">iqiqi16s", 0, 0, 40_000, 0, 16, b""))
+        set_data = struct.pack(">iii1si100si", 1, 5, 1, b"/", 100, b"", -1)
+
+        def write():
+            for _ in range(WRITES_PER_WINDOW):
+                assert Writer.ask(connection, set_data)[12:16] == bytes(4), "a write has failed"
+
+        yield write
+
+
+def window(read, action):
+    """Return the duration of an action in seconds, and the events during it."""
+    start = time.monotonic()
+    before = read()
+    action()
+    events = [new - old for new, old in zip(read(), before)]
+    return time.monotonic() - start, events
+
+
+def per_write(read, write):
+    fastest = sorted(window(read, write) for _ in range(WINDOWS))[: WINDOWS // 4]
+    columns = zip(*(events for _, events in fastest))
+    return Counts(*(statistics.median(column) / WRITES_PER_WINDOW for column in columns))
+
+
+def per_idle_second(read):
+    seconds, events = window(read, lambda: time.sleep(IDLE_S))
+    return Counts(*(count / seconds for count in events))
+
+
+def print_calls(servers, action, units):
+    """Print the system calls of each thread during an action, divided by `units`."""
+    for sid, process in servers.processes.items():
+        summary = Path(servers.dir, "calls")
+        trace = ["perf", "trace", "--summary", "-o", summary, "-p", str(process.pid)]
+        with background(*trace, log=os.devnull) as perf:
+            time.sleep(0.5)
+            action()
+            perf.send_signal(signal.SIGINT)
+            perf.wait()
+        threads = {}
+        for line in summary.read_text().splitlines():
+            if " events, " in line:
+                calls = threads.setdefault(line.split(" (")[0].strip(), Counter())
+            elif line.endswith("%"):
+                calls[line.split()[0]] += int(line.split()[1]) / units
+        for name, calls in threads.items():
+            listed = [f"{count:.1f} {call}" for call, count in calls.most_common() if count > 0.05]
+            if listed:
+                print(f"    {servers.mode(sid)} {sid}, {name}: {', '.join(listed)}")
+
+
+def measure(options):
+    """Yield the name and the counts of each case."""
+    for voters in options.voters:
+        with ensemble(options.program, voters) as (servers, read):
+            yield f"one idle second of {voters} voters", per_idle_second(read)
+            if voters != 3:
+                continue
+            if options.calls:
+                print_calls(servers, lambda: time.sleep(IDLE_S - 0.5), IDLE_S)
+            leader = servers.wait_serving()
+            for role, sid in (("the leader", leader), ("a follower", leader % voters + 1)):
+                with writer(servers, sid) as write:
+                    yield f"one write at {role}", per_write(read, write)
+                    if options.calls:
+                        writes = WINDOWS * WRITES_PER_WINDOW
+                        print_calls(servers, lambda: [write() for _ in range(WINDOWS)], writes)
+
+
+def report(options):
+    # Linux shares the CPU between sessions before it considers the priority of a process.
+    os.setsid()
+    with contextlib.suppress(OSError):
+        os.nice(-20)
+        Path("/proc/self/autogroup").write_text("-20")
+    print("| | system calls | wake-ups | datagrams |\n| --- | --- | --- | --- |")
+    for name, counts in measure(options):
+        print(f"| {name} |", *(f"{count:.1f} |" for count in counts), flush=True)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("program", help="the path of a keepright program")
+    parser.add_argument("--voters", type=int, nargs="+", default=[3], help="the idle ensembles")
+    parser.add_argument("--calls", action="store_true", help="list each thread's calls with perf")
+    options = parser.parse_args()
+    try:
+        namespaces.isolated(lambda: report(options))
+    except AssertionError as error:
+        sys.exit(str(error))
+
+
+if __name__ == "__main__":
+    main()
