@@ -41,20 +41,15 @@ def ensemble(program, voters):
         servers = Ensemble(program, voters, PRODUCTION_SETTINGS)
     with servers.running():
         time.sleep(SETTLE_S)
-        pids = [process.pid for process in servers.processes.values()]
+        pids = servers.pids
         with counters.system_calls(pids) as calls:
-
-            def read():
-                datagrams = counters.sent("Udp", "OutDatagrams")
-                return Counts(calls(), counters.wake_ups(pids), datagrams)
-
-            yield servers, read
+            yield servers, lambda: Counts(calls(), counters.wake_ups(pids), counters.datagrams())
     shutil.rmtree(servers.dir)
 
 
 @contextlib.contextmanager
 def writer(servers, sid):
-    """Yield a function that makes the writes of one window."""
+    """Open a session, and yield a function that makes the writes of one window."""
     with socket.create_connection(("127.0.0.1", servers.client_ports[sid]), LIMIT) as connection:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         Writer.ask(connection, struct.pack(">iqiqi16s", 0, 0, 40_000, 0, 16, b""))
@@ -119,9 +114,15 @@ def measure(options):
             if options.calls:
                 print_calls(servers, lambda: time.sleep(IDLE_S - 0.5), IDLE_S)
             leader = servers.wait_serving()
-            for role, sid in (("the leader", leader), ("a follower", leader % voters + 1)):
-                with writer(servers, sid) as write:
-                    yield f"one write at {role}", per_write(read, write)
+            followers = [sid for sid in servers.ids if sid != leader]
+            for name, sids in {
+                "one write at the leader": [leader],
+                "one write at a follower": followers[:1],
+                "one write with sessions on all servers": [leader, *followers],
+            }.items():
+                with contextlib.ExitStack() as stack:
+                    write, *_ = [stack.enter_context(writer(servers, sid)) for sid in sids]
+                    yield name, per_write(read, write)
                     if options.calls:
                         writes = WINDOWS * WRITES_PER_WINDOW
                         print_calls(servers, lambda: [write() for _ in range(WINDOWS)], writes)

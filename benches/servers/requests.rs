@@ -51,9 +51,6 @@ pub struct Options {
     /// Repeat each load in an open loop, at half of the rate that the slowest ensemble has reached
     #[arg(long)]
     open_loop: bool,
-    /// After the warm-up, measure the CPU time of the idle ensembles in rounds of this many seconds
-    #[arg(long, value_name = "SECONDS")]
-    idle: Option<u64>,
     /// How often each ensemble is measured under each load
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
@@ -132,9 +129,6 @@ pub fn compare(options: &Options) -> Result<(), Box<dyn Error>> {
         let share = options.warm_up / WARM_UP_LOADS.len() as f64;
         Rounds::of(&ensembles, 1, |ensemble| measure(ensemble, &load, share))?;
     }
-    if let Some(seconds) = options.idle {
-        compare_idle(&ensembles, rounds, Duration::from_secs(seconds))?;
-    }
     println!("{shape}; medians (minimum to maximum) of {rounds} rounds of {seconds} s\n");
     println!(
         "| load | servers | requests/s | speedup of this build | median ms | p99 ms | CPU µs per request | fsyncs per 1,000 | system calls per 1,000 | MB |"
@@ -190,23 +184,6 @@ fn compare_latency(all: &[Ensemble], load: &Load, options: &Options) -> Result<(
             samples.ratio(index, |sample| sample.p99),
         );
     }
-    Ok(())
-}
-
-/// Prints the CPU time that each ensemble uses without clients.
-fn compare_idle(all: &[Ensemble], rounds: u16, time: Duration) -> Result<(), Box<dyn Error>> {
-    let samples = Rounds::of(all, rounds, |ensemble| {
-        let before = ensemble.cpu_time()?;
-        sleep(time);
-        Ok((ensemble.cpu_time()? - before).div_duration_f64(time) * 100.0)
-    })?;
-    println!("| idle servers | % of one core | this build, relative |\n| --- | --- | --- |");
-    for (index, ensemble) in all.iter().enumerate() {
-        let own = samples.summary(index, |it| *it);
-        let ratio = samples.ratio(index, |it| *it);
-        println!("| {} | {own:.1} | {ratio:.1} |", ensemble.name());
-    }
-    println!();
     Ok(())
 }
 

@@ -14,8 +14,6 @@ import re
 import resource
 import shutil
 import socket
-import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -25,6 +23,8 @@ from types import SimpleNamespace
 
 import swarm
 import workloads
+from harness import counters
+from harness.benchmarks import build_library, cell
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, free_ports
 from harness.process import eventually
 
@@ -66,8 +66,7 @@ class Run(Ensemble):
         return swarm.connect(self.client_ports[1], count)
 
     def cpu_seconds(self):
-        """Return the CPU time of the running servers. Linux derives a clock id from each pid."""
-        return sum(time.clock_gettime(~it.pid << 3 | 2) for it in self.processes.values())
+        return counters.cpu_seconds(self.pids)
 
     def memory(self, field):
         """Return a field of /proc/PID/status in bytes, as a sum over the running servers."""
@@ -134,13 +133,6 @@ class Run(Ensemble):
         return True
 
 
-def cell(values):
-    if not values:
-        return "-"
-    shown = lambda value: f"{value:,.0f}" if value >= 100 else f"{value:.3g}"
-    return f"{shown(statistics.median(values))} ({shown(min(values))} to {shown(max(values))})"
-
-
 def print_table(title, rounds):
     """`rounds` has the measurements of both programs for each round."""
     print(f"\n| {title} | baseline | program | ratio |\n| --- | --- | --- | --- |")
@@ -170,8 +162,7 @@ def main():
     results, steps = ([({}, {}) for _ in range(options.rounds)] for _ in range(2))
     failures = 0
     with tempfile.TemporaryDirectory() as scratch:
-        library, source = Path(scratch, "steps.so"), Path(__file__).with_name("steps.c")
-        subprocess.run(["cc", "-O2", "-shared", "-fPIC", "-o", library, source], check=True)
+        library = build_library(Path(__file__).with_name("steps.c"), scratch)
         for index in range(options.rounds):
             for workload in map(by_name.get, options.only):
                 print(f"round {index + 1}: {workload.__name__}", file=sys.stderr)

@@ -2,7 +2,7 @@
 
 use crate::{Forwarded, tools};
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Subcommand, ValueEnum};
+use clap::Subcommand;
 use std::path::{self, PathBuf};
 use xshell::{Shell, cmd};
 
@@ -18,11 +18,10 @@ const SERVERS: [&str; 7] = [
 
 #[derive(Subcommand)]
 pub enum Benchmark {
-    /// Compare this build with ZooKeeper, and redraw the book's chart. Needs root and 30 minutes.
-    Compare {
-        /// The tables to print. The default is all of them.
-        parts: Vec<Part>,
-    },
+    /// Print the book's comparison with ZooKeeper. Needs root and up to 9 minutes.
+    Compare(Forwarded),
+    /// Count the system calls, wake-ups and datagrams of one write. Needs root.
+    Counts(Forwarded),
     /// Compare with ZooKeeper at larger sizes, with packet loss and with small socket buffers.
     ///
     /// Needs root. The last run temporarily lowers net.core.rmem_max on this machine.
@@ -73,18 +72,10 @@ pub struct Requests {
     options: Vec<String>,
 }
 
-#[derive(Clone, ValueEnum)]
-pub enum Part {
-    Plain,
-    Tls,
-    Table,
-    Scale,
-}
-
 pub fn run(sh: &Shell, benchmark: Benchmark) -> Result<()> {
     match benchmark {
-        Benchmark::Compare { parts } if parts.is_empty() => compare(sh, Part::value_variants()),
-        Benchmark::Compare { parts } => compare(sh, &parts),
+        Benchmark::Compare(rest) => script(sh, "compare/compare", rest),
+        Benchmark::Counts(rest) => script(sh, "counts", rest),
         Benchmark::Growth(requests) => growth(sh, &requests.options),
         Benchmark::Lossy { lost, requests } => lossy(sh, lost, "", &requests.options),
         Benchmark::Peers { other, requests } => peers(sh, other, requests.options),
@@ -101,30 +92,12 @@ pub fn run(sh: &Shell, benchmark: Benchmark) -> Result<()> {
 }
 
 /// Runs a benchmark in Python, which can import the harness of the system tests.
-fn script(sh: &Shell, name: &str, rest: Forwarded) -> Result<()> {
+pub fn script(sh: &Shell, name: &str, rest: Forwarded) -> Result<()> {
     let bin = tools::install(sh, "python", "system")?;
     let _path = sh.push_env("PYTHONPATH", path::absolute("tests/system")?);
     Ok(cmd!(sh, "{bin}/python benches/{name}.py")
         .args(rest.arguments)
         .run()?)
-}
-
-fn compare(sh: &Shell, parts: &[Part]) -> Result<()> {
-    tools::install(sh, "debian", "perf")?;
-    let requests = "requests --zookeeper --rounds 5 --seconds 5";
-    for part in parts {
-        let arguments = match part {
-            Part::Plain => format!(
-                "{requests} --bare --chart docs/src/operators/requests.svg \
-                 --loads set:1x1,set:16x1,set:16x100,mix:16x100,get:16x100,create:16x100"
-            ),
-            Part::Tls => format!("{requests} --tls --loads set:16x100,mix:16x100"),
-            Part::Table => format!("{requests} --bare --idle 5 --open-loop --loads table:16x100"),
-            Part::Scale => "scale --znodes 20000000 --name 24 --parent 90 --bytes 47".to_owned(),
-        };
-        servers(sh, &[], &arguments, &[])?;
-    }
-    Ok(())
 }
 
 fn growth(sh: &Shell, options: &[String]) -> Result<()> {

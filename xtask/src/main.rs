@@ -3,6 +3,7 @@
 mod bench;
 mod ci;
 mod overnight;
+mod pgo;
 mod release;
 mod steps;
 mod tidy;
@@ -38,6 +39,8 @@ enum Task {
     Bench(bench::Benchmark),
     /// Build the book in target/book, and check its links.
     Book,
+    /// Build target/pgo/keepright with profile-guided optimization. Compiles the server twice.
+    Pgo,
     /// Build all packages for this machine's architecture. Nothing is published.
     Release {
         /// An empty or new directory for the packages.
@@ -107,6 +110,7 @@ fn run(task: Task) -> Result<()> {
         Task::Overnight(options) => overnight::run(sh, options),
         Task::Bench(benchmark) => bench::run(sh, benchmark),
         Task::Book => tools::book(sh),
+        Task::Pgo => pgo::build(sh),
         Task::Release { directory, binary } => release::all(sh, &directory, binary.as_deref()),
         Task::Wheel {
             directory,

@@ -5,6 +5,7 @@ import ctypes
 import os
 import platform
 import struct
+import time
 from pathlib import Path
 
 from harness.process import attempt
@@ -20,6 +21,11 @@ def threads(pids):
     return [thread for pid in pids for thread in Path(f"/proc/{pid}/task").iterdir()]
 
 
+def cpu_seconds(pids):
+    """Return the CPU time of processes. Linux derives a clock id from each pid."""
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
+
+
 def wake_ups(pids):
     """Return how often the current threads have gone to sleep. Preemption does not count."""
     total = 0
@@ -30,11 +36,11 @@ def wake_ups(pids):
     return total
 
 
-def sent(protocol, field):
-    """Return a counter of this network namespace from /proc/net/snmp."""
+def datagrams():
+    """Return the UDP datagrams sent in this network namespace. A segmented send counts once."""
     lines = Path("/proc/net/snmp").read_text().splitlines()
-    names, values = (line.split() for line in lines if line.startswith(f"{protocol}:"))
-    return int(values[names.index(field)])
+    names, values = (line.split() for line in lines if line.startswith("Udp:"))
+    return int(values[names.index("OutDatagrams")])
 
 
 @contextlib.contextmanager

@@ -66,6 +66,10 @@ class Ensemble:
     def hosts(self):
         return ",".join(self.host(sid) for sid in self.ids)
 
+    @property
+    def pids(self):
+        return [process.pid for process in self.processes.values()]
+
     def home(self, sid):
         return os.path.join(self.dir, f"server-{sid}")
 

@@ -44,6 +44,7 @@ CONDA = {
     "cargo-deny": "cargo-deny=0.19.0",
     "compose": "docker-compose",
     "helm": "kubernetes-helm",
+    "llvm-tools": "llvm-tools=22.1.2",
     "solr": "apache-solr=10.0.0 openjdk=21",
 }
 NPM = {

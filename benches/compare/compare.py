@@ -1,0 +1,295 @@
+"""Compares a built keepright program with ZooKeeper 3.9.5, and optionally with another build.
+
+The standard output is the Markdown for docs/src/operators/performance.md. All ensembles run side by
+side, and each round measures them in another order. A ratio compares results of the same round.
+The benchmark needs Linux, root, a C compiler and dynamically linked programs.
+"""
+
+import argparse
+import contextlib
+import ipaddress
+import itertools
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from functools import partial
+from pathlib import Path
+
+from delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
+from harness import counters, namespaces, packages
+from harness.benchmarks import cell, run_load
+from harness.clients import connected
+from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
+from harness.process import Program, locate, output, run
+
+ZOOKEEPER = "ZooKeeper"
+PARTS = ["idle", "writes", "applications", "delayed", "pipelined"]
+PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
+
+
+class System(Ensemble):
+    """An ensemble whose servers use an address of their own, so that nftables can count packets."""
+
+    def __init__(self, name, program, voters, delays):
+        with contextlib.redirect_stdout(None):
+            super().__init__(program, voters, PRODUCTION_SETTINGS)
+        self.name = name
+        self.delays = delays
+        self.address = next(PEER_ADDRESSES)
+        self.table = f"table ip peers{int(self.address)}"
+        rules = [f"ip {field} {self.address} counter accept;" for field in ("daddr", "saddr")]
+        run("nft", self.table, "{ chain input { type filter hook input priority 0;", *rules, "};}")
+        self.start_all()
+
+    def location(self, sid):
+        return super().location(sid).replace("127.0.0.1", str(self.address))
+
+    def command(self, config):
+        if self.name == ZOOKEEPER:
+            return [*self.delays.wrapper, *zookeeper_command("3.9", "-Xmx1g"), config]
+        return [*self.delays.wrapper, *super().command(config)]
+
+    def hosts_by_role(self, turn):
+        """Return connect strings. The followers can differ, so they change places in each turn."""
+        leader = self.wait_serving()
+        followers = [self.host(sid) for sid in self.ids if sid != leader]
+        return {
+            "the leader": self.host(leader),
+            "a follower": followers[turn % 2],
+            "the other follower": followers[1 - turn % 2],
+            "all servers": self.hosts,
+        }
+
+    def usage(self, since=(0, 0, 0, 0)):
+        """Return the elapsed seconds, the CPU seconds, the wake-ups and the packets."""
+        packets = sum(map(int, re.findall(r"packets (\d+)", output("nft", "list", self.table))))
+        now = time.monotonic(), counters.cpu_seconds(self.pids), counters.wake_ups(self.pids)
+        return [new - old for new, old in zip((*now, packets), since)]
+
+
+class Comparison:
+    """Each part prints one table. A case measures one system once, and returns values by row."""
+
+    def __init__(self, options):
+        self.options = options
+        self.failures = 0
+        self.delays = Delays(tempfile.gettempdir())
+        self.programs = {"keepright": options.program}
+        if options.zookeeper:
+            self.programs[ZOOKEEPER] = "java"
+        if options.baseline:
+            self.programs[options.baseline_name] = options.baseline
+        self.systems = self.start(self.programs, 3)
+        # With only its first compiler, the client reaches its final speed within seconds.
+        java = ["java", "-XX:+UseSerialGC", "-Xmn256m", "-XX:TieredStopAtLevel=1"]
+        source = Path(__file__).with_name("Applications.java")
+        self.curator = Program([*java, "-cp", packages.zookeeper("3.9"), source])
+
+    def start(self, names, voters):
+        systems = [System(name, self.programs[name], voters, self.delays) for name in names]
+        for system in systems:
+            system.wait_serving()
+        return systems
+
+    def warm_up(self):
+        """Make Java compile the hot code of the clients and of ZooKeeper."""
+        system = next((it for it in self.systems if it.name == ZOOKEEPER), self.systems[0])
+        for case in self.application_cases():
+            case(system, system.hosts_by_role(0), 1)
+        loads = ("set:16x100", "mix:16x100", "set:16x1", "mix:16x1")
+        cases = itertools.cycle([*(partial(self.load, it) for it in loads), self.locks])
+        deadline = time.monotonic() + self.options.warm_up
+        while system.name == ZOOKEEPER and time.monotonic() < deadline:
+            next(cases)(system, system.hosts_by_role(0), 2)
+
+    def idle(self):
+        self.print_header("An idle ensemble")
+        self.measure_idle(self.systems)
+        for voters in (5, 7):
+            systems = self.start([name for name in self.programs if name != ZOOKEEPER], voters)
+            self.measure_idle(systems)
+            for system in systems:
+                system.kill(*system.processes)
+
+    def writes(self):
+        self.print_header("Clients that wait for each write")
+        self.measure(self.write_cases(self.write_costs), self.options.seconds)
+        self.measure([self.write_beside_sessions], self.options.short_seconds)
+
+    def applications(self):
+        self.print_header("Locks and watches")
+        self.measure(self.application_cases(), self.options.short_seconds)
+
+    def delayed(self):
+        self.print_header(f"With {LINK_MS} ms between servers and {FLUSH_MS} ms per flush")
+        with self.delays.enabled():
+            cases = self.write_cases(self.delayed_write) + self.application_cases()
+            self.measure(cases, self.options.short_seconds)
+
+    def pipelined(self):
+        """This part is last, because its large logs and trees cause work in the background."""
+        self.print_header("Pipelined requests")
+        loads = ("get:16x100", "set:16x100", "create:16x100")
+        self.measure([partial(self.load, load) for load in loads], self.options.seconds)
+
+    def write_cases(self, one_client):
+        cases = [partial(one_client, role) for role in ("the leader", "a follower")]
+        return [*cases, partial(self.load, "set:16x1")]
+
+    def application_cases(self):
+        pairs = [("the leader", "a follower"), ("a follower", "the other follower")]
+        return [self.locks, *(partial(self.watch, *pair) for pair in pairs)]
+
+    def load(self, load, _system, hosts, seconds):
+        report = run_load(self.options.program, hosts["all servers"], load, seconds)
+        return {f"**`{load}`**, requests/s": report["per_second"], "p99, ms": report["p99_ms"]}
+
+    def write_costs(self, role, system, hosts, seconds, note=""):
+        before = system.usage()
+        report = run_load(self.options.program, hosts[role], "set:1x1", seconds)
+        _, cpu, wake_ups, packets = (used / report["count"] for used in system.usage(before))
+        return {
+            f"**`set:1x1` at {role}{note}**, requests/s": report["per_second"],
+            "p99, ms": report["p99_ms"],
+            "CPU time per write, µs": cpu * 1e6,
+            "wake-ups per write": wake_ups,
+            "packets per write": packets,
+        }
+
+    def write_beside_sessions(self, system, hosts, seconds):
+        """A follower with clients needs commits sooner than one without."""
+        with connected(hosts["a follower"]), connected(hosts["the other follower"]):
+            note = ", with an idle session at each follower"
+            return self.write_costs("the leader", system, hosts, seconds, note)
+
+    def delayed_write(self, role, system, hosts, seconds):
+        report = run_load(self.options.program, hosts[role], "set:1x1", seconds)
+        # A write needs at least a round trip to another server, and a flush there.
+        assert report["p50_ms"] >= 2 * LINK_MS + FLUSH_MS, f"{system.name} bypasses a delay"
+        return {f"**`set:1x1` at {role}**, requests/s": report["per_second"]}
+
+    def locks(self, _system, hosts, seconds):
+        (rate,) = self.ask_curator("locks", seconds, *hosts["all servers"].split(","))
+        return {"**Lock handovers** per second": rate}
+
+    def watch(self, writer, watcher, _system, hosts, seconds):
+        median, p99 = self.ask_curator("watch", seconds, hosts[writer], hosts[watcher])
+        return {f"**Write at {writer} to event at {watcher}**, ms": median, "p99, ms": p99}
+
+    def ask_curator(self, *words):
+        result = self.curator.ask(" ".join(map(str, words)), r"^= (.*)\n")[1]
+        assert not result.startswith("failed"), f"Curator has {result}"
+        return map(float, result.split())
+
+    def measure(self, cases, seconds):
+        """Print the rows of each case. A case that fails has none, and the others continue."""
+        for case in cases:
+            rounds = [{} for _ in range(self.options.rounds)]
+            try:
+                # A new load makes Java compile code again, so ZooKeeper gets an uncounted round.
+                for system in self.systems:
+                    if system.name == ZOOKEEPER:
+                        case(system, system.hosts_by_role(0), seconds)
+                for turn, results in enumerate(rounds):
+                    first = turn % len(self.systems)
+                    for system in self.systems[first:] + self.systems[:first]:
+                        self.settle()
+                        results[system.name] = case(system, system.hosts_by_role(turn), seconds)
+            except (AssertionError, subprocess.CalledProcessError) as error:
+                print(f"FAILED: {system.name}: {error}", file=sys.stderr)
+                self.failures += 1
+            else:
+                self.print_rows(rounds)
+
+    def measure_idle(self, systems):
+        """Idle ensembles do not compete for the machine, so a round measures all of them at once."""
+        time.sleep(self.options.seconds)
+        rounds = [{} for _ in range(self.options.rounds)]
+        for results in rounds:
+            before = [system.usage() for system in systems]
+            time.sleep(self.options.seconds)
+            for system, since in zip(systems, before):
+                seconds, cpu, _, packets = system.usage(since)
+                results[system.name] = {
+                    f"**{len(system.ids)} voters**, % of one core": 100 * cpu / seconds,
+                    "packets per second": packets / seconds,
+                }
+        self.print_rows(rounds)
+
+    def settle(self):
+        """Wait for up to half a second while an earlier load still causes work."""
+        pids = [pid for system in self.systems for pid in system.pids]
+        for _ in range(10):
+            before = counters.cpu_seconds(pids)
+            time.sleep(0.05)
+            if counters.cpu_seconds(pids) - before < 0.015:
+                return
+
+    def print_header(self, title):
+        own, *others = self.programs
+        names = [own, *(text for name in others for text in (name, f"ratio to {name}"))]
+        print(f"\n### {title}\n\n| | {' | '.join(names)} |\n|{' --- |' * (len(names) + 1)}")
+
+    def print_rows(self, rounds):
+        for row in rounds[0]["keepright"]:
+            own, *others = (
+                [it[name][row] for it in rounds if name in it] for name in self.programs
+            )
+            cells = [cell(own)]
+            for values in others:
+                cells += [cell(values), cell([a / b for a, b in zip(own, values) if b])]
+            print(f"| {row} | {' | '.join(cells)} |", flush=True)
+
+
+def compare(options):
+    comparison = Comparison(options)
+    comparison.warm_up()
+    for part in PARTS:
+        if part in options.only:
+            getattr(comparison, part)()
+    assert not comparison.failures, f"{comparison.failures} cases have failed"
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(prog="cargo xtask bench compare", description=__doc__)
+    add = parser.add_argument
+    add("program", nargs="?", help="the keepright program (default: make a release build)")
+    add("--baseline", metavar="PROGRAM", help="also measure this keepright program")
+    add("--baseline-name", metavar="NAME", default="baseline", help="its name in the tables")
+    add("--no-zookeeper", dest="zookeeper", action="store_false", help="omit ZooKeeper")
+    add("--only", nargs="+", choices=PARTS, default=PARTS, help="print only these tables")
+    add("--rounds", type=int, default=5, help="the number of rounds (default: 5)")
+    add("--seconds", type=int, default=2, help="the duration of a measurement (default: 2)")
+    add("--warm-up", type=int, default=60, help="ZooKeeper's warm-up in seconds (default: 60)")
+    options = parser.parse_args()
+    if min(options.rounds, options.seconds) < 1:
+        parser.error("--rounds and --seconds must be at least 1")
+    if os.geteuid():
+        parser.error("the benchmark needs root")
+    options.short_seconds = max(1, options.seconds // 2)
+    options.program = os.path.abspath(options.program or locate("keepright"))
+    for program in (options.program, options.baseline):
+        if program and not os.access(program, os.X_OK):
+            parser.error(f"{program} is not a program; build it first")
+    return options
+
+
+def main():
+    options = parse_options()
+    # The namespace cannot download anything.
+    packages.debian("network")
+    packages.zookeeper("3.9")
+    tempfile.tempdir = tempfile.mkdtemp(prefix="compare-")
+    try:
+        namespaces.isolated(lambda: compare(options))
+    except AssertionError as error:
+        sys.exit(f"{error}\nThe servers' logs are in {tempfile.tempdir}.")
+    shutil.rmtree(tempfile.tempdir)
+
+
+if __name__ == "__main__":
+    main()
