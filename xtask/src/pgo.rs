@@ -31,6 +31,8 @@ fn compile(sh: &Shell, host: &str, option: &str, path: &Path) -> Result<PathBuf>
     // Unlike RUSTFLAGS, this variable permits spaces in the path.
     let flag = format!("-C{option}={}", path.display());
     let _flags = sh.push_env("CARGO_ENCODED_RUSTFLAGS", flag);
+    // The path of one write crosses many crates.
+    let _lto = sh.push_env("CARGO_PROFILE_RELEASE_LTO", "fat");
     // With an explicit target, the flags do not apply to build scripts.
     cmd!(
         sh,
