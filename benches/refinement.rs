@@ -16,8 +16,6 @@ use keepright_zab_models::bounded::bounds::Bounds;
 use keepright_zab_models::bounded::catalogue;
 use keepright_zab_models::bounded::model::Environment;
 use keepright_zab_models::unbounded::{self, Unbounded};
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
 use search::engine::{End, Limits};
 use verification::Mutant::Unmodified;
 use verification::refinement;
@@ -118,6 +116,6 @@ fn median(values: &mut [f64]) -> f64 {
 }
 
 fn cpu_seconds() -> f64 {
-    let usage = getrusage(UsageWho::RUSAGE_SELF).expect("the system reports the CPU time");
-    (usage.user_time() + usage.system_time()).num_microseconds() as f64 / 1e6
+    let time = platform::usage::cpu_time().expect("the system reports the CPU time");
+    time.as_secs_f64()
 }

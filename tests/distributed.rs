@@ -1,7 +1,5 @@
 //! Tests distributed search: it gives the same counts as one process, and resumes after a crash.
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use serde_json::Value;
 use std::net::TcpListener;
 use std::path::Path;
@@ -113,13 +111,13 @@ fn wait_for_checkpoints(checkpoints: &Path) {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs signals")]
 fn interrupting_one_worker_ends_a_series_of_searches_in_both() {
     let directory = tempfile::tempdir().expect("a directory");
     let options = "ensemble --checkpoint-interval 0 --checkpoint";
     let [first, second] = start_both(options, directory.path());
     wait_for_checkpoints(directory.path());
-    let pid = i32::try_from(first.id()).expect("a pid");
-    kill(Pid::from_raw(pid), Signal::SIGINT).expect("it runs");
+    support::send_signal(first.id(), "SIGINT").expect("it runs");
     let [first, second] = [first, second].map(|worker| worker.wait_with_output().expect("it ends"));
     assert_eq!(first.status.code(), Some(1));
     let last = found(&second).pop().expect("a search");
@@ -134,8 +132,7 @@ fn killed_worker_is_reported_and_the_search_can_be_resumed() {
     let options = format!("{search} --checkpoint-interval 0 --checkpoint");
     let [first, mut second] = start_both(&options, &checkpoints);
     wait_for_checkpoints(&checkpoints);
-    let pid = i32::try_from(second.id()).expect("a pid");
-    kill(Pid::from_raw(pid), Signal::SIGKILL).expect("it runs");
+    second.kill().expect("it runs");
     second.wait().expect("it has ended");
     let first = first.wait_with_output().expect("it ends by itself");
     assert_eq!(first.status.code(), Some(1));

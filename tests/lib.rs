@@ -29,6 +29,22 @@ pub fn free_port() -> u16 {
         .expect("a free port")
 }
 
+/// Sends the signal with a name such as `SIGTERM` to a process.
+///
+/// # Errors
+/// Fails if the process or the signal does not exist. Windows has no signals.
+pub fn send_signal(pid: u32, name: &str) -> std::io::Result<()> {
+    #[cfg(unix)]
+    {
+        let pid = nix::unistd::Pid::from_raw(pid.cast_signed());
+        Ok(nix::sys::signal::kill(pid, Some(name.parse()?))?)
+    }
+    #[cfg(not(unix))]
+    Err(std::io::Error::other(format!(
+        "this system cannot send {name} to {pid}"
+    )))
+}
+
 /// Returns the root folder of the repository.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -48,7 +64,9 @@ pub fn program(name: &str) -> PathBuf {
         .ancestors()
         .nth(2)
         .expect("it is in target/PROFILE/deps");
-    let program = profile.join(name);
+    let program = profile
+        .join(name)
+        .with_extension(std::env::consts::EXE_EXTENSION);
     if is_newer(&program, root()) {
         return program;
     }

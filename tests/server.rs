@@ -3,6 +3,7 @@
 //! This file has the harness and the tests of a single server. `tests/system/` has the tests that
 //! need an existing client library.
 
+#![cfg(unix)] // The harness controls the servers with signals and a shell.
 #![allow(clippy::disallowed_macros)] // The test harness captures printed output.
 
 #[path = "server/addresses.rs"]

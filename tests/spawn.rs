@@ -1,7 +1,5 @@
 //! Tests `check spawn`, and how `check` handles write errors and signals.
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use std::fs::File;
 use std::io::{self, Read};
 use std::process::{Command, Stdio};
@@ -67,8 +65,10 @@ fn write_error_exits_with_3_and_closed_pipe_with_141() {
         (ended.status.code(), stderr.contains("panicked"))
     };
     for arguments in ["--help", "list", "list --json", "run election --timeouts 0"] {
-        let full = File::options().write(true).open("/dev/full").unwrap();
-        assert_eq!(run(arguments, full.into()), (Some(3), false), "{arguments}");
+        if cfg!(target_os = "linux") {
+            let full = File::options().write(true).open("/dev/full").unwrap();
+            assert_eq!(run(arguments, full.into()), (Some(3), false), "{arguments}");
+        }
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
         let closed = run(arguments, writer.into());
@@ -77,6 +77,7 @@ fn write_error_exits_with_3_and_closed_pipe_with_141() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs signals")]
 fn sigterm_stops_a_search_with_a_partial_report() {
     let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
     program.args(["run", "zab", "--writes", "3", "--timeouts", "3"]);
@@ -84,8 +85,7 @@ fn sigterm_stops_a_search_with_a_partial_report() {
     let mut search = program.spawn().unwrap();
     // Wait until the search has started. It would run for minutes.
     std::thread::sleep(Duration::from_secs(2));
-    let pid = i32::try_from(search.id()).unwrap();
-    kill(Pid::from_raw(pid), Signal::SIGTERM).unwrap();
+    support::send_signal(search.id(), "SIGTERM").unwrap();
     let mut report = String::new();
     let mut output = search.stdout.take().unwrap();
     output.read_to_string(&mut report).unwrap();

@@ -32,7 +32,7 @@ fn files(directory: &str, extension: &str) -> Vec<String> {
                 directories.extend((!path.ends_with("target")).then_some(path));
             } else if path.extension().is_some_and(|actual| actual == extension) {
                 let path = path.strip_prefix(root()).unwrap();
-                found.push(path.to_str().unwrap().to_owned());
+                found.push(path.to_str().unwrap().replace('\\', "/"));
             }
         }
     }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the production code, and fails if an import cycle is too long.
+"""Counts the production code. Fails on a long import cycle, or on a misplaced platform call.
 
 An import is a private `use` at the top level of a file. It leads to the file that defines the name,
 also through re-exports. Paths inside functions and calls of methods do not count.
@@ -11,6 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 MAX_CYCLE_FILES = 3
+PLATFORM_CALL = r'\b(?:std::os|nix|rustix|libc|unix|windows(?:_sys)?)::\w*|\btarget_os\b|"/(?:proc|sys)/'
 KEYWORDS = set(
     "Self const else enum fn for if impl in let loop match mod mut pub return self struct use "
     "while".split()
@@ -103,6 +104,12 @@ def main():
         "import cycle: " + ", ".join(sorted("/".join(key) for key in cycle))
         for cycle in cycles(modules)
         if len(cycle) > MAX_CYCLE_FILES
+    ]
+    problems += [
+        f"{'/'.join(key)} uses {call}; move that code to src/platform"
+        for key, text in modules.items()
+        if not key[0].startswith("src/platform")
+        for call in re.findall(PLATFORM_CALL, text)
     ]
     sys.exit("\n".join(problems) or 0)
 

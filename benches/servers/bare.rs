@@ -12,14 +12,13 @@ use jute::opcode::{EXISTS, GET_CHILDREN, GET_DATA, PING};
 use jute::{ConnectResponse, encode_connect_response};
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
-use nix::sys::socket::{setsockopt, sockopt};
 use peer::transport::HEARTBEAT_INTERVAL;
+use platform::fs::FileExt;
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
-use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Instant;
 use znode::SessionId;
@@ -145,8 +144,12 @@ impl Client {
 impl Server {
     fn new(me: usize, peers: Vec<SocketAddr>, config: &Path) -> io::Result<Self> {
         let socket = UdpSocket::bind(peers[me])?;
-        setsockopt(&socket, sockopt::RcvBufForce, &LOG_BYTES)
-            .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &LOG_BYTES))?;
+        #[cfg(target_os = "linux")]
+        {
+            use nix::sys::socket::{setsockopt, sockopt};
+            setsockopt(&socket, sockopt::RcvBufForce, &LOG_BYTES)
+                .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &LOG_BYTES))?;
+        }
         let mut log = File::create(config.with_file_name("writes"))?;
         (0..LOG_BYTES / 4096).try_for_each(|_| log.write_all(&[0; 4096]))?;
         log.sync_all()?;

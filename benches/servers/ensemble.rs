@@ -6,8 +6,6 @@ use super::load::{Clients, Load};
 use super::program::{Kind, Program, tls_file};
 use super::zookeeper;
 use client::{Connector, load::Pattern};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -186,9 +184,9 @@ impl Ensemble {
     }
 
     /// Sends a signal to each server.
-    pub fn signal(&self, signal: Signal) -> Result<(), Box<dyn Error>> {
+    pub fn signal(&self, name: &str) -> Result<(), Box<dyn Error>> {
         self.pids()
-            .try_for_each(|pid| Ok(kill(Pid::from_raw(pid.try_into()?), signal)?))
+            .try_for_each(|pid| Ok(support::send_signal(pid, name)?))
     }
 
     /// Appends a line to each server's configuration. It takes effect at the next restart.
@@ -199,7 +197,7 @@ impl Ensemble {
 
     /// Stops the servers cleanly and restarts them. Returns the time until all serve clients.
     pub fn restart(&mut self) -> Result<Duration, Box<dyn Error>> {
-        self.signal(Signal::SIGTERM)?;
+        self.signal("SIGTERM")?;
         for process in &mut self.processes {
             process.wait()?;
         }

@@ -12,7 +12,6 @@ use super::rounds::Rounds;
 use super::this_build;
 use super::tree::Tree;
 use clap::Parser;
-use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 use std::cell::Cell;
 use std::error::Error;
 use std::time::Instant;
@@ -92,11 +91,11 @@ fn measure(
         let other = &servers[1 - index];
         let skip = skipped.replace(skipped.get() + options.writes);
         // Otherwise the other server's snapshot would slow this one down.
-        other.signal(SIGSTOP)?;
+        other.signal("SIGSTOP")?;
         let start = Instant::now();
         let slowest = tree.overwrite(server.addresses()[0], skip, distance, options.writes)?;
         let per_second = options.writes as f64 / start.elapsed().as_secs_f64();
-        other.signal(SIGCONT)?;
+        other.signal("SIGCONT")?;
         Ok(Sample {
             per_second,
             slowest_ms: slowest.as_secs_f64() * 1e3,

@@ -235,7 +235,10 @@ fn listens(actor: SocketAddrV4) -> bool {
         let (socket, _) = bind()?;
         socket.connect(actor)?;
         socket.send(&[])?;
-        socket.send(&[]) // This fails if the first datagram was refused.
+        // A closed port causes an ICMP error, which Windows reports only to a receiver.
+        socket.set_read_timeout(Some(Duration::from_millis(5)))?;
+        socket.recv(&mut [0])
     };
-    probe().is_ok()
+    let timeouts = [io::ErrorKind::WouldBlock, io::ErrorKind::TimedOut];
+    probe().is_err_and(|error| timeouts.contains(&error.kind()))
 }

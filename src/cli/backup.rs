@@ -6,10 +6,8 @@ use crate::tls_options::TlsOptions;
 use crate::{auth_file, download};
 use anyhow::{anyhow, bail};
 use console::{errln, outln};
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal};
-use std::os::fd::AsFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use storage::Layout;
@@ -97,7 +95,7 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
             bail!("a backup is binary data: redirect standard output to a file or a pipe");
         }
         // Rust's standard output is buffered by lines, which does not suit binary data.
-        let out = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        let out = platform::fs::duplicate(&io::stdout())?;
         stream = Some(BufWriter::new(out));
     }
     let is_url = |text: &&str| text.starts_with("http://") || text.starts_with("https://");
@@ -147,7 +145,9 @@ fn download(
         None => std::path::absolute(&options.file)?.with_file_name(""),
     };
     let mut scratch = tempfile::Builder::new();
-    let scratch = scratch.permissions(Permissions::from_mode(0o700));
+    if let Some(private) = platform::fs::private_permissions(true) {
+        scratch.permissions(private);
+    }
     let scratch = scratch.prefix(".keepright").tempdir_in(parent);
     let scratch =
         scratch.map_err(|error| anyhow!("cannot create a temporary directory: {error}"))?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use console::errln;
-use nix::unistd::{Pid, getppid};
+use platform::process::parent_identity;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,12 +87,11 @@ pub struct Options {
 
 /// Runs the ensemble until SIGINT or SIGTERM arrives, or until the parent process exits.
 pub async fn run(options: &Options) -> Result<()> {
-    let parent = getppid();
+    let parent = parent_identity();
     let stop_signal = crate::stop_signal()?;
     // The allocator requests huge pages. Clearing them takes a large part of the start, and a test
     // needs little memory.
-    #[cfg(target_os = "linux")]
-    let _ = nix::sys::prctl::set_thp_disable(true);
+    platform::process::disable_huge_pages();
     let control = Control::bind(options.control_port).await?;
     let create = || tempfile::Builder::new().prefix("keepright-").tempdir();
     let temporary = (options.dir.is_none() && !options.in_memory).then(create);
@@ -175,10 +174,9 @@ async fn print_roles(ensemble: &Ensemble) {
     }
 }
 
-/// Waits until `parent` has exited, which gives this process another parent. Linux's
-/// `PR_SET_PDEATHSIG` would also fire when only the thread that started this process ends.
-async fn parent_exit(parent: Pid) {
-    while getppid() == parent {
+/// Waits until `parent` has exited.
+async fn parent_exit(parent: Option<u64>) {
+    while parent_identity() == parent {
         sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,7 +1,6 @@
 //! The Kerberos options that all client tools share.
 
 use kerberos::{Initiator, InitiatorError};
-use nix::unistd::Uid;
 
 #[derive(clap::Args)]
 pub struct KerberosOptions {
@@ -22,7 +21,8 @@ pub struct KerberosOptions {
 impl KerberosOptions {
     /// Returns an initiator if `--kerberos` was given.
     pub fn initiator(&self) -> Result<Option<Initiator>, InitiatorError> {
-        let create = || Initiator::from_environment(&self.kerberos_service, Uid::current().into());
+        let user = platform::process::user_id().unwrap_or_default();
+        let create = || Initiator::from_environment(&self.kerberos_service, user);
         self.kerberos.then(create).transpose()
     }
 }

@@ -2,9 +2,7 @@
 
 use anyhow::anyhow;
 use console::outln;
-use std::fs::OpenOptions;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 pub const HELP: &str = "\
@@ -33,8 +31,7 @@ pub fn run(file: Option<&Path>) -> anyhow::Result<()> {
         outln!("{key}");
         return Ok(());
     };
-    let mut options = OpenOptions::new();
-    let created = options.write(true).create_new(true).mode(0o600).open(path);
+    let created = platform::fs::private_file().open(path);
     let written = created.and_then(|mut file| {
         writeln!(file, "{FILE_HEADER}\n{key}")?;
         file.sync_all()

@@ -30,7 +30,6 @@ use console::errln;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// With mimalloc, a write takes a fifth less CPU time than with the system allocator.
 #[cfg(feature = "mimalloc")]
@@ -147,6 +146,10 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    platform::process::run_main(parse_and_run)
+}
+
+fn parse_and_run() -> ExitCode {
     let arguments = Arguments::try_parse().unwrap_or_else(|error| {
         // clap also returns the output of --help and --version as an error.
         console::exit_on_write_error(error.print());
@@ -224,12 +227,8 @@ fn runtime() -> io::Result<tokio::runtime::Runtime> {
 
 /// Installs handlers for SIGINT and SIGTERM, and returns a future that waits for either signal.
 fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut signals = platform_async::Signals::stops()?;
     Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        signals.next().await;
     })
 }

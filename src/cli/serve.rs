@@ -3,9 +3,7 @@
 use crate::log;
 use config::{Config, ConfigFile, Environment};
 use server::RunError;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
 use tracing_subscriber::EnvFilter;
 
 pub const HELP: &str = "\
@@ -75,11 +73,8 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     // systemd has been notified that the server is stopping, so it must start the next process.
     if matches!(result, Err(RunError::CorruptMemory(_)))
         && std::env::var_os("NOTIFY_SOCKET").is_none()
-        && let Ok(program) = std::env::current_exe()
     {
-        let error = Command::new(program)
-            .args(std::env::args_os().skip(1))
-            .exec();
+        let error = platform::process::restart(&[]);
         tracing::error!(%error, "failed to restart");
     }
     Ok(result?)

@@ -11,7 +11,6 @@ use crate::keys::DYNAMIC_FILE;
 use crate::parser::Parser;
 use crate::{Config, ConfigFile};
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// The directory that may contain a `zoo.cfg`, which then replaces most other variables.
@@ -168,7 +167,7 @@ fn read<'a>(parser: &mut Parser, source: &str, lines: impl IntoIterator<Item = &
 /// The official image always keeps the log in its own directory. A user who mounts only the data
 /// directory then loses the log with the container.
 fn is_volume(dir: &Path) -> bool {
-    let device = |path: &Path| Some(path.metadata().ok()?.dev());
+    let device = |path: &Path| Some(platform::fs::FileId::at(path).ok()?.volume);
     dir.join("version-2").exists() || dir.is_dir() && device(dir) != device(&dir.join(".."))
 }
 
@@ -239,6 +238,7 @@ mod tests {
         let path = dir.path().to_str().unwrap();
         let variables = [(CONF_DIR, path), (SERVER_ID, "2"), ("ZOO_SYNC_LIMIT", "7")];
         assert_eq!(load(&variables).unwrap().sync_limit, 7);
+        let path = crate::escape_path(dir.path());
         let text = format!("dataDir={path}\nserver.1=a:1:2;3\nserver.2=b:1:2;4");
         std::fs::write(dir.path().join("zoo.cfg"), text).unwrap();
         let config = load(&variables).unwrap();

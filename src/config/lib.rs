@@ -35,6 +35,7 @@ pub use four_letter::{
 };
 pub use monitoring::{AdminServer, BrowserAccess, HttpAddress, MetricsServer, Monitoring};
 pub use peers::{Certificates, Credentials, Peers};
+pub use properties::escape_path;
 pub use rewrite::{ConfigFile, replace_file};
 pub use sasl::Mechanism;
 pub use security::{ClientAuth, Security, Tls, TlsProtocols};

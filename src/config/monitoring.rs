@@ -176,7 +176,10 @@ mod tests {
     fn load(more: &str) -> Result<Monitoring, String> {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
-        let text = format!("dataDir={}\nclientPort=2181\n{more}", dir.path().display());
+        let text = format!(
+            "dataDir={}\nclientPort=2181\n{more}",
+            crate::escape_path(dir.path())
+        );
         std::fs::write(&file, text).unwrap();
         let loaded = Config::load(&file);
         loaded

@@ -16,6 +16,11 @@ pub struct Property {
     pub value: String,
 }
 
+/// Returns a path as a value for a configuration file, in which a backslash starts an escape.
+pub fn escape_path(path: &std::path::Path) -> String {
+    path.display().to_string().replace('\\', "\\\\")
+}
+
 /// Returns the properties in `text`, in order.
 pub fn parse(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();

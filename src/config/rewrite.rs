@@ -196,7 +196,7 @@ fn static_text(
             text += &format!("clientPortAddress={host}\n");
         }
     }
-    let dynamic = dynamic.display().to_string().replace('\\', "\\\\");
+    let dynamic = crate::escape_path(dynamic);
     format!("{text}{DYNAMIC_FILE}={dynamic}\n")
 }
 
@@ -217,10 +217,10 @@ pub fn replace_file(path: &Path, text: &str, permissions: Option<&Permissions>) 
         permissions.map_or(Ok(()), |wanted| file.set_permissions(wanted.clone()))?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
-        fs::rename(&temporary, path)
+        platform::fs::rename(&temporary, path)
     };
     replace().inspect_err(|_| drop(fs::remove_file(&temporary)))?;
-    File::open(std::path::absolute(path)?.with_file_name("."))?.sync_all()
+    platform::fs::sync_dir(std::path::absolute(path)?.parent().unwrap_or(path))
 }
 
 fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
@@ -232,8 +232,6 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Config;
-    use std::os::unix::fs::PermissionsExt;
 
     const ME: ServerId = ServerId(1);
 
@@ -243,7 +241,10 @@ mod tests {
     }
 
     #[test]
+    #[cfg(unix)]
     fn rewritten_files_have_zookeepers_layout_and_load_again() {
+        use crate::Config;
+        use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("zoo.cfg");
         let shown = dir.path().display();
@@ -342,7 +343,9 @@ mod tests {
             write(&["server.1=a:1:2".to_owned()]),
             "the command line sets server.1"
         );
-        fs::set_permissions(&path, Permissions::from_mode(0o444)).unwrap();
+        let mut permissions = path.metadata().unwrap().permissions();
+        permissions.set_readonly(true);
+        fs::set_permissions(&path, permissions).unwrap();
         assert_eq!(write(&[]), "the file is read-only");
     }
 }

@@ -26,7 +26,7 @@ use kerbcore::gss::{TOK_ID_AP_REP, TOK_ID_AP_REQ};
 use kerbcore::gss::{initial_context_token, parse_initial_context_token};
 use kerbcore::messages::Ticket;
 use parking_lot::Mutex;
-use std::os::unix::fs::MetadataExt;
+use platform::fs::{FileId, change_time};
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -47,8 +47,8 @@ pub struct Acceptor {
     replay_cache: Mutex<ReplayCache>,
 }
 
-/// The inode, the size and the time of the last change of a file, or `None` if it does not exist.
-type FileVersion = Option<(u64, u64, i64, i64)>;
+/// The id, the size and the time of the last change of a file, or `None` if it does not exist.
+type FileVersion = Option<(FileId, u64, i128)>;
 
 /// The state of the login on one connection.
 #[derive(Debug, Default)]
@@ -280,8 +280,8 @@ impl Acceptor {
     fn current_keytab(&self) -> Arc<Keytab> {
         let path = &self.settings.keytab;
         let principal = &self.settings.principal;
-        let file = path.metadata().ok();
-        let version = file.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()));
+        let file = FileId::at(path).ok().zip(path.metadata().ok());
+        let version = file.map(|(id, it)| (id, it.len(), change_time(&it)));
         let (known_version, keytab) = &mut *self.keytab.lock();
         if std::mem::replace(known_version, version) != version {
             match Keytab::load(path, principal) {

@@ -19,13 +19,13 @@ use crate::{encoding::Wire, identity::Identity, link_layer::LinkLayer};
 use config::Config;
 use members::{Endpoint, PeerAddress};
 use parking_lot::Mutex;
-use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
+use platform_async::Udp;
+use quinn_udp::{RecvMeta, Transmit};
 use socket2::{Domain, Type};
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 use std::{collections::BTreeMap, sync::Arc, sync::Once, thread};
-use tokio::io::{Interest, unix::AsyncFd};
 use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::{runtime::Handle, sync::Notify};
 use types::{ServerId, quorum::ServerSet};
@@ -40,9 +40,6 @@ const SOCKET_BUFFER_BYTES: usize = 8 << 20;
 /// The number of receive buffers, which one system call can fill, and the size of each.
 const BUFFERS: usize = 16;
 const BUFFER_BYTES: usize = 1 << 16;
-/// The events of a socket. An ICMP error does not make it readable. Tokio's `UdpSocket` would also
-/// wake the runtime after each send (`findings/tokio-udp-wakes-after-each-send.sh`).
-const EVENTS: Interest = Interest::READABLE.add(Interest::ERROR);
 
 /// The reason why a server cannot communicate with its peers.
 #[derive(Debug, thiserror::Error)]
@@ -82,21 +79,6 @@ struct Partition {
     peers: ServerSet,
     /// The sockets that were dialed to these peers. They are neither read nor written.
     sockets: BTreeMap<Socket, Arc<Udp>>,
-}
-
-struct Udp(AsyncFd<UdpSocket>, UdpSocketState);
-
-impl Udp {
-    fn new(socket: socket2::Socket) -> io::Result<Arc<Self>> {
-        let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
-        let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
-        let state = UdpSocketState::new((&socket).into())?;
-        // The deprecation concerns types that do not own their descriptor. This type does, and the
-        // replacement is unsafe.
-        #[allow(deprecated)]
-        let io = AsyncFd::with_interest(socket.into(), EVENTS)?;
-        Ok(Arc::new(Self(io, state)))
-    }
 }
 
 /// A task that ends when this handle is dropped.
@@ -139,7 +121,8 @@ impl Network {
         if let Some((socket, own)) = bound.zip(own) {
             let adopt = || {
                 let id = Socket::Listening(socket.local_addr()?);
-                Udp::new(socket.into()).map(|udp| network.read_socket(id, udp))
+                let udp = Udp::new(socket.into(), SOCKET_BUFFER_BYTES);
+                udp.map(|udp| network.read_socket(id, udp.into()))
             };
             adopt().map_err(|error| OpenError::Listen(config.my_id, own.peer().clone(), error))?;
         }
@@ -193,9 +176,8 @@ impl Network {
             if is_cut(&id) {
                 partition.sockets.insert(id, udp);
             } else if transport.uses(id) {
-                // Discard what has arrived during the partition. An ICMP error is reported once.
-                let is_empty = |error: io::Error| error.kind() != ErrorKind::ConnectionRefused;
-                while !udp.0.get_ref().recv(&mut [0]).is_err_and(is_empty) {}
+                // Discard what has arrived during the partition.
+                udp.discard_received();
                 self.read_socket(id, udp);
             }
         }
@@ -224,10 +206,10 @@ impl Network {
                 .call_once(|| tracing::warn!(to = %datagrams.remote, %error, "cannot open socket"));
         }
         let sockets = self.sockets.lock();
-        let Some(Udp(io, state)) = sockets.get(&datagrams.socket).map(|(udp, _)| &**udp) else {
+        let Some((udp, _)) = sockets.get(&datagrams.socket) else {
             return;
         };
-        let batch_bytes = datagrams.segment_size * state.max_gso_segments();
+        let batch_bytes = datagrams.segment_size * udp.max_segments();
         for contents in datagrams.bytes.chunks(batch_bytes) {
             let transmit = Transmit {
                 destination: datagrams.remote,
@@ -237,7 +219,7 @@ impl Network {
                 src_ip: datagrams.local_ip,
             };
             // The first attempt may only report the ICMP error of an earlier datagram.
-            let send = || state.try_send(io.get_ref().into(), &transmit);
+            let send = || udp.send(&transmit);
             if let Err(error) = send().or_else(|_| send()) {
                 tracing::debug!(to = %datagrams.remote, %error, "failed to send datagram");
             }
@@ -246,13 +228,12 @@ impl Network {
 
     /// Passes the datagrams of one system call to the transport. Returns whether more may be
     /// waiting.
-    fn receive(&self, socket: Socket, Udp(io, state): &Udp) -> bool {
+    fn receive(&self, socket: Socket, udp: &Udp) -> bool {
         let mut transport = self.transport.lock();
         let mut buffer = self.buffer.lock();
         let mut parts = Vec::from_iter(buffer.chunks_mut(BUFFER_BYTES).map(IoSliceMut::new));
         let mut metas = [RecvMeta::default(); BUFFERS];
-        let received = state.recv(io.get_ref().into(), &mut parts, &mut metas);
-        let received = received.map_err(|error| error.kind());
+        let received = udp.receive(&mut parts, &mut metas);
         let now = Instant::now();
         for (part, meta) in parts.iter().zip(&metas).take(received.unwrap_or(0)) {
             let datagrams = Datagrams {
@@ -285,11 +266,9 @@ impl Network {
         let _ = socket.set_only_v6(true); // IPv4 has its own socket.
         match id {
             Socket::Listening(_) => socket.bind(&address.into())?,
-            // Other systems reject the destination that quinn-udp passes with each datagram.
-            Socket::Dialed(..) if cfg!(target_os = "linux") => socket.connect(&address.into())?,
-            Socket::Dialed(..) => {}
+            Socket::Dialed(..) => socket.connect(&address.into())?,
         }
-        self.read_socket(id, Udp::new(socket)?);
+        self.read_socket(id, Udp::new(socket, SOCKET_BUFFER_BYTES)?.into());
         Ok(id)
     }
 
@@ -298,11 +277,9 @@ impl Network {
         let network = Arc::clone(self);
         let watched = Arc::clone(&udp);
         let task = spawn_local(async move {
-            while let Ok(mut ready) = watched.0.ready(EVENTS).await {
-                if network.receive(id, &watched) {
+            while let Ok(has_more) = watched.when_ready(|| network.receive(id, &watched)).await {
+                if has_more {
                     yield_now().await; // A flood must not starve the event loop.
-                } else {
-                    ready.clear_ready();
                 }
             }
         });
@@ -327,8 +304,8 @@ impl Network {
             // The dialed sockets show the addresses at which those hosts reach this one.
             if own.host != "localhost" && own.host.parse::<IpAddr>().is_err() {
                 let sockets = self.sockets.lock();
-                let local = (sockets.values()).flat_map(|it| it.0.0.get_ref().local_addr());
-                optional.extend(local.map(|it| it.ip()).filter(|ip| !ip.is_loopback()));
+                let local = sockets.values().filter_map(|(udp, _)| udp.local_ip());
+                optional.extend(local.filter(|ip| !ip.is_loopback()));
             }
         }
         let bind = |address| self.open_socket(Socket::Listening(address), address);

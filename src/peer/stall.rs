@@ -7,13 +7,11 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use std::path::{Path, PathBuf};
+use platform::usage::Thread;
 use std::time::{Duration, Instant};
 
 /// The number of samples in which the thread may be blocked. They take about a second.
 const MAX_BLOCKED_SAMPLES: u32 = 13;
-/// The unit of the processor times in `/proc`.
-const CLOCK_TICK: Duration = Duration::from_millis(10);
 
 /// The report of an event loop at the end of an iteration.
 #[derive(Clone, Copy, Debug)]
@@ -34,8 +32,8 @@ struct Sample {
 
 /// Observes the thread of an event loop from another thread.
 pub(crate) struct StallDetector {
-    /// The kernel's statistics of the thread. Only Linux has this file.
-    file: Option<PathBuf>,
+    /// The thread, if the system lets it be observed.
+    thread: Option<Thread>,
     late: Option<Late>,
 }
 
@@ -50,9 +48,8 @@ struct Late {
 impl StallDetector {
     /// Creates a detector for the calling thread.
     pub(crate) fn new() -> Self {
-        let thread = std::fs::read_link("/proc/thread-self").ok();
-        let file = thread.map(|thread| Path::new("/proc").join(thread).join("stat"));
-        Self { file, late: None }
+        let thread = Thread::current();
+        Self { thread, late: None }
     }
 
     /// Takes a sample, and returns whether the loop has stalled since the iteration `last`.
@@ -65,13 +62,11 @@ impl StallDetector {
     }
 
     fn sample(&self) -> Option<Sample> {
-        let text = std::fs::read_to_string(self.file.as_ref()?).ok()?;
-        let mut fields = text.rsplit_once(')')?.1.split_whitespace();
-        let is_blocked = fields.next()? != "R";
-        let user: u64 = fields.nth(10)?.parse().ok()?;
-        let system: u64 = fields.next()?.parse().ok()?;
-        let cpu = CLOCK_TICK.mul_f64((user + system) as f64);
-        Some(Sample { is_blocked, cpu })
+        let status = self.thread.as_ref()?.status()?;
+        Some(Sample {
+            is_blocked: status.state != 'R',
+            cpu: status.cpu,
+        })
     }
 
     fn on_sample(&mut self, began_at: Instant, cpu_limit: Duration, sample: Sample) -> bool {
@@ -113,7 +108,7 @@ mod tests {
         ] {
             began_at += LIMIT;
             let stalled = (0..1000).find(|number| {
-                let cpu = 7 * LIMIT + CLOCK_TICK * ticks * *number;
+                let cpu = 7 * LIMIT + Duration::from_millis(10) * ticks * *number;
                 detector.on_sample(began_at, LIMIT, Sample { is_blocked, cpu })
             });
             assert_eq!(stalled, expected);

@@ -302,7 +302,7 @@ pub fn on_shed(address: IpAddr, result: Option<(&str, usize)>) {
 
 /// Returns the operating system user that runs the server.
 fn owner() -> String {
-    std::env::var("USER").unwrap_or_else(|_| "root".to_owned())
+    platform::process::user_name().unwrap_or_else(|| "root".to_owned())
 }
 
 #[cfg(test)]

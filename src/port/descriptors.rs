@@ -4,23 +4,16 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
-
 /// The descriptors reserved for storage, peer sockets, the journal and reads of `/proc`.
 const RESERVED: u64 = 128;
 
 /// Raises the process's open-file limit to the hard limit, and returns the number of sockets that
 /// clients may use.
 pub(super) fn for_clients() -> u64 {
-    let (soft, hard) = match getrlimit(Resource::RLIMIT_NOFILE) {
-        Ok(limits) => limits,
-        Err(error) => {
-            tracing::warn!(%error, assumed = 1024, "cannot read the open-file limit");
-            (1024, 1024)
-        }
-    };
-    let is_raised = soft < hard && setrlimit(Resource::RLIMIT_NOFILE, hard, hard).is_ok();
-    let limit = if is_raised { hard } else { soft };
+    let limit = platform::usage::raise_max_files().unwrap_or_else(|| {
+        tracing::warn!(assumed = 1024, "cannot read the open-file limit");
+        1024
+    });
     without_reserve(limit)
 }
 

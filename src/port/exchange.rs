@@ -295,7 +295,10 @@ mod tests {
     fn port() -> (Arc<ClientPort>, Arc<Handle>, impl Fn() -> Option<View>) {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
-        let text = format!("clientPort=2181\ndataDir={}\n", dir.path().display());
+        let text = format!(
+            "clientPort=2181\ndataDir={}\n",
+            config::escape_path(dir.path())
+        );
         std::fs::write(&file, text).unwrap();
         let (status_requests, _) = tokio::sync::mpsc::unbounded_channel();
         let config = Config::load(&file).unwrap();

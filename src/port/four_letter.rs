@@ -131,17 +131,10 @@ impl ClientPort {
     }
 }
 
-/// Lists the process's threads with their states from `/proc`: R is running, S is sleeping, and D
-/// is waiting for a disk.
+/// Lists the process's threads with their [states](platform::usage::ThreadStatus::state).
 fn threads() -> String {
-    let tasks = std::fs::read_dir("/proc/self/task").into_iter().flatten();
-    let stats = tasks.flatten().filter_map(|task| {
-        let stat = std::fs::read_to_string(task.path().join("stat")).ok()?;
-        let (name, rest) = stat.split_once('(')?.1.rsplit_once(')')?;
-        let state = rest.split_whitespace().next()?;
-        Some(format!("{name} {state}"))
-    });
-    let stats: Vec<String> = stats.collect();
+    let all = platform::usage::Thread::all().filter_map(|thread| thread.status());
+    let stats = Vec::from_iter(all.map(|it| format!("{} {}", it.name, it.state)));
     format!("Threads: {}\n", stats.join(", "))
 }
 

@@ -74,7 +74,7 @@ use stateright::actor::Id;
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, RwLock};
 use std::thread::available_parallelism;
@@ -218,8 +218,7 @@ impl Listener {
         if let Err(error) = socket2::SockRef::from(&self.listener).listen(backlog) {
             tracing::warn!(%error, "cannot set clientPortListenBacklog");
         }
-        if let Ok(text) = std::fs::read_to_string("/proc/sys/net/core/somaxconn")
-            && let Ok(limit) = text.trim().parse::<i32>()
+        if let Some(limit) = platform::net::max_backlog()
             && limit < configured
         {
             tracing::warn!(
@@ -564,8 +563,7 @@ impl ClientPort {
 
 /// Describes the server's environment, with ZooKeeper's property names.
 fn environment() -> [(&'static str, String); 5] {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname");
-    let host = host.map_or("unknown".into(), |host| host.trim().to_owned());
+    let host = platform::system::host_name().unwrap_or("unknown".into());
     let directory = std::env::current_dir().unwrap_or_default();
     [
         ("zookeeper.version", VERSION.to_owned()),
@@ -643,8 +641,8 @@ pub async fn listen(port: u16, host: Option<&str>) -> io::Result<TcpListener> {
     if let Some(host) = host {
         return TcpListener::bind((host, port)).await;
     }
-    match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
-        Ok(listener) => Ok(listener),
+    match platform::net::listen_dual_stack(port) {
+        Ok(listener) => TcpListener::from_std(listener),
         Err(_) => TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await,
     }
 }

@@ -30,7 +30,7 @@ impl Clock {
     /// can compute how much time has passed. If the operating system does not report the boot, the time
     /// starts at zero.
     pub fn since_boot() -> Self {
-        let (boot_id, uptime) = boot().unwrap_or_default();
+        let (boot_id, uptime) = platform::system::boot().unwrap_or_default();
         Self {
             boot_id,
             uptime,
@@ -52,16 +52,4 @@ impl Clock {
             elapsed_ms: ms(self.uptime + (now - self.started)),
         }
     }
-}
-
-/// Returns the id that Linux generated when it booted, and the time since then.
-fn boot() -> Option<(u64, Duration)> {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    let id = u128::from_str_radix(&id.trim().replace('-', ""), 16).ok()?;
-    let uptime = std::fs::read_to_string("/proc/uptime").ok()?;
-    let seconds = uptime.split(' ').next()?.parse().ok()?;
-    Some((
-        (id >> 64) as u64 ^ id as u64,
-        Duration::try_from_secs_f64(seconds).ok()?,
-    ))
 }

@@ -279,7 +279,11 @@ mod tests {
         let file = dir.path().join("zoo.cfg");
         let keys = "clientPort=2181\nclientThreads=0\nmaxClientCnxns=0\ntickTime=600000\n\
                     admin.enableServer=false\n4lw.commands.whitelist=*";
-        std::fs::write(&file, format!("{keys}\ndataDir={}", dir.path().display())).unwrap();
+        std::fs::write(
+            &file,
+            format!("{keys}\ndataDir={}", config::escape_path(dir.path())),
+        )
+        .unwrap();
         let config = Config::load(&file).unwrap();
         let client = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = client.local_addr().unwrap();

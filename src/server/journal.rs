@@ -12,9 +12,8 @@
 use journal::{ChainDigests, Header, OpenRecord, begin_record, end_record, push_start};
 use service::{Input, Replica};
 use stateright::actor::Out;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -47,13 +46,9 @@ impl Journal {
             last = last.max(number.and_then(|n| n.parse().ok()).unwrap_or(0));
         }
         let path = dir.join(format!("journal.{:08}", last + 1_u64));
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            // The journal contains client data, session passwords, the ensemble's secret, and the
-            // password hashes in ACLs. It does not contain the users' passwords.
-            .mode(0o600)
-            .open(&path)?;
+        // The journal contains client data, session passwords, the ensemble's secret, and the
+        // password hashes in ACLs. It does not contain the users' passwords.
+        let file = platform::fs::private_file().open(&path)?;
         let mut buffer = Vec::new();
         push_start(&mut buffer, &Header::of(replica));
         Ok(Self {

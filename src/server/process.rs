@@ -10,9 +10,7 @@ use crate::clock::Clock;
 use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
-use crate::memory;
 use crate::recovery::{Examined, Recovered, examine};
-use crate::signals::{SignalAction, Signals};
 use crate::systemd;
 use crate::zookeeper::{Action, ports::Ports};
 use config::{Config, ConfigFile};
@@ -22,6 +20,7 @@ use peer::identity::IdentityError;
 use peer::link_layer::LinkLayer;
 use peer::network::Network;
 use peer::transport::Datagrams;
+use platform_async::{SignalAction, Signals};
 use port::audit;
 use port::{
     Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes,
@@ -180,6 +179,12 @@ async fn serve(
     }
 }
 
+/// Returns the limit in bytes for a value of `admission.memoryBytes`, in which 0 means no limit.
+fn memory_limit(configured: Option<u64>) -> Option<u64> {
+    let limit = configured.or_else(platform::memory::limit);
+    limit.filter(|bytes| *bytes > 0)
+}
+
 /// Waits until the server must restart because its memory is corrupt, and describes the corruption.
 ///
 /// The actor may delay the restart. The server writes no corrupt snapshot meanwhile, and no peer
@@ -267,7 +272,7 @@ async fn watch_memory(configured: Option<u64>, controls: mpsc::UnboundedSender<C
     while !controls.is_closed() {
         tokio::time::sleep(MEMORY_INTERVAL).await;
         // A process without a free file descriptor cannot read the limit, and keeps the last one.
-        if let Some(bytes) = memory::limit(configured) {
+        if let Some(bytes) = memory_limit(configured) {
             let _ = controls.send(update_resources(move |it| it.memory_bytes = Some(bytes)));
         }
     }
@@ -308,7 +313,7 @@ pub(crate) async fn start(
         mpsc::UnboundedReceiver<Control>,
     ),
 ) -> Result<Running, RunError> {
-    if let Some(bytes) = memory::limit(config.memory_bytes) {
+    if let Some(bytes) = memory_limit(config.memory_bytes) {
         let limit = &mut config.service.max_queued_event_bytes;
         *limit = usize::try_from(bytes / 4).unwrap_or(usize::MAX).min(*limit);
     }
@@ -381,7 +386,7 @@ pub(crate) async fn start(
     log_start(&config, &storage, &listeners);
     let (mut zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
     let resources = Resources {
-        memory_bytes: memory::limit(config.memory_bytes),
+        memory_bytes: memory_limit(config.memory_bytes),
         disk: space,
     };
     resources.restrict(&mut zab);
@@ -810,7 +815,7 @@ mod tests {
         let text = "clientPort=2181\ntickTime=1000\ninitLimit=7\nsyncLimit=3\nsnapCount=1000\nautopurge.snapRetainCount=4\n";
         let dirs = format!(
             "dataDir={0}/data\ndataLogDir={0}/logs\n",
-            dir.path().display()
+            config::escape_path(dir.path())
         );
         std::fs::write(&file, format!("{text}{dirs}")).unwrap();
         let config = Config::load(&file).unwrap();
@@ -826,5 +831,10 @@ mod tests {
         assert_eq!(layout.retain, 4);
         let dirs = [layout.data_dir, layout.log_dir];
         assert_eq!(dirs, ["data", "logs"].map(|name| dir.path().join(name)));
+    }
+
+    #[test]
+    fn configured_memory_limit_applies_and_zero_disables_it() {
+        assert_eq!([Some(0), Some(7)].map(memory_limit), [None, Some(7)]);
     }
 }

@@ -8,9 +8,7 @@
 
 use port::ClientPort;
 use std::env;
-use std::ffi::OsStr;
 use std::io;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -76,21 +74,5 @@ fn send(message: &str) -> io::Result<()> {
     let Some(socket) = env::var_os(SOCKET_VAR) else {
         return Ok(());
     };
-    let sender = UnixDatagram::unbound()?;
-    sender.set_nonblocking(true)?;
-    let sent = sender.send_to_addr(message.as_bytes(), &address(&socket)?);
-    sent.map(drop)
-}
-
-/// Parses a socket address: a path, or `@` followed by a name in Linux's abstract namespace.
-fn address(socket: &OsStr) -> io::Result<SocketAddr> {
-    #[cfg(target_os = "linux")]
-    {
-        use std::os::linux::net::SocketAddrExt;
-        use std::os::unix::ffi::OsStrExt;
-        if let [b'@', name @ ..] = socket.as_bytes() {
-            return SocketAddr::from_abstract_name(name);
-        }
-    }
-    SocketAddr::from_pathname(socket)
+    platform::net::send_local_datagram(&socket, message.as_bytes())
 }

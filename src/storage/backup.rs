@@ -36,10 +36,9 @@ use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use service::ZooKeeper;
-use std::fs::{self, File, Permissions};
+use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::mem::ManuallyDrop;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
@@ -365,7 +364,8 @@ fn write_private(
     file: &Path,
     content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), BackupError> {
-    let hide = || fs::set_permissions(temporary(file), Permissions::from_mode(0o600));
+    let private = platform::fs::private_permissions(false);
+    let hide = || private.map_or(Ok(()), |it| fs::set_permissions(temporary(file), it));
     let disk = Disk::default().paced(&Default::default(), 1);
     Ok(disk.write_file(file, |out| hide().and_then(|()| content(out)))?)
 }

@@ -218,7 +218,7 @@ impl Layout {
                         .as_encoded_bytes()
                         .starts_with(b"corrupt.");
                 if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
-                    let copied = fs::copy(&from, &to).and_then(|_| File::open(&to)?.sync_all());
+                    let copied = fs::copy(&from, &to).and_then(|_| platform::fs::sync_file(&to));
                     copied.map_err(StorageError::io("copy", &from))?;
                 }
             }

@@ -16,10 +16,11 @@ use crate::files::{self, OpenFile, in_memory};
 use crate::identity::ensure_same_file;
 use crate::limits::Limits;
 use crate::pacing::{LogProgress, Pacer};
+use platform::errors::OsError;
+use platform::fs::FileExt;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -124,7 +125,7 @@ impl Disk {
     /// Pins the directories. Later operations fail if one of them is moved or replaced.
     pub(crate) fn pin_dirs(&mut self, dirs: &[PathBuf]) -> Result<(), StorageError> {
         in_memory!(|_| Ok(()));
-        let open = |dir: &PathBuf| match File::open(dir) {
+        let open = |dir: &PathBuf| match platform::fs::open_dir(dir) {
             Ok(opened) => Ok((dir.clone(), opened)),
             Err(error) => Err(StorageError::io("open", dir)(error)),
         };
@@ -159,7 +160,7 @@ impl Disk {
 
     /// Makes the entries of a directory durable.
     pub(crate) fn sync_dir(&self, dir: &Path) -> Result<(), StorageError> {
-        let sync = |_| self.if_real(|| File::open(dir)?.sync_all());
+        let sync = |_| self.if_real(|| platform::fs::sync_dir(dir));
         self.call(Call::SyncDir(dir), sync)
             .map_err(StorageError::io("flush", dir))
     }
@@ -228,7 +229,7 @@ impl Disk {
             }
             if !written
                 .as_ref()
-                .is_err_and(|error| error.raw_os_error() == Some(nix::libc::EIO))
+                .is_err_and(|error| OsError::Device.matches(error))
             {
                 return written
                     .map(|()| file)
@@ -305,7 +306,7 @@ impl Disk {
 
     /// Renames a file within its directory.
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
-        self.call(Call::Rename(from, to), |_| fs::rename(from, to))
+        self.call(Call::Rename(from, to), |_| platform::fs::rename(from, to))
             .map_err(StorageError::io("rename", from))?;
         self.sync_parent(to)
     }
@@ -313,7 +314,7 @@ impl Disk {
     /// Removes a file if it exists.
     pub(crate) fn remove(&self, path: &Path) -> Result<(), StorageError> {
         self.check_pinned(path)?;
-        match self.call(Call::Remove(path), |_| fs::remove_file(path)) {
+        match self.call(Call::Remove(path), |_| platform::fs::remove_file(path)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(error) => Err(StorageError::io("remove", path)(error)),
             Ok(()) => self.sync_parent(path),

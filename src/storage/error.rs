@@ -1,7 +1,7 @@
 //! The errors of the storage layer. Each message names the cause, the path and the next step.
 
 use crate::format::Mismatch;
-use nix::errno::Errno;
+use platform::errors::OsError;
 use std::fmt::{self, Display, Formatter};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -262,8 +262,7 @@ impl Display for Flaw {
 
 /// Returns the operator's next step after an I/O error.
 fn io_hint(error: &io::Error) -> &'static str {
-    let number = error.raw_os_error().map(Errno::from_raw);
-    if let Some(Errno::EMFILE | Errno::ENFILE) = number {
+    if OsError::TooManyFiles.matches(error) {
         return "raise the limit on open files (ulimit -n, or LimitNOFILE in systemd)";
     }
     match error.kind() {

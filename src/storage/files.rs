@@ -7,10 +7,10 @@
 
 use crate::error::StorageError;
 use crate::identity::ensure_same_file;
-use nix::errno::Errno;
+use platform::errors::OsError;
+use platform::fs::FileExt;
 use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -113,22 +113,16 @@ pub(crate) fn bytes_at(content: Vec<u8>) -> ReadAt {
 
 /// Returns whether the device or the file system has lost the data that a read asked for.
 pub(crate) fn is_media_error(error: &io::Error) -> bool {
-    match error.raw_os_error().map(Errno::from_raw) {
-        // File systems with checksums use the last two for a mismatch.
-        Some(number) => matches!(number, Errno::EIO | Errno::EBADMSG | Errno::EILSEQ),
-        None => error.kind() == io::ErrorKind::Other,
-    }
+    OsError::Device.matches(error)
+        || OsError::Corrupt.matches(error)
+        || error.kind() == io::ErrorKind::Other
 }
 
 /// Drops the clean pages of a file from the page cache, so that the next read reaches the device.
 /// This works only on Linux, and a failure only makes that read less thorough.
-#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
 pub(crate) fn evict(path: &Path) {
     in_memory!(|_| ());
-    #[cfg(target_os = "linux")]
-    if let Ok(file) = File::open(path) {
-        let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
-    }
+    platform::fs::drop_cache(path);
 }
 
 /// Returns whether a file exists.
@@ -147,15 +141,14 @@ pub(crate) fn is_dir(path: &Path) -> bool {
 pub(crate) fn is_nearly_full(dir: &Path) -> bool {
     const MIN_FREE_BYTES: u64 = 1 << 20;
     in_memory!(|memory| memory.capacity.is_some());
-    rustix::fs::statvfs(dir)
-        .is_ok_and(|it| it.f_bavail.saturating_mul(it.f_frsize) < MIN_FREE_BYTES)
+    platform::fs::free_bytes(dir).is_some_and(|bytes| bytes < MIN_FREE_BYTES)
 }
 
 /// Returns the length of a file in bytes, or `None` if it is missing or is linked from elsewhere.
 pub(crate) fn length_if_unshared(path: &Path) -> Option<u64> {
     in_memory!(|memory| Some(memory.read(path).ok()?.len() as u64));
     let file = path.symlink_metadata().ok()?;
-    (file.is_file() && file.nlink() == 1).then_some(file.len())
+    (file.is_file() && platform::fs::link_count(path, &file) == Some(1)).then_some(file.len())
 }
 
 /// Lists the files in `dir` in any order. Omits subdirectories, in which an operator may keep

@@ -15,16 +15,14 @@
 
 use crate::error::StorageError;
 use crate::layout::{Layout, is_locked};
-use std::fs;
-use std::os::unix::fs::MetadataExt;
+use platform::fs::is_same_file;
+use platform::other_process::{Process, read_text};
 use std::path::{Path, PathBuf};
 
 const ZOOKEEPER_MAIN_CLASSES: [&str; 2] = [
     "org.apache.zookeeper.server.quorum.QuorumPeerMain",
     "org.apache.zookeeper.server.ZooKeeperServerMain",
 ];
-/// The permission that a link in `/proc/PID/fd` has if the file is open for writing.
-const OWNER_MAY_WRITE: u32 = 0o200;
 
 impl Layout {
     /// Fails if another server or another writer uses the directories. Changes nothing.
@@ -45,12 +43,11 @@ impl Layout {
         let lists = [self.list_logs(), self.list_snapshots()];
         let files = Vec::from_iter(lists.into_iter().flatten().flatten().map(|(_, path)| path));
         for process in Process::others() {
-            if let Some(path) = process.writes(&files).or_else(|| process.serves(&dirs)) {
-                let name = fs::read_to_string(process.entry("comm")).unwrap_or_default();
+            if let Some(path) = process.writes(&files).or_else(|| serves(process, &dirs)) {
                 return Err(StorageError::InUse {
                     path: path.clone(),
                     pid: process.pid,
-                    name: name.trim().to_owned(),
+                    name: process.name(),
                 });
             }
         }
@@ -74,7 +71,7 @@ impl ZooKeeperProcess {
     }
 
     fn of(process: Process) -> Option<Self> {
-        let command = read_text(&process.entry("cmdline"))?;
+        let command = process.command_line()?;
         let mut words = command.split_terminator('\0').map(str::to_owned);
         words.next().filter(|program| program.ends_with("java"))?;
         // Some distributions add a prefix to the names of ZooKeeper's packages.
@@ -92,7 +89,7 @@ impl ZooKeeperProcess {
 
     /// Returns the id of the server's user.
     pub fn user(&self) -> Option<u32> {
-        Some(self.process.entry("").metadata().ok()?.uid())
+        self.process.user()
     }
 
     /// Returns a path at which this process can read the server's `zoo.cfg`.
@@ -131,7 +128,7 @@ impl ZooKeeperProcess {
     /// # Errors
     /// Returns the reason if some options may be missing.
     pub fn java_options(&self) -> Result<Vec<String>, &'static str> {
-        let environment = read_text(&self.process.entry("environ"));
+        let environment = self.process.environment();
         let environment = environment.ok_or("only ZooKeeper's user can read its Java options")?;
         let variable = |prefix| {
             let value = environment
@@ -155,64 +152,17 @@ impl ZooKeeperProcess {
     }
 }
 
-/// A process, which may end at any time. An unreadable entry is therefore not an error.
-#[derive(Clone, Copy)]
-struct Process {
-    pid: u32,
-}
-
-impl Process {
-    fn others() -> impl Iterator<Item = Self> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        pids.filter(|pid| *pid != std::process::id())
-            .map(|pid| Self { pid })
-    }
-
-    fn entry(&self, name: &str) -> PathBuf {
-        format!("/proc/{}/{name}", self.pid).into()
-    }
-
-    /// Returns one of `files` that the process has open for writing.
-    fn writes<'a>(&self, files: &'a [PathBuf]) -> Option<&'a PathBuf> {
-        let mut descriptors = self.entry("fd").read_dir().ok()?.flatten();
-        descriptors.find_map(|descriptor| {
-            let link = descriptor.path();
-            // Compare the names first, because an unrelated file may be on a disk that hangs.
-            let target = link.read_link().ok()?;
-            let name = target.file_name();
-            let file = files.iter().find(|file| file.file_name() == name)?;
-            let is_writable = link.symlink_metadata().ok()?.mode() & OWNER_MAY_WRITE != 0;
-            (is_writable && is_same_file(&link, file)).then_some(file)
-        })
-    }
-
-    /// If the process is a ZooKeeper server, returns one of `dirs` that it is configured to use.
-    fn serves<'a>(&self, dirs: &'a [PathBuf]) -> Option<&'a PathBuf> {
-        let named = match &ZooKeeperProcess::of(*self)?.arguments[..] {
-            [] => return None,
-            [file] => configured_dirs(&read_text(&self.resolve(file)?)?),
-            [_port, dir, ..] => vec![dir.to_owned()],
-        };
-        named.iter().find_map(|name| {
-            let used = self.resolve(name)?.join("version-2");
-            dirs.iter().find(|dir| is_same_file(dir, &used))
-        })
-    }
-
-    /// Returns the path at which we can reach a file that the process knows as `path`.
-    fn resolve(&self, path: &str) -> Option<PathBuf> {
-        if !path.starts_with('/') {
-            return Some(self.entry("cwd").join(path));
-        }
-        let root = self.entry("root");
-        if root.exists() {
-            return Some(root.join(path.trim_start_matches('/')));
-        }
-        // The process belongs to another user. Its paths are ours, unless it is in a container.
-        let own = root_mount(Path::new("/proc/self/mountinfo"))?;
-        (root_mount(&self.entry("mountinfo"))? == own).then(|| path.into())
-    }
+/// If the process is a ZooKeeper server, returns one of `dirs` that it is configured to use.
+fn serves(process: Process, dirs: &[PathBuf]) -> Option<&PathBuf> {
+    let named = match &ZooKeeperProcess::of(process)?.arguments[..] {
+        [] => return None,
+        [file] => configured_dirs(&read_text(&process.resolve(file)?)?),
+        [_port, dir, ..] => vec![dir.to_owned()],
+    };
+    named.iter().find_map(|name| {
+        let used = process.resolve(name)?.join("version-2");
+        dirs.iter().find(|dir| is_same_file(dir, &used))
+    })
 }
 
 /// Returns the values of `dataDir` and `dataLogDir` in the text of a `zoo.cfg`.
@@ -223,28 +173,4 @@ fn configured_dirs(text: &str) -> Vec<String> {
         .filter(|(key, _)| matches!(*key, "dataDir" | "dataLogDir"))
         .map(|(_, value)| value.trim_start_matches(SEPARATORS).replace('\\', ""))
         .collect()
-}
-
-/// Returns the device and the directory that are mounted at `/`.
-fn root_mount(mountinfo: &Path) -> Option<[String; 2]> {
-    let parse = |line: &str| match Vec::from_iter(line.split(' '))[..] {
-        [_, _, device, dir, "/", ..] => Some([device, dir].map(str::to_owned)),
-        _ => None,
-    };
-    read_text(mountinfo)?.lines().find_map(parse)
-}
-
-/// Reads a regular file. Another process chooses the path, which could name a pipe or a device.
-fn read_text(path: &Path) -> Option<String> {
-    const MAX_BYTES: u64 = 1 << 20;
-    let file = path.metadata().ok()?;
-    if !file.is_file() || file.len() > MAX_BYTES {
-        return None;
-    }
-    Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
-}
-
-fn is_same_file(one: &Path, other: &Path) -> bool {
-    let id = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
-    id(one).is_some_and(|one| Some(one) == id(other))
 }

@@ -16,14 +16,14 @@ pub(crate) struct PurgeLock(Option<File>);
 impl PurgeLock {
     /// Waits for a running purge to finish, and blocks further purges.
     pub(crate) fn for_reading(layout: &Layout) -> Self {
-        let dir = File::open(layout.snapshots()).ok();
+        let dir = platform::fs::open_dir_lock(&layout.snapshots());
         Self(dir.filter(|dir| dir.lock_shared().is_ok()))
     }
 
     /// Takes the lock for a purge. Returns `None` while a reader holds it.
     pub(crate) fn for_purge(layout: &Layout) -> Option<Self> {
         in_memory!(|_| Some(Self(None)));
-        let dir = File::open(layout.snapshots()).ok();
+        let dir = platform::fs::open_dir_lock(&layout.snapshots());
         match dir.as_ref().map(File::try_lock) {
             Some(Err(TryLockError::WouldBlock)) => None,
             Some(Ok(()) | Err(TryLockError::Error(_))) | None => Some(Self(dir)),

@@ -12,8 +12,8 @@
 
 use crate::files;
 use crate::layout::{Layout, file_name};
+use platform::fs::{FileId, allocated_bytes};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use types::storage::{DiskSpace, Purge};
@@ -78,7 +78,7 @@ impl Usage {
     pub(crate) fn measure(layout: &Layout, max_bytes: Option<u64>) -> Option<Self> {
         let max_bytes = max_bytes?;
         let dirs = [layout.snapshots(), layout.logs()];
-        let is_shared = dirs[0].metadata().ok()?.dev() == dirs[1].metadata().ok()?.dev();
+        let is_shared = FileId::at(&dirs[0]).ok()?.volume == FileId::at(&dirs[1]).ok()?.volume;
         let free_before = dirs.each_ref().map(|dir| free_bytes(dir));
         let mut used = [0; 2];
         let mut snapshot_files = 0;
@@ -88,7 +88,7 @@ impl Usage {
                 let name = file_name(&path);
                 if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
                     // ZooKeeper's logs are sparse, so their length would be too much.
-                    let bytes = path.symlink_metadata().map_or(0, |it| it.blocks() * 512);
+                    let bytes = path.symlink_metadata().map_or(0, |it| allocated_bytes(&it));
                     *used += bytes;
                     snapshot_files += usize::from(name.starts_with("snapshot."));
                     log_bytes += if name.starts_with("log.") { bytes } else { 0 };
@@ -243,8 +243,7 @@ impl Write for GuardedFile<'_> {
 
 /// Returns the free space of a volume, or `u64::MAX` if its file system does not report a size.
 fn free_bytes(dir: &Path) -> u64 {
-    let volume = rustix::fs::statvfs(dir).ok().filter(|it| it.f_blocks > 0);
-    volume.map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
+    platform::fs::free_bytes(dir).unwrap_or(u64::MAX)
 }
 
 /// Keeps the eight highest bits of a size, so that small changes on the volume cause no report.

@@ -115,7 +115,7 @@ impl Member {
             "syncLimit=5".to_owned(),
             // All servers start together, so they need not search for an existing ensemble.
             "bootstrapWait=0".to_owned(),
-            format!("dataDir={}", directory.display()).replace('\\', "\\\\"),
+            format!("dataDir={}", config::escape_path(directory)),
             format!("clientPortAddress={HOST}"),
             format!("clientPort={}", self.ports.client.address.port()),
             format!("admin.enableServer={}", self.ports.admin.is_some()),

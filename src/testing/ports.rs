@@ -4,7 +4,7 @@
 //! server is down. Parallel tests therefore do not compete for them.
 
 use crate::{Error, Options};
-use socket2::{Domain, Socket, Type};
+use socket2::Socket;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::thread::sleep;
@@ -61,12 +61,10 @@ pub(crate) struct TcpPort {
 
 impl TcpPort {
     fn reserve(address: SocketAddr) -> io::Result<Self> {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-        socket.set_reuse_address(true)?;
-        socket.bind(&address.into())?;
+        let (address, _reservation) = platform::net::reserve_tcp_port(address)?;
         Ok(Self {
-            address: socket.local_addr()?.as_socket().unwrap_or(address),
-            _reservation: cfg!(target_os = "linux").then_some(socket),
+            address,
+            _reservation,
         })
     }
 

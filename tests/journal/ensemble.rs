@@ -196,8 +196,7 @@ impl Ensemble {
     /// Stops every server cleanly.
     pub fn stop(&mut self) {
         for mut process in self.processes.iter_mut().filter_map(Option::take) {
-            let pid = nix::unistd::Pid::from_raw(i32::try_from(process.id()).unwrap());
-            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).unwrap();
+            support::send_signal(process.id(), "SIGTERM").unwrap();
             assert!(process.wait().unwrap().success());
         }
     }

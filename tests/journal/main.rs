@@ -111,6 +111,7 @@ fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs signals")]
 fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
     let mut ensemble = Ensemble::start("snapCount=100\n");
     let first = ensemble.wait_for(3);
@@ -186,6 +187,7 @@ const RECONFIG_ENABLED: &str = "reconfigEnabled=true\nsnapCount=50\n\
     zookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
 
 #[test]
+#[cfg_attr(windows, ignore = "needs signals")]
 fn journals_of_a_run_with_reconfigurations_replay_without_violations() {
     let mut ensemble = Ensemble::with_non_members(3, 1, RECONFIG_ENABLED);
     let first = ensemble.wait_for(4);

@@ -58,6 +58,10 @@ fn every_address_form_forms_an_ensemble() {
             println!("{way}: skipped, because this machine has no IPv6");
             continue;
         }
+        if !cfg!(target_os = "linux") && way.contains("for each") {
+            println!("{way}: skipped, because it needs further loopback addresses");
+            continue;
+        }
         let ports = [(); 6].map(|()| free_port());
         let all = |own: usize| {
             let lines = lines(own, &ports);
@@ -94,6 +98,7 @@ fn a_server_whose_ports_are_changed_by_reconfig_listens_at_the_new_ones() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // macOS has only one loopback address.
 fn changing_only_the_client_host_moves_the_listener() {
     let mut ensemble = ensemble_to_reconfigure();
     let peer_port = free_port();

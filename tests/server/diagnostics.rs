@@ -177,12 +177,14 @@ fn a_full_stdout_is_an_error_and_a_closed_pipe_is_silent() {
     };
     let full = || fs::File::options().write(true).open("/dev/full").unwrap();
     for argument in ["--help", "--version", "keygen"] {
-        let (code, output) = run(argument, full().into());
-        assert_eq!(code, Some(3), "{argument}: {output}");
-        assert!(
-            output.contains("cannot write to standard output"),
-            "{output}"
-        );
+        if cfg!(target_os = "linux") {
+            let (code, output) = run(argument, full().into());
+            assert_eq!(code, Some(3), "{argument}: {output}");
+            assert!(
+                output.contains("cannot write to standard output"),
+                "{output}"
+            );
+        }
         let (reader, writer) = io::pipe().unwrap();
         drop(reader);
         assert_eq!(run(argument, writer.into()), (Some(141), String::new()));

@@ -371,11 +371,11 @@ impl Machine {
         let mut text = format!(
             "tickTime={tick_ms}\ndataDir={}\nclientPort=2181\nsnapCount={snap_count}\nreconfigEnabled={reconfigures}\n\
              extendedTypesEnabled=true\nznode.container.checkIntervalMs=500\n{}\n",
-            dir.display(),
+            config::escape_path(&dir),
             self.members
         );
         if self.settings.logs_apart {
-            text += &format!("dataLogDir={}\n", dir.join("logs").display());
+            text += &format!("dataLogDir={}\n", config::escape_path(&dir.join("logs")));
         }
         if !self.settings.autocreates {
             text += "db.autocreate=false\nbootstrapWait=forever\n";
@@ -391,7 +391,7 @@ impl Machine {
         }
         if self.settings.has_key {
             let keys = keys::file(self.root.parent().unwrap_or(&self.root));
-            text += &format!("ensembleKeyFile={}\n", keys.display());
+            text += &format!("ensembleKeyFile={}\n", config::escape_path(&keys));
         }
         let file = self.root.join("zoo.cfg");
         let written = fs::write(dir.join("myid"), self.sid.to_string());

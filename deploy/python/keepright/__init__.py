@@ -29,7 +29,7 @@ def program():
     try:
         # The virtual environment need not be activated, so its directory may be missing in PATH.
         for file in metadata.files("keepright") or []:
-            if file.name == "keepright" and os.path.isfile(file.locate()):
+            if file.name in ("keepright", "keepright.exe") and os.path.isfile(file.locate()):
                 return os.path.normpath(file.locate())
     except metadata.PackageNotFoundError:
         pass

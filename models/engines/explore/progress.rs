@@ -34,7 +34,7 @@ pub(crate) fn add_finished_states(states: usize) {
 /// Returns the number of distinct states that `spec/checked.txt` records for a search. `heading`
 /// is the model's name followed by its bounds.
 pub fn recorded_states(heading: &str) -> Option<usize> {
-    let rows = include_str!("checked.txt").lines();
+    let rows = spec::CHECKED.lines();
     rows.filter(|row| !row.starts_with('#')).find_map(|row| {
         let parts: Vec<&str> = row.split(" | ").collect();
         let [model, bounds, distinct, _depth] = parts[..] else {

@@ -157,11 +157,8 @@ fn stop_on_interrupt(progress: &Arc<Progress>) {
 
 /// Makes the first signal stop the current search, so that its partial result is printed. A second
 /// signal exits immediately. Batch systems and container runtimes send SIGTERM at a time limit.
-#[cfg(unix)]
 fn install_signal_handler() {
-    use signal_hook::consts::{SIGINT, SIGTERM};
-
-    let on_signal = |_| {
+    let on_signal = || {
         if INTERRUPTED.swap(true, Relaxed) {
             std::process::exit(130);
         }
@@ -172,13 +169,7 @@ fn install_signal_handler() {
             progress.stop.store(true, Relaxed);
         }
     };
-    match signal_hook::iterator::Signals::new([SIGINT, SIGTERM]) {
-        Ok(mut signals) => drop(std::thread::spawn(move || {
-            signals.forever().for_each(on_signal)
-        })),
-        Err(error) => console::errln!("check: Ctrl-C will exit without a partial report: {error}"),
+    if let Err(error) = platform::process::on_stop_signal(on_signal) {
+        console::errln!("check: Ctrl-C will exit without a partial report: {error}");
     }
 }
-
-#[cfg(not(unix))]
-fn install_signal_handler() {}

@@ -32,26 +32,8 @@ pub fn used() -> Option<u64> {
 ///
 /// # Errors
 /// Fails if the operating system does not report it.
-#[cfg(unix)]
 pub fn peak() -> std::io::Result<u64> {
-    use nix::sys::resource::{UsageWho, getrusage};
-    let usage = getrusage(UsageWho::RUSAGE_SELF)?;
-    // Apple's systems report bytes, and the others report kilobytes.
-    let unit = if cfg!(target_vendor = "apple") {
-        1
-    } else {
-        1024
-    };
-    Ok(usage.max_rss().unsigned_abs() * unit)
-}
-
-/// Returns the peak resident memory of this process in bytes.
-///
-/// # Errors
-/// Always fails, because this platform does not report it.
-#[cfg(not(unix))]
-pub fn peak() -> std::io::Result<u64> {
-    Err(std::io::ErrorKind::Unsupported.into())
+    platform::usage::peak_memory_bytes().ok_or(std::io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]
@@ -63,6 +45,9 @@ mod tests {
         let used = used().expect("known");
         let limit = limit().expect("known");
         assert!(0 < used && used < limit, "{used} of {limit}");
+        if cfg!(windows) {
+            return;
+        }
         let peak = peak().expect("known");
         // The system measures the current and the peak value differently.
         assert!(used / 2 < peak && peak < limit, "{used}, {peak} of {limit}");

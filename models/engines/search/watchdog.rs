@@ -47,7 +47,7 @@ impl Watchdog {
     /// Returns whether the running calls have exceeded the limit. Call it periodically. It always
     /// returns `false` on a platform that does not report the CPU time.
     pub fn is_stuck(&mut self, activity: &Activity) -> bool {
-        cpu_time().is_some_and(|now| self.is_stuck_at(activity, now))
+        platform::usage::cpu_time().is_some_and(|now| self.is_stuck_at(activity, now))
     }
 
     fn is_stuck_at(&mut self, activity: &Activity, now: Duration) -> bool {
@@ -64,22 +64,6 @@ impl Watchdog {
             }
         }
     }
-}
-
-/// Returns the CPU time that all threads of this process have used, or `None` if it is unknown.
-#[cfg(unix)]
-fn cpu_time() -> Option<Duration> {
-    use nix::sys::resource::{UsageWho, getrusage};
-    use nix::sys::time::TimeValLike;
-    let usage = getrusage(UsageWho::RUSAGE_SELF).ok()?;
-    let micros = (usage.user_time() + usage.system_time()).num_microseconds();
-    Some(Duration::from_micros(micros.try_into().ok()?))
-}
-
-/// Returns `None`, because this platform does not report the CPU time.
-#[cfg(not(unix))]
-fn cpu_time() -> Option<Duration> {
-    None
 }
 
 #[cfg(test)]

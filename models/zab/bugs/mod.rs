@@ -83,7 +83,7 @@ pub fn all() -> &'static [Bug] {
     }
     static ALL: LazyLock<Vec<Bug>> = LazyLock::new(|| {
         let parse = |text| toml::from_str::<File>(text).expect("the list of bugs is valid");
-        let files = [include_str!("bugs.toml"), include_str!("elsewhere.toml")];
+        let files = [spec::BUGS, spec::BUGS_ELSEWHERE];
         files.into_iter().flat_map(|text| parse(text).bug).collect()
     });
     &ALL

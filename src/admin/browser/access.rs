@@ -107,7 +107,10 @@ mod tests {
     fn config(more: &str) -> Config {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
-        let text = format!("dataDir={}\nclientPort=2181\n{more}", dir.path().display());
+        let text = format!(
+            "dataDir={}\nclientPort=2181\n{more}",
+            config::escape_path(dir.path())
+        );
         std::fs::write(&file, text).unwrap();
         Config::load(&file).unwrap()
     }

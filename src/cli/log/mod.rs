@@ -5,7 +5,6 @@ mod queue;
 use queue::Queue;
 use std::fs::File;
 use std::io::IsTerminal;
-use std::os::fd::AsFd;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
@@ -40,10 +39,7 @@ impl Drop for Log {
 /// Installs the logger of a server, which never waits for the reader of the log.
 pub fn for_server(format: Format) -> Log {
     // A separate descriptor keeps the lock of `Stderr` free while a write is blocked.
-    let stderr = std::io::stderr()
-        .as_fd()
-        .try_clone_to_owned()
-        .map(File::from);
+    let stderr = platform::fs::duplicate(&std::io::stderr());
     // A regular file has no reader that could block it, and a direct write survives a crash.
     let can_block = |out: &File| !out.metadata().is_ok_and(|found| found.is_file());
     let queue = stderr.ok().filter(can_block).map(Queue::start);

@@ -33,7 +33,7 @@ pub(super) fn check(process: Option<&ZooKeeperProcess>, options: &Options) -> Ve
         ),
         Err(reason) => vec![(Outcome::Unknown, reason.to_owned())],
     };
-    if process.user() != Some(nix::unistd::geteuid().as_raw()) {
+    if process.user() != platform::process::user_id() {
         let text = "ZooKeeper runs as another user; run this command and keepright as that user";
         all.push((Outcome::Unknown, text.to_owned()));
     }
@@ -177,7 +177,10 @@ mod tests {
             (large, "", Failed, "different limits"),
         ] {
             let servers = "server.1=a:1:2;3\nserver.2=b:1:2;3";
-            let content = format!("dataDir={}\n{servers}\n{line}", dir.path().display());
+            let content = format!(
+                "dataDir={}\n{servers}\n{line}",
+                config::escape_path(dir.path())
+            );
             std::fs::write(&file, content).unwrap();
             let java = Vec::from_iter(java.split(' ').map(str::to_owned));
             let found = compare(&file, &["myid=1".to_owned()], &settings(&java));

@@ -111,7 +111,7 @@ fn respond(listener: &UdpSocket) -> ServerSet {
 
 fn listen(own: &Endpoint, on_all_ips: bool) -> io::Result<UdpSocket> {
     if on_all_ips || own.is_wildcard() {
-        bind("::", own.port).or_else(|_| bind("0.0.0.0", own.port))
+        platform::net::udp_dual_stack(own.port).or_else(|_| bind("0.0.0.0", own.port))
     } else {
         bind(&own.host, own.port)
     }

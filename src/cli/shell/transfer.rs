@@ -17,7 +17,6 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use storage::dump::{acl_names, insert_data};
 use znode::{Acl, AuthId, Data, ErrorCode, Identities, Perms, SessionId, acl, path};
@@ -261,8 +260,7 @@ pub(super) fn write_output(file: &Path, bytes: &[u8], summary: Output) -> Result
         console::exit_on_write_error(out.write_all(bytes).and_then(|()| out.flush()));
         return Ok(Output::none());
     }
-    let mut options = File::options();
-    let created = options.write(true).create_new(true).mode(0o600).open(file);
+    let created = platform::fs::private_file().open(file);
     let written = created.and_then(|mut out| out.write_all(bytes).and_then(|()| out.sync_all()));
     written.map_err(|error| anyhow!("cannot write {}: {error}", file.display()))?;
     Ok(summary)

@@ -7,12 +7,12 @@ use anyhow::Result;
 use client::{RequestError, SessionEvent, requests};
 use console::errln;
 use jute::{EventType, Request, Response, WatchEvent};
+use platform_async::Signals;
 use serde_json::{Map, json};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use storage::dump::insert_data;
-use tokio::signal::unix::{SignalKind, signal};
 
 /// The exit code of a program that SIGINT has ended.
 const EXIT_INTERRUPTED: i32 = 130;
@@ -46,9 +46,10 @@ impl Subscriber {
     /// close its session. At other times, Ctrl-C still ends the process.
     fn handle_interrupts(self) -> io::Result<()> {
         let runtime = crate::runtime()?;
-        let mut interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
+        let mut interrupts = runtime.block_on(async { Signals::interrupts() })?;
         std::thread::Builder::new().spawn(move || {
-            while runtime.block_on(interrupts.recv()).is_some() {
+            loop {
+                runtime.block_on(interrupts.next());
                 match self.sender().take() {
                     Some(sender) => drop(sender.send(Input::Interrupt)),
                     None => std::process::exit(EXIT_INTERRUPTED),

@@ -18,7 +18,7 @@ fn load(text: &str, my_id: Option<&str>) -> Result<Config, ConfigError> {
         fs::write(dir.path().join("myid"), my_id).unwrap();
     }
     let file = dir.path().join("zoo.cfg");
-    let text = text.replace("DIR", &dir.path().display().to_string());
+    let text = text.replace("DIR", &crate::escape_path(dir.path()).to_string());
     fs::write(&file, text).unwrap();
     Config::load(&file)
 }
@@ -309,7 +309,7 @@ fn server_lines_may_be_in_a_dynamic_file() {
     let path = |name: &str| dir.path().join(name);
     fs::write(path("myid"), "2").unwrap();
     fs::write(path("dyn"), "server.1=a:1:2;3\nserver.2=b:1:2;4\n").unwrap();
-    let data_dir = dir.path().display();
+    let data_dir = crate::escape_path(dir.path());
     let text = format!("dataDir={data_dir}\ndynamicConfigFile={data_dir}/dyn\n");
     fs::write(path("zoo.cfg"), text).unwrap();
     let config = Config::load(&path("zoo.cfg")).unwrap();
@@ -407,7 +407,7 @@ fn command_line_overrides_the_file() {
     .unwrap();
     let text = format!(
         "dataDir={}\nclientPort=2181\nmaxCnxns=7\n",
-        dir.path().display()
+        crate::escape_path(dir.path())
     );
     fs::write(&file, text).unwrap();
     let options = [
@@ -442,7 +442,7 @@ fn server_id_on_the_command_line_must_match_the_myid_file() {
     let file = dir.path().join("zoo.cfg");
     let text = format!(
         "dataDir={}\nclientPort=2181\nmyid=1\nserver.1=a:1:1\nserver.2=b:1:1\n",
-        dir.path().display()
+        crate::escape_path(dir.path())
     );
     fs::write(&file, text).unwrap();
     let load = |id: &str| Config::load_with(&file, &[format!("myid={id}")]);
@@ -567,7 +567,7 @@ fn standalone_server_accepts_any_id_and_needs_no_myid_file() {
 #[test]
 fn dynamic_file_contains_all_membership_keys_and_no_others() {
     let dir = tempfile::tempdir().unwrap();
-    let path = dir.path().display();
+    let path = crate::escape_path(dir.path());
     fs::write(dir.path().join("myid"), "1").unwrap();
     let problem = |more: &str, dynamic: &str| {
         fs::write(dir.path().join("dyn"), dynamic).unwrap();

@@ -64,7 +64,11 @@ fn unusable_kerberos_settings_prevent_startup() {
         (
             &MODULE.replace("keytab", "missing"),
             "",
-            "missing: No such file",
+            if cfg!(windows) {
+                "(os error 2)"
+            } else {
+                "missing: No such file"
+            },
         ),
         (&MODULE.replace("keytab", "jaas"), "", "not a keytab"),
         (

@@ -19,7 +19,7 @@ async fn open(id: u64, host: &str, ports: [u16; 2]) -> Result<Server, OpenError>
     let dir = tempfile::tempdir().unwrap();
     let mut text = format!(
         "dataDir={}\nclientPort=1\nsyncLimit=99\n",
-        dir.path().display()
+        config::escape_path(dir.path())
     );
     for (other, port) in (1..).zip(ports) {
         let host = if other == id { host } else { "127.0.0.1" };
@@ -70,7 +70,6 @@ async fn keepalive_thread_runs_the_transport_while_the_event_loop_is_blocked() {
     LocalSet::new().run_until(test).await;
 }
 
-#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn closed_port_wakes_the_event_loop() {
     let test = async {

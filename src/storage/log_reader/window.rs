@@ -30,7 +30,7 @@ impl Window {
         let (file, length) = match files::open_at(path) {
             // The inode is corrupt, so the whole content is unreadable.
             Err(error) if is_media_error(&error) => {
-                let fail = |_: &mut [u8], _| Err(nix::errno::Errno::EIO.into());
+                let fail = |_: &mut [u8], _| Err(platform::errors::OsError::Device.into());
                 (Box::new(fail) as ReadAt, SECTOR_BYTES)
             }
             opened => opened?,

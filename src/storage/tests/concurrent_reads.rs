@@ -113,7 +113,11 @@ fn removing_a_large_file_does_not_truncate_its_links() {
     let kept = dir.path().join("kept");
     let removed = dir.path().join("removed");
     fs::File::create(&kept).unwrap().set_len(LENGTH).unwrap();
-    for link in [fs::hard_link, std::os::unix::fs::symlink] {
+    for link in [
+        fs::hard_link,
+        #[cfg(unix)]
+        std::os::unix::fs::symlink,
+    ] {
         link(&kept, &removed).unwrap();
         Disk::default().remove_large(&removed).unwrap();
         assert!(!removed.exists());

@@ -5,7 +5,7 @@
 use crate::disk::Call;
 use crate::file_system::{FileOp, FileSystem};
 use crate::format::SECTOR_BYTES;
-use nix::errno::Errno;
+use platform::errors::OsError;
 use std::cell::Cell;
 use std::fs;
 use std::io;
@@ -32,7 +32,7 @@ pub fn break_sector(content: &mut Vec<u8>, offset: usize) {
 /// Fails like a disk if the result of an aligned read includes a bad sector.
 pub(crate) fn check_sectors(bytes: &[u8]) -> io::Result<()> {
     if HAS_BAD_SECTORS.get() && bytes.chunks(SECTOR_BYTES).any(|it| it == BAD_SECTOR) {
-        return Err(Errno::EIO.into());
+        return Err(OsError::Device.into());
     }
     Ok(())
 }
@@ -176,7 +176,7 @@ impl State {
             Plan::Last(at, _) if number > *at => Some((Fault::Fails, error())),
             Plan::NoDescriptors => match call {
                 Call::Create(_) | Call::CreateNew(_) | Call::SetLength(..) | Call::SyncDir(_) => {
-                    Some((Fault::Fails, Errno::EMFILE.into()))
+                    Some((Fault::Fails, OsError::TooManyFiles.into()))
                 }
                 Call::Write(..) | Call::Sync(_) | Call::Rename(..) | Call::Remove(_) => None,
             },

@@ -85,6 +85,7 @@ fn unusable_files_are_explained() {
         ("trust.jks", "contains no private key"),
         ("ca.pem", "contains no private key"),
         ("none.pem", "cannot be read"),
+        #[cfg(unix)]
         ("/dev/zero", "larger than 16 MiB"),
     ] {
         let problem = problem(&store(name, "secret"));

@@ -8,9 +8,9 @@ use std::sync::OnceLock;
 pub fn columns() -> usize {
     static COLUMNS: OnceLock<usize> = OnceLock::new();
     *COLUMNS.get_or_init(|| {
-        #[cfg(unix)]
+        #[cfg(any(unix, windows))]
         let size = terminal_size::terminal_size_of(std::io::stdout());
-        #[cfg(not(unix))]
+        #[cfg(not(any(unix, windows)))]
         let size = terminal_size::terminal_size();
         // Tables need a minimum width, and very long lines are hard to read.
         size.map_or(100, |(width, _)| usize::from(width.0).clamp(80, 140))

@@ -215,9 +215,7 @@ fn check_handshake(
 /// Enables TCP keepalives, because a machine that loses power or its network closes no connection.
 fn enable_keepalives(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
-    // Without this option, Linux retransmits unacknowledged data for 15 minutes.
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(SILENCE_TIMEOUT))?;
+    platform::net::limit_retransmission(stream, SILENCE_TIMEOUT)?;
     let pause = SILENCE_TIMEOUT / 10;
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(pause).with_interval(pause))
 }

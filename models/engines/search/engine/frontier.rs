@@ -6,7 +6,7 @@ use super::space::{Space, StateList, States};
 use crate::workers::Failure;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
 use std::path::Path;
 
@@ -176,6 +176,7 @@ impl Level {
             Some(file) => file,
             None => tempfile::tempfile_in(directory)?,
         };
+        file.seek(SeekFrom::Start(self.written))?;
         for part in &mut self.parts {
             let (bytes, numbered) = match part {
                 Segment::InMemory(Batch::Numbered { states, numbers }) => {
@@ -238,19 +239,12 @@ impl Level {
         Ok(Batch::Numbered { states, numbers })
     }
 
-    #[cfg(unix)]
     fn read(&self, offset: u64, bytes: usize) -> io::Result<Vec<u8>> {
-        use std::os::unix::fs::FileExt as _;
-        let file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        let mut file = self.file.as_ref().ok_or(io::ErrorKind::NotFound)?;
         let mut packed = vec![0; bytes];
-        file.read_exact_at(&mut packed, offset)?;
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(&mut packed)?;
         Ok(packed)
-    }
-
-    /// Spilling is not supported on this platform.
-    #[cfg(not(unix))]
-    fn read(&self, _: u64, _: usize) -> io::Result<Vec<u8>> {
-        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Serializes all states and passes them to `take` in chunks.

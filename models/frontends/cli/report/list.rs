@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use zab_models::bugs::{self, Bug};
 
 /// The text of `spec/invariants.toml`.
-pub const INVARIANTS: &str = include_str!("invariants.toml");
+pub const INVARIANTS: &str = spec::INVARIANTS;
 
 /// A model with its recorded bounds and the ids of its invariants.
 #[derive(Serialize)]

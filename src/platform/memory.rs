@@ -5,23 +5,33 @@
 //!
 //! Spec: `spec/service/admission.md`.
 
-use std::fs;
+#[cfg(target_os = "linux")]
 use std::path::Path;
 
-/// Returns the limit in bytes for a value of `admission.memoryBytes`. Without a value, the limit is
-/// known only on Linux.
-pub(crate) fn limit(configured: Option<u64>) -> Option<u64> {
-    let limit = configured.or_else(|| detect(&|path| fs::read_to_string(path).ok()));
-    limit.filter(|bytes| *bytes > 0)
+/// Returns the limit in bytes, if it is known.
+pub fn limit() -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    return detect(&|path| std::fs::read_to_string(path).ok());
+    #[cfg(not(target_os = "linux"))]
+    {
+        let mut system = sysinfo::System::new();
+        system.refresh_memory_specifics(sysinfo::MemoryRefreshKind::nothing().with_ram());
+        Some(system.total_memory()).filter(|bytes| *bytes > 0)
+    }
+}
+
+/// Returns the bytes in a line such as `MemTotal: 8 kB`.
+#[cfg(target_os = "linux")]
+pub(crate) fn bytes_in(text: &str, key: &str) -> Option<u64> {
+    let line = text.lines().find_map(|it| it.strip_prefix(key))?;
+    let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
+    kibibytes.checked_mul(1024)
 }
 
 /// Returns the smallest of the machine's memory and the limits of the cgroups.
+#[cfg(target_os = "linux")]
 fn detect(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
-    let machine = read(Path::new("/proc/meminfo")).and_then(|text| {
-        let line = text.lines().find_map(|it| it.strip_prefix("MemTotal:"))?;
-        let kibibytes: u64 = line.split_whitespace().next()?.parse().ok()?;
-        kibibytes.checked_mul(1024)
-    });
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| bytes_in(&text, "MemTotal:"));
     let mut limits = Vec::from_iter(machine);
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     for line in groups.lines() {
@@ -43,6 +53,7 @@ fn detect(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
     limits.into_iter().min()
 }
 
+#[cfg(target_os = "linux")]
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,6 +81,5 @@ mod tests {
             };
             assert_eq!(detect(&read), Some(expected), "{groups} {file}");
         }
-        assert_eq!([limit(Some(0)), limit(Some(7))], [None, Some(7)]);
     }
 }

@@ -1,0 +1,57 @@
+//! Files and directories.
+//!
+//! The standard library already covers two differences. On macOS, [`File::sync_data`] and
+//! [`File::sync_all`] use `F_FULLFSYNC`, which also flushes the cache of the drive. On Windows, it
+//! opens each file so that others can rename, replace or remove it.
+
+#[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
+mod os;
+
+pub use os::{
+    FileExt, allocated_bytes, change_time, drop_cache, duplicate, link_count, open_dir,
+    open_dir_lock, owner, private_file, private_permissions, remove_file, rename, sync_dir,
+    sync_file,
+};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+/// Identifies a file or a directory under any name. The system can reuse the id of a removed file
+/// once that file is closed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileId {
+    /// Identifies the file system.
+    pub volume: u64,
+    number: u64,
+}
+
+impl FileId {
+    /// Returns the id of an open file.
+    ///
+    /// # Errors
+    /// Fails if the file system does not report it.
+    pub fn of(file: &File) -> io::Result<Self> {
+        os::id_of(file)
+    }
+
+    /// Returns the id of the file at `path`. It follows symbolic links.
+    ///
+    /// # Errors
+    /// Fails if the file is missing or inaccessible.
+    pub fn at(path: &Path) -> io::Result<Self> {
+        os::id_at(path)
+    }
+}
+
+/// Returns whether two paths lead to the same existing file.
+pub fn is_same_file(one: &Path, other: &Path) -> bool {
+    FileId::at(one).is_ok_and(|one| FileId::at(other).ok() == Some(one))
+}
+
+/// Returns the bytes that this user can still write to the volume of `dir`, or `None` if its file
+/// system does not report a size.
+pub fn free_bytes(dir: &Path) -> Option<u64> {
+    let volume = fs4::statvfs(dir).ok()?;
+    (volume.total_space() > 0).then(|| volume.available_space())
+}
