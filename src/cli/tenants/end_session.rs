@@ -4,19 +4,23 @@ use super::credentials::Credentials;
 use anyhow::{Result, bail};
 use client::status::{QueryOptions, discover};
 use client::{ConnectString, RequestError, Session};
-use console::outln;
+use console::{errln, outln};
 use jute::Request;
 use std::time::Duration;
 use znode::{ErrorCode, SessionId};
 
 pub const HELP: &str = "\
-For its client, the session has expired. Most applications then open a new one, so set a limit first.
-The locks of the session are released at once, possibly before the client notices.
+The client is disconnected at once, and cannot resume the session. The command then waits for up to
+the session timeout until the session has expired, so that the client cannot still rely on a lock.
+Most applications then open a new session, so set a limit first.
 
 You must be the superuser or have WRITE permission on /zookeeper/config.
 
 Example:
   keepright end-session one.example.org 0x1a3f09c51e70001 --auth super.txt";
+
+/// The interval at which the request is repeated, because a new leader does not know of it.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -42,14 +46,7 @@ fn parse_session(text: &str) -> Result<SessionId, &'static str> {
 pub fn run(options: &Options) -> Result<()> {
     let session = options.session;
     let login = options.credentials.login()?;
-    let end = |own: &Session| match own.call(Request::EndSession { session }) {
-        Ok(_) => Ok(true),
-        Err(RequestError::Rejected(ErrorCode::NoNode)) => Ok(false),
-        Err(RequestError::Rejected(ErrorCode::ReconfigDisabled | ErrorCode::Unimplemented)) => {
-            bail!("ZooKeeper cannot end a session; replace all ZooKeeper servers first")
-        }
-        Err(error) => Err(error.into()),
-    };
+    let end = |own: &Session| end(own, session);
     let mut has_ended = login.run(&options.hosts.servers, end)?;
     if !has_ended {
         // Only one server knows a local session.
@@ -69,4 +66,24 @@ pub fn run(options: &Options) -> Result<()> {
     }
     outln!("ended session {session}");
     Ok(())
+}
+
+/// Repeats the request until the session is not open. Returns whether it has been open.
+fn end(own: &Session, session: SessionId) -> Result<bool> {
+    let mut accepted = 0;
+    loop {
+        match own.call(Request::EndSession { session }) {
+            Ok(_) => accepted += 1,
+            Err(RequestError::Rejected(ErrorCode::NoNode)) => return Ok(accepted > 0),
+            Err(RequestError::Rejected(ErrorCode::ReconfigDisabled | ErrorCode::Unimplemented)) => {
+                bail!("ZooKeeper cannot end a session; replace all ZooKeeper servers first")
+            }
+            Err(error @ RequestError::Rejected(_)) => return Err(error.into()),
+            Err(error) => bail!("{error}; the session may still be open, so repeat the command"),
+        }
+        if accepted == 2 {
+            errln!("revoked session {session}; waiting until it expires");
+        }
+        std::thread::sleep(REPEAT_INTERVAL);
+    }
 }

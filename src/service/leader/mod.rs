@@ -33,6 +33,7 @@ use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::Forward;
 use crate::requests::prepare::{self, Requester};
+use crate::sessions::end::REVOKED;
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
 use crate::state::{LastTransactions, Service};
@@ -230,7 +231,17 @@ impl LeaderState {
                 }
                 // A resumption has set a new timeout since, and a lease may rely on it.
                 Queued::Expired { session } if self.keeps_open(session) => None,
-                Queued::Expired { session } | Queued::Ended { session } => {
+                Queued::Revoked { session } => {
+                    self.expiry.revoke(session);
+                    self.owners.remove(&session);
+                    Some(new_txn(
+                        session,
+                        NO_CXID,
+                        time,
+                        TxnBody::Error(Some(REVOKED)),
+                    ))
+                }
+                Queued::Expired { session } => {
                     let body = self.close(session);
                     body.map(|body| new_txn(session, NO_CXID, time, body))
                 }
@@ -281,7 +292,7 @@ impl LeaderState {
     /// Stops tracking a session that has been closed.
     pub fn forget(&mut self, session: SessionId) {
         self.owners.remove(&session);
-        self.expiry.remove(session);
+        self.expiry.forget(session);
     }
 
     /// Returns the transaction for a client's write, or `None` if the write must be dropped.
@@ -320,6 +331,8 @@ impl LeaderState {
                 admitted
             }
             Write::Resume { .. } if is_local => Ok(TxnBody::Error(None)),
+            // A resumption would give the new connection a lease.
+            Write::Resume { .. } if is_open && self.expiry.is_revoked(session) => Err(REVOKED),
             Write::Resume { timeout_ms } if is_open => {
                 self.owners.insert(session, owner);
                 let before = self.tree.sessions().get(&session);

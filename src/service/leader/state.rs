@@ -89,8 +89,8 @@ pub(crate) enum Queued {
     },
     /// The session has timed out.
     Expired { session: SessionId },
-    /// An operator has ended the session.
-    Ended { session: SessionId },
+    /// An operator has revoked the session, so its connection must close.
+    Revoked { session: SessionId },
     /// The preceding transaction has carried out this request, which still needs its response.
     Confirmation { session: SessionId, cxid: i32 },
     /// The leadership has begun or a server has moved, so `/zookeeper/config` may need an update.

@@ -229,8 +229,9 @@ impl ActorStep<'_> {
         let open = self.renewals.open.entry(key).or_default();
         open.received_ms = self.service.now_ms();
         let sessions = touch.sessions.into_iter();
-        open.sessions
-            .extend(sessions.filter(|it| leading.keeps_open(*it)));
+        open.sessions.extend(
+            sessions.filter(|it| leading.keeps_open(*it) && !leading.expiry.is_revoked(*it)),
+        );
         self.count_confirmation(from, touch.id, touch.epoch);
         if let Some(open) = self.renewals.open.get(&key) {
             for peer in self.unconfirmed_followers(&open.confirmed).iter() {

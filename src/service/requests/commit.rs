@@ -10,6 +10,7 @@ use crate::hooks::condition::Condition::ContentsAreWatched;
 use crate::payload::NO_CXID;
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
+use crate::sessions::end::REVOKED;
 use crate::{Config, Env, Service, ServingRole, ZooKeeper, version};
 use jute::Reply;
 use stateright::actor::Id;
@@ -203,11 +204,12 @@ impl Service {
         if self.local.timeout_ms(txn.session).is_some() {
             return; // Another server tried to resume this local session, and the leader rejected that.
         }
-        // This connection did not request the transaction, so the session was closed or resumed
-        // elsewhere. The leader accepts no more writes from this connection after that point, so
-        // none of its pending requests will take effect.
+        // This connection did not request the transaction, so the session was closed, revoked or
+        // resumed elsewhere. The leader accepts no more writes from this connection after that
+        // point, so none of its pending requests will take effect.
         let error = match txn.body {
             TxnBody::CloseSession { .. } => ErrorCode::SessionExpired,
+            TxnBody::Error(Some(REVOKED)) => return self.close(env, id),
             _ => ErrorCode::SessionMoved,
         };
         self.fail_connection(env, id, error);

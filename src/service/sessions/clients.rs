@@ -13,6 +13,7 @@ use crate::requests::connection::{Attachment, Connection, Handshake, SessionStag
 use crate::requests::long_read::{self, LongRead, Query};
 use crate::requests::response::Reader;
 use crate::requests::size;
+use crate::sessions::end::REVOKED;
 use crate::sessions::secret::{self, Secret};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
 use bytes::Bytes;
@@ -500,8 +501,8 @@ impl Service {
 
     /// Completes a handshake after its transaction has been applied.
     pub fn finish_handshake(&mut self, env: &mut Env, id: Id, result: Result<(), ErrorCode>) {
-        if result == Err(ErrorCode::QuotaExceeded) {
-            // There are too many sessions. A client retries after this, but not after an expiry.
+        if matches!(result, Err(ErrorCode::QuotaExceeded | REVOKED)) {
+            // There are too many sessions, or this one has not expired yet. The client tries again.
             return self.close(env, id);
         }
         let Some(connection) = self.connections.get_mut(&id) else {

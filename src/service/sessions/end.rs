@@ -1,5 +1,9 @@
 //! Ends a session at an operator's request. For its client, the session has expired.
 //!
+//! The client may hold a lock, and its server may be unreachable. The leader therefore only
+//! *revokes* a global session: it accepts no more writes, renewals or resumptions. The session then
+//! expires like that of a client behind a partition, after its lease and its read timeout.
+//!
 //! Spec: `spec/service/tenants.md`. Deviations from ZooKeeper: D291 in `spec/deviations.toml`.
 
 use crate::leader::state::{LeaderState, Queued};
@@ -8,9 +12,11 @@ use crate::{Env, Service, reconfig};
 use stateright::actor::Id;
 use znode::{ErrorCode, SessionId, Tree};
 
+/// The error of a transaction that closes the connection of a revoked session.
+pub(crate) const REVOKED: ErrorCode = ErrorCode::ConnectionLoss;
+
 impl LeaderState {
-    /// Queues the end of a global session, and then the response to the request `cxid`. The operator
-    /// thus gets the response only after the end is committed.
+    /// Queues the revocation of a global session, and then the response to the request `cxid`.
     pub(crate) fn end_for_operator(
         &mut self,
         env: &mut Env,
@@ -19,13 +25,18 @@ impl LeaderState {
         session: SessionId,
     ) -> Result<(), ErrorCode> {
         let is_open = self.tree.sessions().contains_key(&session);
-        accept(env, &self.tree, requester, session, is_open)?;
+        validate(&self.tree, requester, session, is_open)?;
+        let is_new = !self.expiry.is_revoked(session);
+        if is_new {
+            log(env, requester, session);
+        }
+        let revocation = is_new.then_some(Queued::Revoked { session });
         let confirmation = Queued::Confirmation {
             session: requester.session,
             cxid,
         };
         self.waiting
-            .put_back([Queued::Ended { session }, confirmation].into_iter());
+            .put_back(revocation.into_iter().chain([confirmation]));
         Ok(())
     }
 }
@@ -45,15 +56,14 @@ impl Service {
             is_local: self.local.contains(connection.session),
             config: env.config,
         };
-        accept(env, &self.tree, requester, session, true)?;
+        validate(&self.tree, requester, session, true)?;
+        log(env, requester, session);
         self.expire_local(env, session);
         Ok(())
     }
 }
 
-/// Validates the request, and logs it if it is valid.
-fn accept(
-    env: &mut Env,
+fn validate(
     tree: &Tree,
     requester: Requester,
     session: SessionId,
@@ -65,10 +75,13 @@ fn accept(
     } else if !is_open {
         return Err(ErrorCode::NoNode);
     }
+    Ok(())
+}
+
+fn log(env: &mut Env, requester: Requester, session: SessionId) {
     let detail = format!(
         "session {session}, requested by session {}",
         requester.session
     );
     env.warn("ending a session at an operator's request", detail);
-    Ok(())
 }

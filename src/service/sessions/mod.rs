@@ -7,7 +7,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-mod end;
+pub(crate) mod end;
 pub mod local;
 pub mod secret;
 

@@ -48,6 +48,8 @@ pub struct Expiry {
     sessions: OrdMap<SessionId, Position>,
     /// The sessions that have timed out and are not removed yet. They are in no slot.
     due: OrdSet<SessionId>,
+    /// The sessions whose activity no longer restarts their timeouts.
+    revoked: OrdSet<SessionId>,
 }
 
 /// A session's slot in the wheel, and its timeout in ticks.
@@ -81,6 +83,21 @@ impl Expiry {
         }
     }
 
+    /// Ignores all further activity of a session, so that it expires.
+    pub(crate) fn revoke(&mut self, session: SessionId) {
+        self.revoked.insert(session);
+    }
+
+    pub(crate) fn is_revoked(&self, session: SessionId) -> bool {
+        self.revoked.contains(&session)
+    }
+
+    /// Removes a session that has ended, together with its revocation.
+    pub(crate) fn forget(&mut self, session: SessionId) {
+        self.remove(session);
+        self.revoked.remove(&session);
+    }
+
     /// Returns whether a session is tracked.
     pub(crate) fn contains(&self, session: SessionId) -> bool {
         self.sessions.contains_key(&session)
@@ -93,7 +110,7 @@ impl Expiry {
         let Some(&Position { slot, timeout }) = self.sessions.get(&session) else {
             return;
         };
-        if timeout > self.left(slot) || self.due.contains(&session) {
+        if (timeout > self.left(slot) || self.due.contains(&session)) && !self.is_revoked(session) {
             self.leave(session, slot);
             let slot = (self.now + timeout) % self.size;
             self.put(session, Position { slot, timeout });
@@ -153,6 +170,7 @@ impl Expiry {
         }
         let old = std::mem::take(self);
         self.size = size;
+        self.revoked.clone_from(&old.revoked);
         for (&session, &Position { slot, timeout }) in &old.sessions {
             // The result is unambiguous: the wheel is longer than any timeout, so no session is a
             // full rotation away.

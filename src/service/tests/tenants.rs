@@ -80,6 +80,20 @@ fn operator_ends_a_global_or_local_session() {
         assert_eq!(harness.receive(target.id), []);
         harness.call(&operator, 1, end(&target)).unwrap();
         assert_eq!(harness.receive(target.id), [ClientOutput::Close]);
+        assert_eq!(harness.service(2).tree().contains("/e"), !is_local);
+        for number in 10..20 {
+            let attempt = harness.handshake(1, number, target.resumption());
+            harness.settle();
+            let is_open = harness.service(1).tree().contains("/e");
+            let expected = if is_open {
+                vec![ClientOutput::Close]
+            } else {
+                rejection()
+            };
+            assert_eq!(harness.receive(attempt), expected);
+            harness.call(&operator, 1, sync("/")).unwrap();
+            harness.session_ticks(1);
+        }
         assert!(!harness.service(2).tree().contains("/e"));
         assert_eq!(
             harness.call(&operator, 1, end(&target)),

@@ -70,7 +70,7 @@ def test_an_operator_finds_limits_and_ends_a_session(servers, cleanup):
 
     assert is_denied(servers, "end-session", host, session)
     operate(servers, "end-session", host, session)
-    assert quiet.exists("/noisy/state") is None
+    assert states[0] == KazooState.SUSPENDED and quiet.exists("/noisy/state") is None
     eventually(lambda: KazooState.LOST in states, "the client notices the end of its session")
     for result in ["failure", "success"]:
         assert f"operation=endSession\ttarget={session}\tresult={result}" in servers.log(follower)

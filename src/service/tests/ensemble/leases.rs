@@ -233,3 +233,35 @@ fn session_survives_a_lost_touch() {
     run.ensemble.advance(TIMEOUT_MS);
     assert!(!run.has_expired());
 }
+
+#[test]
+fn read_timeout_ends_before_a_session_that_an_operator_ends() {
+    for mode in MODES {
+        for is_isolated in [false, mode != Mode::Leader] {
+            let mut run = Run::new(mode, TIMEOUT_MS);
+            run.ping_for(500);
+            let operator = run.ensemble.connect(3, 2);
+            run.ensemble.isolated.extend(is_isolated.then_some(run.sid));
+            let session = run.session;
+            run.ensemble
+                .send(3, operator, Request::EndSession { session });
+            run.ping_for(STEP_MS);
+            assert_eq!(run.is_closed, !is_isolated);
+            run.ping_for(TIMEOUT_MS + 300);
+            assert!(run.has_expired() && run.is_closed);
+        }
+    }
+}
+
+#[test]
+fn server_that_has_not_applied_a_revocation_gets_no_lease() {
+    let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
+    let operator = run.ensemble.connect(3, 2);
+    run.ensemble.holds_saves = true;
+    let session = run.session;
+    run.ensemble
+        .send(3, operator, Request::EndSession { session });
+    let revoked_at = run.ensemble.now;
+    run.ping_for(TIMEOUT_MS);
+    assert!(run.received_at < revoked_at + Duration::from_millis(TIMEOUT_MS / 2));
+}
