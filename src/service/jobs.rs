@@ -34,30 +34,15 @@ pub mod cost {
     pub const COUNT: usize = 2;
     /// The number of bytes that can be copied and hashed for one unit.
     const BYTES_PER_UNIT: usize = 1024;
-    /// The number of bytes that can be hashed in place for one unit.
-    const HASHED_BYTES_PER_UNIT: usize = 8192;
 
     /// Returns the cost of preparing or applying `txn`, which `tree` does not include yet.
     pub fn of(txn: &Txn, tree: &Tree) -> usize {
-        let changes = match &txn.body {
-            TxnBody::Multi(parts) => {
-                TRANSACTION + parts.iter().map(|it| of_change(it, tree)).sum::<usize>()
-            }
+        let parts = match &txn.body {
+            TxnBody::Multi(parts) => parts.len(),
             TxnBody::CloseSession { .. } => return of_close(txn.session, tree),
-            body => of_change(body, tree),
+            _ => 0,
         };
-        changes + txn.body.weight() / BYTES_PER_UNIT
-    }
-
-    /// A change to the stat of a znode computes its digest again, which reads all of its data.
-    fn of_change(body: &TxnBody, tree: &Tree) -> usize {
-        let rehashed = match body {
-            TxnBody::Create { path, .. } | TxnBody::Delete { path } => znode::path::parent(path),
-            TxnBody::SetAcl { path, .. } => Some(path.as_str()),
-            _ => None,
-        };
-        let node = rehashed.and_then(|path| tree.node(path));
-        TRANSACTION + node.map_or(0, |node| node.data.len() / HASHED_BYTES_PER_UNIT)
+        (1 + parts) * TRANSACTION + txn.body.weight() / BYTES_PER_UNIT
     }
 
     /// Returns the cost of the transaction that closes a session.

@@ -27,9 +27,38 @@ pub(super) fn of_node(path: &str, node: &Node<'_>) -> u32 {
 
 /// Like [`of_node`], for a path in any character set.
 pub(super) fn of_encoded(path: &[u8], node: &Node<'_>) -> u32 {
-    if path.starts_with(b"/zookeeper/") {
+    if is_excluded(path) {
         return 0;
     }
+    let stat = encode_stat(node);
+    let path = if path == b"/" { &[] } else { path };
+    let parts = [path, &node.data, &stat];
+    if node.data.len() <= MAX_INLINE_BYTES {
+        // A checksum over one short buffer takes half as long as a checksum over three.
+        return pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&parts, crc32fast::hash);
+    }
+    let mut crc = crc32fast::Hasher::new();
+    parts.iter().for_each(|part| crc.update(part));
+    crc.finalize()
+}
+
+/// Returns the contribution of a znode whose data has not changed, given its `earlier` one.
+///
+/// A CRC is linear, so two inputs that differ only in their ends have checksums that differ like
+/// those of the ends. Otherwise each new child of a large znode would read all of its data.
+pub(super) fn with_new_stat(path: &str, earlier: u32, before: &Node<'_>, after: &Node<'_>) -> u32 {
+    if after.data.len() <= MAX_INLINE_BYTES || is_excluded(path.as_bytes()) {
+        return of_node(path, after);
+    }
+    earlier ^ crc32fast::hash(&encode_stat(before)) ^ crc32fast::hash(&encode_stat(after))
+}
+
+fn is_excluded(path: &[u8]) -> bool {
+    path.starts_with(b"/zookeeper/")
+}
+
+#[inline(always)]
+fn encode_stat(node: &Node<'_>) -> [u8; 60] {
     let mut stat = [0; 60];
     let mut rest = &mut stat[..];
     let mut put = |bytes: &[u8]| {
@@ -47,15 +76,7 @@ pub(super) fn of_encoded(path: &[u8], node: &Node<'_>) -> u32 {
         put(&count.to_be_bytes());
     }
     put(&node.ephemeral_owner.0.to_be_bytes());
-    let path = if path == b"/" { &[] } else { path };
-    let parts = [path, &node.data, &stat];
-    if node.data.len() <= MAX_INLINE_BYTES {
-        // A checksum over one short buffer takes half as long as a checksum over three.
-        return pieces::join::<{ pieces::TYPICAL_BYTES }, _>(&parts, crc32fast::hash);
-    }
-    let mut crc = crc32fast::Hasher::new();
-    parts.iter().for_each(|part| crc.update(part));
-    crc.finalize()
+    stat
 }
 
 #[cfg(test)]
@@ -83,5 +104,23 @@ mod tests {
         };
         assert!(tree.apply(Zxid(0x1_0000_0001), &txn).outcome.is_ok());
         assert_eq!(tree.digest(), 0x1_0bf7_37c0);
+    }
+
+    #[test]
+    fn new_stat_gives_the_same_digest_without_reading_long_data() {
+        let data = [[1; 2000], [2; 2000]];
+        let [before, other] = data.each_ref().map(|data| crate::Node {
+            data: data.as_slice().into(),
+            ..crate::Node::initial()
+        });
+        let [after, other_after] = [before, other].map(|mut node| {
+            node.cversion = 7;
+            node
+        });
+        for path in ["/", "/a", "/zookeeper/a"] {
+            let earlier = super::of_node(path, &before);
+            let updated = super::with_new_stat(path, earlier, &other, &other_after);
+            assert_eq!(updated, super::of_node(path, &after));
+        }
     }
 }

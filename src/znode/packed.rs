@@ -60,20 +60,19 @@ impl Packed {
     /// Packs a znode, except for its ACL and its parent's path. `name` is the last part of `path`.
     pub(super) fn new(path: &str, name: &[u8], node: &Node<'_>) -> Self {
         let mut packed = Self::default();
-        packed.fill(path, name, node);
+        packed.fill(name, node, digest::of_node(path, node));
         packed
     }
 
-    /// Packs a znode like [`Self::new`] into this empty buffer, which avoids a copy. Returns the
+    /// Packs a znode like [`Self::new`] into this empty buffer, which avoids a copy. `digest` is the
     /// znode's contribution to the digest.
-    pub(super) fn fill(&mut self, path: &str, name: &[u8], node: &Node<'_>) -> u64 {
+    pub(super) fn fill(&mut self, name: &[u8], node: &Node<'_>, digest: u32) {
         let (kind, within, long) = match node.data {
             DataRef::Null => (NULL, &[][..], None),
             data if data.len() <= MAX_INLINE_BYTES => (INLINE, data.bytes(), None),
             DataRef::Bytes(data) => (OUT_OF_LINE, &[][..], Some(Bytes::copy_from_slice(data))),
             DataRef::Shared(data) => (OUT_OF_LINE, &[][..], Some(data.clone())),
         };
-        let digest = digest::of_node(path, node);
         let mut buffer = [0; Varints::MAX_BYTES];
         let mut varints = Varints {
             bytes: &mut buffer,
@@ -99,7 +98,6 @@ impl Packed {
             target.copy_from_slice(part);
         }
         self.long = long;
-        digest.into()
     }
 
     /// Returns a view of this znode with the given ACL.

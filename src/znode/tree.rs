@@ -352,9 +352,13 @@ impl Tree {
                 (true, false) => drop(self.ending.remove(path)),
                 (false, false) | (true, true) => {}
             }
-            let digest = packed.fill(path, znode.name, &after);
+            let digest = match data {
+                Some(_) => digest::of_node(path, &after),
+                None => digest::with_new_stat(path, znode.digest() as u32, &before, &after),
+            };
+            packed.fill(znode.name, &after, digest);
             let others = self.digest.wrapping_sub(znode.digest());
-            self.digest = others.wrapping_add(digest);
+            self.digest = others.wrapping_add(digest.into());
             let before = before.data.len();
             let after = after.data.len();
             self.data_size = self.data_size - before as u64 + after as u64;
