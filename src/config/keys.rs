@@ -201,6 +201,9 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// It is at most a quarter of `admission.memoryBytes`.
         "maxQueuedEventBytes": Clamped(1 << 20, 1 << 40) => config.service.max_queued_event_bytes,
             default "268,435,456 bytes", zookeeper "no";
+        /// The maximum number of entries in a new ACL. Each access to a znode may check all of them.
+        "maxAclEntries": Clamped(1, 1 << 30) => config.service.max_acl_entries,
+            default "1,000", zookeeper "no";
         /// The maximum number of requests in progress; 0 for no limit.
         "request_throttle_max_requests" alias "requestThrottleLimit": NOT_NEGATIVE
             => config.throttling.max_concurrent_requests,

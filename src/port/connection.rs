@@ -52,6 +52,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(2);
 /// The delay before a failed authentication is reported. It slows down password guessing.
 const AUTH_FAILURE_DELAY: Duration = Duration::from_millis(250);
+/// The maximum size of the identities of one connection (D261).
+const MAX_IDENTITY_BYTES: usize = 1 << 20;
 /// The maximum number of requests that are submitted together.
 const MAX_BATCH_REQUESTS: usize = 128;
 /// A connection yields to the others on its thread after it has served this many bytes from the
@@ -319,6 +321,7 @@ impl Connection<'_> {
     ) -> io::Result<ClientInput> {
         let small = LARGE_REQUEST_BYTES.min(self.port.config.max_request);
         let mut served_bytes = 0;
+        let mut identity_bytes = 0;
         let mut limiter = Limiter::new(&self.port.rate_limits);
         loop {
             let length = self.length(frames).await?;
@@ -346,7 +349,13 @@ impl Connection<'_> {
                     }
                     Ok(input) => {
                         if let ClientInput::Auth { auth_ids, .. } = &input {
-                            self.add_identities(auth_ids);
+                            identity_bytes += self.add_identities(auth_ids);
+                            if identity_bytes > MAX_IDENTITY_BYTES {
+                                self.submit(batch);
+                                return Err(invalid(
+                                    "the client has added over 1 MiB of identities",
+                                ));
+                            }
                             limiter.on_new_identity();
                         }
                         pause = limiter.charge(&input, self);
@@ -410,9 +419,13 @@ impl Connection<'_> {
         timeout_at(end.into(), submit_pings).await.unwrap_or(Ok(()))
     }
 
-    fn add_identities(&self, ids: &[AuthId]) {
+    /// Records identities of the client, and returns the size of those that are new.
+    fn add_identities(&self, ids: &[AuthId]) -> usize {
         let mut identities = self.handle.identities.lock();
+        let new = ids.iter().filter(|id| !identities.contains(id));
+        let bytes = new.map(|it| it.id.len()).sum();
         ids.iter().for_each(|id| identities.add(id.clone()));
+        bytes
     }
 
     /// Waits until the connection may read requests, and returns how many. This applies

@@ -73,6 +73,8 @@ pub struct Config {
     /// The memory for watch events that clients have not read (`maxQueuedEventBytes`). Half as much
     /// may wait for the renewal of sessions, and a quarter for the job that delivers them.
     pub max_queued_event_bytes: usize,
+    /// The maximum number of entries in a new ACL (`maxAclEntries`).
+    pub max_acl_entries: usize,
     /// A setWatches with more watches than this is executed in parts. It must be positive.
     pub max_watches_per_part: usize,
     /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
@@ -176,6 +178,7 @@ impl Config {
             hold_connections: true,
             max_hold: tick_time.saturating_mul(5),
             max_queued_event_bytes: 256 << 20,
+            max_acl_entries: 1000,
             max_watches_per_part: 1000,
             is_migrating: false,
             versions: Build::CURRENT.oldest..=Build::CURRENT.latest,

@@ -4,7 +4,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use super::{ErrorCode, Identities};
+use super::{ErrorCode, Identities, size};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,9 @@ use sha1::{Digest, Sha1};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
+
+/// The maximum size of the entries that replace the `auth` entries of one ACL.
+const MAX_EXPANDED_BYTES: usize = 1 << 20;
 
 /// A set of permissions: READ 1, WRITE 2, CREATE 4, DELETE 8, ADMIN 16.
 #[derive(
@@ -200,13 +203,14 @@ pub struct Schemes {
 /// # Errors
 /// Returns [`ErrorCode::InvalidAcl`] if the list is empty, if an entry is malformed or has an
 /// unknown scheme, or if an unauthenticated client uses `auth`. An IP address does not count as
-/// authentication.
+/// authentication. Returns [`ErrorCode::QuotaExceeded`] if `auth` entries expand to over 1 MiB.
 pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList, ErrorCode> {
     if is_open(acl) {
         return Ok(open_unsafe());
     }
     let mut fixed: Vec<Acl> = Vec::with_capacity(acl.len());
     let mut seen = BTreeSet::new();
+    let mut expanded_bytes = 0;
     for entry in acl.iter().filter(|entry| seen.insert(*entry)) {
         match (entry.who.scheme.as_str(), entry.who.id.as_str()) {
             ("world", "anyone") => fixed.push(entry.clone()),
@@ -216,7 +220,12 @@ pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList,
                     return Err(ErrorCode::InvalidAcl);
                 }
                 let perms = entry.perms;
+                let start = fixed.len();
                 fixed.extend(authenticated().cloned().map(|who| Acl { perms, who }));
+                expanded_bytes += size::of_acl(&fixed[start..]);
+                if expanded_bytes > MAX_EXPANDED_BYTES {
+                    return Err(ErrorCode::QuotaExceeded);
+                }
             }
             ("digest", id) if !schemes.no_digest && is_digest_id(id) => fixed.push(entry.clone()),
             ("ip", range) if IpRange::parse(range).is_some() => fixed.push(entry.clone()),

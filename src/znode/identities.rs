@@ -23,6 +23,16 @@ impl Identities {
         }
     }
 
+    /// Returns whether the set has exactly this identity.
+    pub fn contains(&self, id: &AuthId) -> bool {
+        self.0.contains(id)
+    }
+
+    /// Returns the address of the client.
+    pub fn address(&self) -> Option<std::net::IpAddr> {
+        self.of_scheme("ip").next()?.id.parse().ok()
+    }
+
     /// Iterates over the identities, sorted by scheme.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &AuthId> {
         self.0.iter().map(|id| &**id)

@@ -237,6 +237,13 @@ impl Tree {
         })
     }
 
+    /// If `path` is the usage znode of a quota, returns the number of znodes that it reports.
+    pub fn counted_at(&self, path: &str) -> Option<usize> {
+        shown_by(path, STATS)?;
+        let usage = StatsTrack::of(&self.node(path)?.data);
+        usage.get(COUNT).try_into().ok()
+    }
+
     /// Returns the path itself or its nearest ancestor that has a quota.
     fn path_with_quota<'p>(&self, path: &'p str) -> Option<&'p str> {
         if self.quotas.is_empty() {

@@ -18,6 +18,7 @@ pub mod long_read;
 pub mod sync;
 pub mod view;
 pub mod visible;
+pub(crate) mod work;
 
 pub(crate) mod commit;
 pub(crate) mod missed;

@@ -13,7 +13,7 @@ use crate::hooks::condition::Condition::MayOwnEphemerals;
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::keeper;
-use crate::requests::visible;
+use crate::requests::{visible, work};
 use crate::tenants::{LIMITS_PATH, Limits};
 use jute::CreateMode;
 use std::fmt::Write;
@@ -21,8 +21,8 @@ use types::Zxid;
 use zab::mutant;
 use znode::quota::Growth;
 use znode::{
-    Acl, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl, TxnBody,
-    acl, path,
+    Acl, AclList, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl,
+    TxnBody, acl, path,
 };
 
 /// The znodes that cannot be deleted.
@@ -82,7 +82,7 @@ pub fn operation(
         }
         Operation::SetAcl { path, acl, version } => {
             validate(&path)?;
-            let acl = acl::fixup(&acl, requester.auth, requester.config.schemes)?;
+            let acl = stored_acl(&acl, requester)?;
             let node = valid_node(tree, &path)?;
             permit(&node, Perms::ADMIN, requester)?;
             protect_limits(tree, requester, &path, &[])?;
@@ -119,12 +119,19 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
     let mut scratch = tree.clone();
     let mut bodies = Vec::with_capacity(operations.len());
     let count = operations.len();
+    let mut extra_work = 0;
     for (number, requested) in operations.into_iter().enumerate() {
         match operation(&scratch, requester, requested) {
             Ok(body) => {
                 let txn = new_txn(requester.session, 0, 0, body);
                 // Later operations need the change, but not its outcome.
                 let _ = scratch.apply_unwatched(zxid, &txn);
+                match work::of_write(&scratch, &txn.body, count) {
+                    1.. if extra_work > work::MAX_EXTRA => {
+                        return failed_multi(count, number, ErrorCode::QuotaExceeded);
+                    }
+                    more => extra_work += more,
+                }
                 match txn.body {
                     TxnBody::Multi(parts) => bodies.extend(parts),
                     body => bodies.push(body),
@@ -165,7 +172,7 @@ pub(crate) fn create(
     if !path.contains('/') || path.contains('\0') {
         return Err(ErrorCode::BadArguments);
     }
-    let acl = acl::fixup(acl, requester.auth, config.schemes)?;
+    let acl = stored_acl(acl, requester)?;
     // The root has no parent. Creating it fails below, because it always exists.
     let parent_path = path::parent(&path).unwrap_or("/");
     let parent = visible::node(tree, parent_path).ok_or(ErrorCode::NoNode)?;
@@ -194,6 +201,13 @@ pub(crate) fn create(
         lifetime,
         parent_cversion,
     })
+}
+
+/// Converts the ACL of a request. Its length is limited, because each access may check all of it.
+fn stored_acl(acl: &[Acl], requester: Requester) -> Result<AclList, ErrorCode> {
+    let acl = acl::fixup(acl, requester.auth, requester.config.schemes)?;
+    let fits = acl.len() <= requester.config.max_acl_entries; // D261
+    fits.then_some(acl).ok_or(ErrorCode::QuotaExceeded)
 }
 
 /// Returns the lifetime of a znode created with `mode`, and whether its name is sequential.

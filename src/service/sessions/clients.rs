@@ -12,7 +12,7 @@ use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage, Waiting};
 use crate::requests::long_read::{self, LongRead, Query};
 use crate::requests::response::Reader;
-use crate::requests::size;
+use crate::requests::{size, work};
 use crate::sessions::end::REVOKED;
 use crate::sessions::secret::{self, Secret};
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
@@ -380,6 +380,9 @@ impl Service {
         let zxid = self.applied;
         let read = match read {
             Read::Request(request) if !self.admits_watches(id, auth, &request) => {
+                Read::Decided(Err(ErrorCode::QuotaExceeded))
+            }
+            Read::Request(request) if !work::allows_read(&self.tree, &request) => {
                 Read::Decided(Err(ErrorCode::QuotaExceeded))
             }
             read => read,

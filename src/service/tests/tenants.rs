@@ -181,3 +181,62 @@ fn watches_of_a_tenant_are_limited_across_its_connections() {
         assert!(admits(&mut harness, &second, "/a/5"));
     }
 }
+
+#[test]
+fn short_requests_cannot_cause_unlimited_work() {
+    let (mut harness, [_, client, _]) = start();
+    let with_acl = |path: &str, who: AuthId, entries| {
+        let entry = |number| Acl {
+            perms: Perms(31 + 32 * number),
+            who: who.clone(),
+        };
+        Request::Create {
+            path: path.into(),
+            data: Data::default(),
+            acl: (0..entries).map(entry).collect(),
+            mode: CreateMode::Persistent,
+            with_stat: false,
+        }
+    };
+    let expanding = |path: &str, entries| with_acl(path, AuthId::new("auth", ""), entries);
+    let persistent = |path: &str| create(path, CreateMode::Persistent);
+    let multi =
+        |count, part: &dyn Fn(usize) -> Request| Request::Multi((0..count).map(part).collect());
+    let stats = "/zookeeper/quota/a/zookeeper_stats";
+    let recount = |index| {
+        if index % 2 == 0 {
+            persistent(stats)
+        } else {
+            delete(stats)
+        }
+    };
+    harness.authenticate(&client, &"x".repeat(100_000));
+    let cases = [
+        (with_acl("/b", AuthId::anyone(), 1001), true),
+        (with_acl("/b", AuthId::anyone(), 1000), false),
+        (multi(200, &|_| set("/b", "", -1)), false),
+        (multi(300, &|_| set("/b", "", -1)), true),
+        (Request::MultiRead(vec![get("/b", false); 200]), false),
+        (Request::MultiRead(vec![get("/b", false); 300]), true),
+        (expanding("/c", 11), true),
+        (expanding("/c", 10), false),
+        (
+            multi(10, &|index| expanding(&format!("/{index}"), 10)),
+            true,
+        ),
+        (
+            multi(2000, &|index| persistent(&format!("/a/{index}"))),
+            false,
+        ),
+        (persistent("/zookeeper/quota/a"), false),
+        (multi(4, &recount), false),
+        (multi(1000, &recount), true),
+    ];
+    for (index, (request, expected)) in cases.into_iter().enumerate() {
+        let is_rejected = match harness.call(&client, 1, request) {
+            Ok(Response::Multi(results)) => results.contains(&MultiResult::Error(EXCEEDED.err())),
+            result => result == EXCEEDED,
+        };
+        assert_eq!(is_rejected, expected, "case {index}");
+    }
+}
