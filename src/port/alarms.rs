@@ -180,6 +180,12 @@ fn of_capacity(quorum: &QuorumStatus, raise: &mut dyn FnMut(AlarmKind, &str)) {
                 "sessions",
                 "stop the client that opens them",
             ),
+            (
+                quorum.watch_bytes,
+                part.watch_bytes(),
+                "bytes of watches",
+                "stop the client that `keepright top --sort watches` shows",
+            ),
         ] {
             if used >= most / 100 * CAPACITY_PERCENT {
                 let text = format!(

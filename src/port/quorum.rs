@@ -143,6 +143,7 @@ mod tests {
         let quorum = QuorumStatus {
             capacities: Default::default(),
             logical_size: 0,
+            watch_bytes: 0,
             sessions: 0,
             migration: None,
             version: types::version::EnsembleVersion(1),

@@ -27,6 +27,22 @@ const MEMORY_BYTES_PER_SESSION: u64 = 4096;
 const DISK_BYTES_PER_SESSION: u64 = 64;
 /// The number of sessions that even a server without free space accepts, so that it can be cleaned up.
 const MIN_SESSIONS: u64 = 1000;
+/// The memory for each byte of watches.
+const MEMORY_PER_WATCH_BYTE: u64 = 4;
+/// The memory for watches that every server has.
+const MIN_WATCH_BYTES: u64 = 1 << 20;
+/// One client may have this multiple of what remains free. That is enough to raise an alarm.
+const SHARE_PER_FREE: u64 = 5;
+
+/// Returns whether a client may have the amount `own` if all clients together then have `total`.
+///
+/// The share shrinks with the free amount, so a greedy client leaves a part for the others.
+/// Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches".
+pub(crate) fn is_within_share(own: u64, total: u64, limit: u64) -> bool {
+    limit
+        .checked_sub(total)
+        .is_some_and(|free| own <= free.saturating_mul(SHARE_PER_FREE))
+}
 
 /// The memory and the disk space that a server may use. `None` means that there is no known limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,6 +62,12 @@ impl Resources {
     /// Returns the largest logical size that fits on the disk.
     pub fn data_bytes_on_disk(&self) -> Option<u64> {
         Some(self.disk?.max_snapshot_bytes())
+    }
+
+    /// Returns the limit on the [memory of the watches](crate::watches::Watches::bytes).
+    pub fn watch_bytes(&self) -> u64 {
+        let part = self.memory_bytes.map(|it| it / MEMORY_PER_WATCH_BYTE);
+        part.unwrap_or(u64::MAX).max(MIN_WATCH_BYTES)
     }
 
     /// Returns the capacity of a server with these resources.

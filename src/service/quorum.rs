@@ -49,6 +49,8 @@ pub struct QuorumStatus {
     pub capacities: Capacities,
     /// The [logical size](znode::Tree::logical_size) of the tree in bytes.
     pub logical_size: u64,
+    /// The estimated memory of the watches in bytes.
+    pub watch_bytes: u64,
     /// The number of global sessions.
     pub sessions: u64,
     /// The search for an existing ensemble, until this server has joined one.
@@ -168,6 +170,7 @@ impl Replica {
             lost: self.zab().lost(self.config().sid, zab).unwrap_or_default(),
             disk_health: zab.disk_health,
             capacities: state.service().capacities().cloned().unwrap_or_default(),
+            watch_bytes: state.service().watches().bytes(),
             logical_size: state.service().tree().logical_size(),
             sessions: state.service().tree().sessions().len() as u64,
             search: zab.search(),

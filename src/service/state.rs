@@ -7,6 +7,7 @@ use crate::leader::state::{LeaderState, Transfer};
 use crate::message::ClientInput;
 use crate::requests::connection::Connection;
 use crate::requests::forward::{Outbox, StreamId};
+use crate::sessions::shares::Shares;
 use crate::sessions::tracker::Expiry;
 use crate::watches::backlog::Backlog;
 use crate::watches::table::Watches;
@@ -111,6 +112,7 @@ pub struct LocalSessions {
     pub(crate) sessions: OrdMap<SessionId, Local>,
     /// The time that each local session has left.
     pub(crate) expiry: Expiry,
+    pub(crate) shares: Shares,
     /// The timeouts in milliseconds of sessions that are being upgraded to global sessions. An
     /// entry stays until the transaction that creates the session is applied.
     pub(crate) upgraded: OrdMap<SessionId, i32>,

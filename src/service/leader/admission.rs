@@ -6,11 +6,13 @@
 //! Spec: `spec/service/admission.md`. Deviations from ZooKeeper: D260 in `spec/deviations.toml`.
 
 use super::state::LeaderState;
+use crate::Env;
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::prepare::{self, Requester};
 use crate::tenants::LIMITS_PATH;
 use jute::KeeperWrite;
+use std::net::Ipv4Addr;
 use types::Zxid;
 use znode::{ErrorCode, SessionId, TxnBody};
 
@@ -36,15 +38,13 @@ impl LeaderState {
             {
                 true
             }
-            TxnBody::CreateSession { .. } => {
-                (self.tree.sessions().len() as u64) < self.limit.sessions
-            }
             TxnBody::Create { .. }
             | TxnBody::SetData { .. }
             | TxnBody::SetAcl { .. }
             | TxnBody::Multi(_) => self.has_space_for(zxid, session, &body),
             TxnBody::Delete { .. }
             | TxnBody::Check { .. }
+            | TxnBody::CreateSession { .. }
             | TxnBody::CloseSession { .. }
             | TxnBody::Reconfigure { .. }
             | TxnBody::Activate
@@ -53,6 +53,22 @@ impl LeaderState {
         };
         self.rejections += u64::from(!fits);
         fits.then_some(body).ok_or(ErrorCode::QuotaExceeded)
+    }
+
+    /// Counts a new session if its client's address has not used up its share.
+    pub(super) fn admit_session(
+        &mut self,
+        env: &mut Env,
+        requester: Requester,
+    ) -> Result<(), ErrorCode> {
+        let Requester { session, auth, .. } = requester;
+        let address = auth.address().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let open = self.tree.sessions().len();
+        let fits = self
+            .shares
+            .admit(env, session, address, open, self.limit.sessions);
+        self.rejections += u64::from(!fits);
+        fits.then_some(()).ok_or(ErrorCode::QuotaExceeded)
     }
 
     /// Prepares and admits a multi. A rejection names its first operation that stores something.

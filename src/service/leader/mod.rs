@@ -82,6 +82,7 @@ impl LeaderState {
             owners: OrdMap::new(),
             last_transactions,
             ephemerals: Default::default(),
+            shares: Default::default(),
             expiry: Expiry::default(),
             untracked: Some(SessionId(i64::MIN)),
             deadlines: state::Deadlines::new(),
@@ -166,6 +167,7 @@ impl LeaderState {
     pub(crate) fn on_tick(&mut self, env: &mut Env, committed: &Tree) {
         self.delayed.iter_mut().for_each(Delayed::on_tick);
         self.expiry.tick();
+        self.shares.on_tick();
         self.expire_sessions(env, committed);
     }
 
@@ -293,6 +295,7 @@ impl LeaderState {
     pub fn forget(&mut self, session: SessionId) {
         self.owners.remove(&session);
         self.expiry.forget(session);
+        self.shares.remove(session);
     }
 
     /// Returns the transaction for a client's write, or `None` if the write must be dropped.
@@ -323,13 +326,10 @@ impl LeaderState {
             Write::CreateSession { .. } if self.tree.sessions().contains_key(&session) => {
                 Err(ErrorCode::SessionExpired)
             }
-            Write::CreateSession { timeout_ms } => {
-                let admitted = self.admit(zxid, requester, TxnBody::CreateSession { timeout_ms });
-                if admitted.is_ok() {
-                    self.owners.insert(session, owner);
-                }
-                admitted
-            }
+            Write::CreateSession { timeout_ms } => self.admit_session(env, requester).map(|()| {
+                self.owners.insert(session, owner);
+                TxnBody::CreateSession { timeout_ms }
+            }),
             Write::Resume { .. } if is_local => Ok(TxnBody::Error(None)),
             // A resumption would give the new connection a lease.
             Write::Resume { .. } if is_open && self.expiry.is_revoked(session) => Err(REVOKED),

@@ -5,6 +5,7 @@ use crate::capacity::Capacity;
 use crate::clock::checkpoint::Ages;
 use crate::jobs::QuotaCount;
 use crate::requests::{classify::Submission, forward::Inbox};
+use crate::sessions::shares::Shares;
 use crate::sessions::tracker::Expiry;
 use crate::state::LastTransactions;
 use crate::tenants::ephemerals::Ephemerals;
@@ -51,6 +52,8 @@ pub struct LeaderState {
     pub(super) last_transactions: LastTransactions,
     /// The ephemerals of the tenants that have a limit.
     pub(super) ephemerals: Ephemerals,
+    /// The sessions of each client address.
+    pub(super) shares: Shares,
     /// The time that each session has left.
     pub expiry: Expiry,
     /// The first session of an earlier leader whose timeout has not been started yet.

@@ -378,6 +378,11 @@ impl Service {
         };
         let session = connection.session;
         let zxid = self.applied;
+        if let Read::Request(Request::SetWatches(all)) = &read
+            && self.close_unless_restorable(env, id, all)
+        {
+            return;
+        }
         let read = match read {
             Read::Request(request) if !self.admits_watches(id, auth, &request) => {
                 Read::Decided(Err(ErrorCode::QuotaExceeded))

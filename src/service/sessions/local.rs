@@ -60,6 +60,7 @@ impl LocalSessions {
 
     fn close(&mut self, session: SessionId) -> Option<Local> {
         self.expiry.remove(session);
+        self.shares.remove(session);
         self.sessions.remove(&session)
     }
 
@@ -81,15 +82,21 @@ impl Service {
     /// Creates a local session for a new client.
     pub(crate) fn open_local(&mut self, env: &mut Env, handshake: Handshake) {
         let id = handshake.id;
-        if self.local.len() as u64 >= self.resources().capacity().sessions {
-            return env.send_to_client(id, ClientOutput::Close);
-        }
         let tick = env.config.session_tick;
         let session = self.next_session(env.config);
         let Some(password) = Secret::of(&self.tree).map(|secret| secret.password(session)) else {
             // Passwords need the secret, and this server has not applied the first transaction yet.
             return env.send_to_client(id, ClientOutput::Close);
         };
+        let limit = self.resources().capacity().sessions;
+        let open = self.local.len();
+        if !self
+            .local
+            .shares
+            .admit(env, session, handshake.from, open, limit)
+        {
+            return env.send_to_client(id, ClientOutput::Close);
+        }
         let timeout_ms = env.config.negotiate_timeout(handshake.request.timeout_ms);
         self.local.open(session, tick, timeout_ms, id);
         let response = ConnectResponse {
@@ -187,6 +194,7 @@ impl Service {
     /// Counts a session tick and expires local sessions that have timed out.
     pub(crate) fn on_local_tick(&mut self, env: &mut Env) {
         self.local.expiry.tick();
+        self.local.shares.on_tick();
         self.expire_local_sessions(env);
     }
 

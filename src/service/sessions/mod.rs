@@ -10,6 +10,7 @@
 pub(crate) mod end;
 pub mod local;
 pub mod secret;
+pub(crate) mod shares;
 
 pub(crate) mod clients;
 pub(crate) mod hold;

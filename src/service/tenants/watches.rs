@@ -1,12 +1,12 @@
-//! Each server's limits on the watches of each tenant.
+//! Each server's limits on the watches of each tenant, and on the memory of all watches.
 //!
-//! setWatches is never rejected, because clients ignore its result and would miss events. The
-//! restored watches count toward the limits.
+//! setWatches never fails, because clients ignore its result and would miss events. Its watches count
+//! toward the limits of tenants. If they do not fit in the memory, the server closes the connection.
 
 use super::{Resource, Tenant};
-use crate::Service;
 use crate::watches::WatchKind;
-use jute::{KeeperList, Request};
+use crate::{Env, Service};
+use jute::{KeeperList, Request, SetWatches};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 use znode::Identities;
@@ -23,8 +23,11 @@ impl Service {
             return true;
         }
         self.update_watch_limits();
+        let limit = self.resources().watch_bytes();
         let watches = &mut self.watches;
-        if watches.tenants.is_empty() {
+        if watches.tenants.is_empty()
+            && watches.has_memory_for(id, &mut requested().map(|(_, path)| path), limit)
+        {
             return true;
         }
         let own = watches.count_of(id);
@@ -32,8 +35,40 @@ impl Service {
         let new: BTreeSet<_> = requested()
             .filter(|(kind, path)| !watches.has(*kind, path, id))
             .collect();
-        let changes = Vec::from_iter(new.into_iter().map(|(_, path)| (id, path, 1)));
-        watches.tenants.allows(&changes)
+        let mut paths = new.iter().map(|(_, path)| *path);
+        let changes = Vec::from_iter(paths.clone().map(|path| (id, path, 1)));
+        watches.tenants.allows(&changes) && watches.has_memory_for(id, &mut paths, limit)
+    }
+
+    /// Closes a connection unless these watches fit in the memory. Returns whether it has done so.
+    pub(crate) fn close_unless_restorable(
+        &mut self,
+        env: &mut Env,
+        id: Id,
+        all: &SetWatches,
+    ) -> bool {
+        let limit = self.resources().watch_bytes();
+        let lists = [
+            &all.data,
+            &all.exists,
+            &all.children,
+            &all.persistent,
+            &all.recursive,
+        ];
+        let mut paths = lists.into_iter().flatten().map(String::as_str);
+        let fits = self.watches.has_memory_for(id, &mut paths, limit);
+        if !fits && let Some(connection) = self.connections.get(&id) {
+            let detail = format!(
+                "session {} of {}; restart that client, or enlarge the memory",
+                connection.session, connection.address
+            );
+            env.warn(
+                "closing connection: its watches do not fit in the memory",
+                detail,
+            );
+            self.close(env, id);
+        }
+        !fits
     }
 
     fn update_watch_limits(&mut self) {

@@ -49,6 +49,9 @@ impl Service {
             let auth = &auth.clone();
             let session = connection.session;
             self.catch_up_watcher(env, id);
+            if self.close_unless_restorable(env, id, &part) {
+                return false;
+            }
             let mut reader = Reader {
                 tree: &self.tree,
                 watches: &mut self.watches,

@@ -2,6 +2,7 @@
 //!
 //! A change looks up only the kinds that it can fire, so other watches add nothing to its cost.
 
+use crate::capacity::is_within_share;
 use crate::jobs::{Budget, Job, cost};
 use crate::tenants::{Tenant, counts::Counts};
 use stateright::actor::Id;
@@ -86,13 +87,21 @@ pub(crate) type Key = (Arc<str>, WatchKind);
 pub struct Watches {
     /// The watchers of each path, with one map for each kind.
     by_kind: [OrdMap<Arc<str>, Watchers>; WatchKind::ALL.len()],
-    by_connection: OrdMap<Id, OrdSet<Key>>,
+    by_connection: OrdMap<Id, Owned>,
     /// The closed connections that still have watches.
     closed: OrdSet<Id>,
     count: usize,
     path_count: usize,
+    bytes: u64,
     /// The watches of the tenants that have a limit.
     pub(crate) tenants: Counts<Id>,
+}
+
+/// The watches of one connection, and their memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Owned {
+    keys: OrdSet<Key>,
+    bytes: u64,
 }
 
 /// The connections that have the same watch. Most watches have one, which needs no allocation.
@@ -110,10 +119,12 @@ impl Watches {
         self.path_count += usize::from(known.is_none());
         let path = known.unwrap_or_else(|| path.into());
         let own = self.by_connection.entry(connection).or_default();
-        if own.insert((path.clone(), kind)).is_some() {
+        if own.keys.insert((path.clone(), kind)).is_some() {
             return;
         }
         self.count += 1;
+        own.bytes += size_of_watch(&path);
+        self.bytes += size_of_watch(&path);
         self.tenants.apply((connection, &path, 1));
         let by_path = &mut self.by_kind[kind as usize];
         match by_path.get_mut(&path) {
@@ -137,10 +148,12 @@ impl Watches {
         let Some(own) = self.by_connection.get_mut(&connection) else {
             return false;
         };
-        if own.remove(key).is_none() {
+        if own.keys.remove(key).is_none() {
             return false;
         }
-        if own.is_empty() {
+        own.bytes -= size_of_watch(&key.0);
+        self.bytes -= size_of_watch(&key.0);
+        if own.keys.is_empty() {
             self.by_connection.remove(&connection);
             self.closed.remove(&connection);
         }
@@ -175,7 +188,7 @@ impl Watches {
     /// Runs a slice of the job that removes the watches of closed connections.
     pub(crate) fn remove_closed(&mut self, budget: &mut Budget) {
         while let Some(&id) = self.closed.get_min()
-            && let Some(key) = self.by_connection[&id].get_max().cloned()
+            && let Some(key) = self.by_connection[&id].keys.get_max().cloned()
             && budget.take(Job::Watches, 2 * cost::ENTRY)
         {
             self.remove_key(&key, id);
@@ -225,6 +238,23 @@ impl Watches {
         self.count == 0
     }
 
+    /// Estimates the memory of all watches in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns whether a connection stays within its share of `limit` bytes if it watches `paths`.
+    pub(crate) fn has_memory_for(
+        &self,
+        connection: Id,
+        paths: &mut dyn Iterator<Item = &str>,
+        limit: u64,
+    ) -> bool {
+        let more: u64 = paths.map(size_of_watch).sum();
+        let own = self.by_connection.get(&connection).map_or(0, |it| it.bytes);
+        more == 0 || is_within_share(own + more, self.bytes + more, limit)
+    }
+
     /// Returns the number of watched paths.
     pub fn path_count(&self) -> usize {
         self.path_count
@@ -251,13 +281,16 @@ impl Watches {
 
     /// Returns the number of watches of one connection.
     pub fn count_of(&self, connection: Id) -> usize {
-        self.by_connection.get(&connection).map_or(0, |it| it.len())
+        self.by_connection
+            .get(&connection)
+            .map_or(0, |it| it.keys.len())
     }
 
     /// Returns the watches of one connection, sorted by path.
     pub fn of_connection(&self, connection: Id) -> impl Iterator<Item = (&str, WatchKind)> {
-        let own = self.by_connection.get(&connection).into_iter().flatten();
-        own.map(|(path, kind)| (&**path, *kind))
+        let own = self.by_connection.get(&connection).into_iter();
+        own.flat_map(|it| &it.keys)
+            .map(|(path, kind)| (&**path, *kind))
     }
 
     /// Returns the watches that wait for `change`. The cost is independent of their watchers.
@@ -286,6 +319,12 @@ impl Watches {
             .iter()
             .find_map(|it| Some(it.get_key_value(path)?.0))
     }
+}
+
+/// Estimates the memory of a watch whose path no other watch shares.
+fn size_of_watch(path: &str) -> u64 {
+    const ENTRY_BYTES: u64 = 150;
+    ENTRY_BYTES + path.len() as u64
 }
 
 impl Watchers {

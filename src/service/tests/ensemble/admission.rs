@@ -221,3 +221,63 @@ fn connection_is_closed_if_there_are_too_many_sessions() {
     harness.session_ticks(10);
     harness.connect(1, 5);
 }
+
+#[test]
+fn flood_of_sessions_leaves_some_for_other_addresses() {
+    for is_local in [false, true] {
+        let mut harness = Harness::new(1);
+        let resources = Resources {
+            memory_bytes: Some(1),
+            disk: None,
+        };
+        let (config, service) = harness.servers.get_mut(&LEADER).unwrap();
+        config.local_sessions = is_local;
+        service.capacities = Some(Box::new(Capacities {
+            resources,
+            limit: Some(resources.capacity()),
+            ..Capacities::default()
+        }));
+        let mut ids = (1 << 32..).map(Id::from);
+        for _ in 0..2 {
+            let accepted = [1, 2].map(|host| {
+                let is_accepted = |id: &Id| {
+                    let input = ClientInput::Connect {
+                        request: connect_request(),
+                        from: [10, 0, 0, host].into(),
+                        auth_ids: Vec::new(),
+                    };
+                    harness.at.insert(*id, LEADER);
+                    harness.at(LEADER, |service, env| service.on_client(env, *id, input));
+                    harness.settle();
+                    harness.receive(*id) != [ClientOutput::Close]
+                };
+                ids.by_ref().take_while(is_accepted).count()
+            });
+            assert_eq!(accepted, [916, 70]);
+            harness.session_ticks(15);
+        }
+    }
+}
+
+#[test]
+fn flood_of_watches_leaves_memory_for_other_connections() {
+    let mut ensemble = Ensemble::holding([1 << 20; 3]);
+    let greedy = ensemble.connect(1, 1000);
+    let path = |number| format!("/{number:010000}");
+    (0..200).for_each(|number| ensemble.send(1, greedy, exists(&path(number), true)));
+    assert_eq!(ensemble.service(1).watch_count(), 86);
+    assert_eq!(ensemble.attempt(get("/", true)), Ok(()));
+    for count in [1000, 2001] {
+        let restoring = ensemble.connect(1, count + 1);
+        let exists = (0..count).map(|it| format!("/{it:0100}")).collect();
+        let all = SetWatches {
+            exists,
+            ..SetWatches::default()
+        };
+        ensemble.send(1, restoring, Request::SetWatches(all));
+        ensemble.advance(1);
+        assert_eq!(ensemble.outputs.last().unwrap().1, ClientOutput::Close);
+    }
+    ensemble.send(1, greedy, Request::CloseSession);
+    assert_eq!(ensemble.quorum(1).watch_bytes, 151);
+}
