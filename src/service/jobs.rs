@@ -58,7 +58,7 @@ pub enum Job {
     Apply,
     /// Delivers watch events.
     Events,
-    /// Removes the watches of closed connections.
+    /// Removes the watches of closed connections, and counts those below a new limit.
     Watches,
     /// Executes setWatches.
     Restore,
@@ -123,7 +123,7 @@ impl Budget {
     #[must_use]
     pub fn take(&mut self, job: Job, cost: usize) -> bool {
         if self.paused.contains(job) || self.spent(job) >= self.limit {
-            self.paused.0 |= 1 << job as u16;
+            self.pause(job);
             return false;
         }
         self.charge(job, cost);
@@ -133,6 +133,11 @@ impl Budget {
     /// Counts work whose cost was not known in advance.
     pub fn charge(&mut self, job: Job, cost: usize) {
         self.spent[job as usize] = self.spent(job).saturating_add(cost);
+    }
+
+    /// Leaves all further work of `job` to its next slice.
+    pub fn pause(&mut self, job: Job) {
+        self.paused.0 |= 1 << job as u16;
     }
 
     /// Gives a paused job its next slice in this step.

@@ -11,7 +11,7 @@
 pub(crate) mod backlog;
 mod delivery;
 pub(crate) mod events;
-mod restore;
+pub(crate) mod restore;
 pub(crate) mod table;
 
 pub use events::{Event, EventMeter, Events};

@@ -37,6 +37,7 @@ use crate::sessions::end::REVOKED;
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
 use crate::state::{LastTransactions, Service};
+use crate::tenants::ephemerals::Ephemerals;
 use crate::{Config, Env, PeerMsg};
 use members::Moves;
 use state::{Delayed, Differing, Owner, Queued, Transfer};
@@ -71,6 +72,7 @@ impl LeaderState {
             began,
             must_initialize: Secret::of(&tree).is_none() && !service.is_migrating(config),
             builds: service.builds.clone(),
+            ephemerals: Ephemerals::new(&tree),
             tree,
             shared: None,
             limit: Capacity::UNLIMITED,
@@ -81,7 +83,6 @@ impl LeaderState {
             delayed: None,
             owners: OrdMap::new(),
             last_transactions,
-            ephemerals: Default::default(),
             shares: Default::default(),
             expiry: Expiry::default(),
             untracked: Some(SessionId(i64::MIN)),
@@ -208,6 +209,9 @@ impl LeaderState {
         moves: &Moves,
         lists: Option<&members::ZooKeeperLists>,
     ) -> Option<Txn> {
+        if !self.ephemerals.count(&mut env.budget, &self.tree) {
+            return None;
+        }
         let config = env.config;
         let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);

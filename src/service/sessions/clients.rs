@@ -15,6 +15,7 @@ use crate::requests::response::Reader;
 use crate::requests::{size, work};
 use crate::sessions::end::REVOKED;
 use crate::sessions::secret::{self, Secret};
+use crate::watches::restore;
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
 use bytes::Bytes;
 use jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
@@ -251,9 +252,11 @@ impl Service {
         let is_idle = connection.is_idle();
         mutant!(env.config.hooks, is_idle = condition(ConnectionIsIdle));
         match disposition {
-            Disposition::Read(read @ Read::Request(Request::SetWatches(_)))
+            Disposition::Read(Read::Request(Request::SetWatches(mut all)))
                 if is_idle && may_serve =>
             {
+                restore::defer_if_large(env, &mut all);
+                let read = Read::Request(Request::SetWatches(all));
                 connection.wait(xid, Waiting::ForEarlierRequests(read));
                 self.serve_queued_reads(env, id);
             }
@@ -384,7 +387,7 @@ impl Service {
             return;
         }
         let read = match read {
-            Read::Request(request) if !self.admits_watches(id, auth, &request) => {
+            Read::Request(request) if !self.admits_watches(env, id, auth, &request) => {
                 Read::Decided(Err(ErrorCode::QuotaExceeded))
             }
             Read::Request(request) if !work::allows_read(&self.tree, &request) => {

@@ -17,9 +17,19 @@ pub(crate) struct Counts<O: Ord> {
 struct Count<O: Ord> {
     tenant: Tenant,
     limit: u64,
-    used: u64,
+    /// It is too low, or even negative, until the items from before the limit are counted.
+    used: i64,
     /// The owners that are known to have the tenant's identity.
     owners: OrdSet<O>,
+}
+
+/// The tenants whose existing items must be counted.
+#[derive(Default)]
+pub(crate) struct NewTenants {
+    /// The caller must [add the items](Counts::add_items) of these subtrees.
+    pub(crate) subtrees: Vec<Tenant>,
+    /// Whether the caller must [add all owners](Counts::add_owner) again.
+    pub(crate) has_identity: bool,
 }
 
 /// A change in the number of items that an owner has at a path.
@@ -37,27 +47,23 @@ impl<O: Ord + Copy> Counts<O> {
         self.tenants.is_empty()
     }
 
-    /// Adopts the limits in `tree`. `count` returns the number of items in a new subtree. Returns
-    /// whether there is a new identity, in which case the caller must [add](Self::add_owner) all
-    /// owners again.
-    pub(crate) fn update(
-        &mut self,
-        tree: &Tree,
-        resource: Resource,
-        count: &dyn Fn(&Tenant) -> usize,
-    ) -> bool {
+    /// Adopts the limits in `tree`. Returns `None` if they have not changed.
+    pub(crate) fn update(&mut self, tree: &Tree, resource: Resource) -> Option<NewTenants> {
         let version = Limits::version(tree);
         if std::mem::replace(&mut self.version, version) == version {
-            return false;
+            return None;
         }
         let before = std::mem::take(&mut self.tenants);
-        let mut has_new_identity = false;
+        let mut new = NewTenants::default();
         for (tenant, limit) in Limits::of(tree).on(resource) {
             let (used, owners) = match (before.iter().find(|it| it.tenant == *tenant), tenant) {
                 (Some(known), _) => (known.used, known.owners.clone()),
-                (None, Tenant::Subtree(_)) => (count(tenant) as u64, OrdSet::new()),
+                (None, Tenant::Subtree(_)) => {
+                    new.subtrees.push(tenant.clone());
+                    (0, OrdSet::new())
+                }
                 (None, Tenant::Identity(_)) => {
-                    has_new_identity = true;
+                    new.has_identity = true;
                     (0, OrdSet::new())
                 }
             };
@@ -69,7 +75,14 @@ impl<O: Ord + Copy> Counts<O> {
                 owners,
             });
         }
-        has_new_identity
+        Some(new)
+    }
+
+    /// Counts items that a subtree had before it got its limit.
+    pub(crate) fn add_items(&mut self, subtree: &Tenant, items: usize) {
+        if let Some(count) = self.tenants.iter_mut().find(|it| it.tenant == *subtree) {
+            count.used += items as i64;
+        }
     }
 
     /// Counts an owner and its `items` toward those of its identities that do not count it yet.
@@ -77,7 +90,7 @@ impl<O: Ord + Copy> Counts<O> {
         for count in &mut self.tenants {
             if !count.owners.contains(&owner) && count.tenant.has_client(auth) {
                 count.owners.insert(owner);
-                count.used += items as u64;
+                count.used += items as i64;
             }
         }
     }
@@ -86,7 +99,7 @@ impl<O: Ord + Copy> Counts<O> {
     pub(crate) fn remove_owner(&mut self, owner: O, items: usize) {
         for count in &mut self.tenants {
             if count.owners.remove(&owner).is_some() {
-                count.used = count.used.saturating_sub(items as u64);
+                count.used -= items as i64;
             }
         }
     }
@@ -95,7 +108,7 @@ impl<O: Ord + Copy> Counts<O> {
     #[inline]
     pub(crate) fn apply(&mut self, (owner, path, growth): Change<'_, O>) {
         for count in self.tenants.iter_mut().filter(|it| it.covers(owner, path)) {
-            count.used = count.used.saturating_add_signed(growth);
+            count.used += growth;
         }
     }
 
@@ -106,7 +119,7 @@ impl<O: Ord + Copy> Counts<O> {
                 .iter()
                 .filter(|(owner, path, _)| count.covers(*owner, path));
             let growth: i64 = own.map(|(.., growth)| growth).sum();
-            growth <= 0 || count.used.saturating_add_signed(growth) <= count.limit
+            growth <= 0 || (count.used + growth).max(0).unsigned_abs() <= count.limit
         })
     }
 }

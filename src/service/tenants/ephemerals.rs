@@ -4,8 +4,10 @@
 //! after the session has requested an ephemeral from this leader.
 
 use super::counts::{Change, Counts};
-use super::{Resource, Tenant};
+use super::{LIMITS_PATH, Resource, Tenant};
+use crate::jobs::{Budget, Job, cost};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use types::persistent::OrdMap;
 use znode::{Identities, Lifetime, SessionId, Tree, Txn, TxnBody};
 
@@ -15,9 +17,51 @@ pub(crate) struct Ephemerals {
     counts: Counts<SessionId>,
     /// The identities with which each session has last requested an ephemeral.
     creators: OrdMap<SessionId, Identities>,
+    /// Whether the tree may have other limits than `counts`.
+    has_new_limits: bool,
+    /// The subtrees that are being counted.
+    uncounted: Vec<Tenant>,
+    /// The owner and the path at which that count continues.
+    next: Option<(SessionId, Arc<str>)>,
 }
 
 impl Ephemerals {
+    pub(crate) fn new(tree: &Tree) -> Self {
+        Self {
+            has_new_limits: tree.contains(LIMITS_PATH),
+            ..Self::default()
+        }
+    }
+
+    /// Adopts new limits, and runs a slice of their count. Returns whether it is complete. Until
+    /// then, the ephemerals in `tree` must not change.
+    pub(crate) fn count(&mut self, budget: &mut Budget, tree: &Tree) -> bool {
+        if std::mem::take(&mut self.has_new_limits)
+            && let Some(new) = self.counts.update(tree, Resource::Ephemerals)
+        {
+            for (&creator, auth) in self.creators.iter().take_while(|_| new.has_identity) {
+                self.counts
+                    .add_owner(creator, auth, tree.owned_count(creator));
+            }
+            self.next = (!new.subtrees.is_empty()).then(|| (SessionId(i64::MIN), Arc::default()));
+            self.uncounted = new.subtrees;
+        }
+        let Some(first) = self.next.take() else {
+            return true;
+        };
+        for (owner, path) in tree.ephemerals_from(first) {
+            if !budget.take(Job::Propose, cost::ENTRY) {
+                self.next = Some((owner, path.clone()));
+                return false;
+            }
+            for subtree in self.uncounted.iter().filter(|it| it.has_path(path)) {
+                self.counts.add_items(subtree, 1);
+            }
+        }
+        self.uncounted.clear();
+        true
+    }
+
     /// Returns whether a client's transaction stays within the limits.
     pub(crate) fn admits(
         &mut self,
@@ -39,17 +83,6 @@ impl Ephemerals {
             return true;
         }
         self.creators.insert(session, auth.clone());
-        let count = |tenant: &Tenant| {
-            tree.all_ephemerals()
-                .filter(|it| tenant.has_path(it))
-                .count()
-        };
-        if self.counts.update(tree, Resource::Ephemerals, &count) {
-            for (&creator, auth) in &self.creators {
-                self.counts
-                    .add_owner(creator, auth, tree.owned_count(creator));
-            }
-        }
         if self.counts.is_empty() {
             return true;
         }
@@ -61,6 +94,7 @@ impl Ephemerals {
     /// Records a proposed transaction that `tree` does not include yet.
     #[inline]
     pub(crate) fn on_proposed(&mut self, tree: &Tree, txn: &Txn) {
+        self.has_new_limits |= parts(&txn.body).iter().any(changes_limits);
         if !self.counts.is_empty() {
             for change in changes(tree, txn.session, &txn.body) {
                 self.counts.apply(change);
@@ -70,6 +104,15 @@ impl Ephemerals {
             self.creators.remove(&txn.session);
             self.counts.remove_owner(txn.session, 0);
         }
+    }
+}
+
+fn changes_limits(part: &TxnBody) -> bool {
+    use TxnBody::{Create, Delete, SetData};
+    match part {
+        Create { path, .. } | SetData { path, .. } | Delete { path } => path == LIMITS_PATH,
+        TxnBody::CloseSession { ephemerals } => ephemerals.iter().any(|it| it == LIMITS_PATH),
+        _ => false,
     }
 }
 

@@ -3,7 +3,7 @@
 //! setWatches never fails, because clients ignore its result and would miss events. Its watches count
 //! toward the limits of tenants. If they do not fit in the memory, the server closes the connection.
 
-use super::{Resource, Tenant};
+use super::Resource;
 use crate::watches::WatchKind;
 use crate::{Env, Service};
 use jute::{KeeperList, Request, SetWatches};
@@ -13,7 +13,13 @@ use znode::Identities;
 
 impl Service {
     /// Returns whether the watches that a read of the connection `id` sets stay within the limits.
-    pub(crate) fn admits_watches(&mut self, id: Id, auth: &Identities, request: &Request) -> bool {
+    pub(crate) fn admits_watches(
+        &mut self,
+        env: &mut Env,
+        id: Id,
+        auth: &Identities,
+        request: &Request,
+    ) -> bool {
         let parts = match request {
             Request::MultiRead(parts) => parts,
             request => std::slice::from_ref(request),
@@ -22,7 +28,7 @@ impl Service {
         if requested().next().is_none() && !matches!(request, Request::SetWatches(_)) {
             return true;
         }
-        self.update_watch_limits();
+        self.update_watch_limits(env);
         let limit = self.resources().watch_bytes();
         let watches = &mut self.watches;
         if watches.tenants.is_empty()
@@ -71,17 +77,20 @@ impl Service {
         !fits
     }
 
-    fn update_watch_limits(&mut self) {
-        let mut counts = std::mem::take(&mut self.watches.tenants);
-        let count = |tenant: &Tenant| self.watches.count_in(tenant);
-        if counts.update(&self.tree, Resource::Watches, &count) {
+    fn update_watch_limits(&mut self, env: &mut Env) {
+        let watches = &mut self.watches;
+        let Some(new) = watches.tenants.update(&self.tree, Resource::Watches) else {
+            return;
+        };
+        new.subtrees.iter().for_each(|it| watches.start_count(it));
+        watches.count_subtrees(&mut env.budget);
+        if new.has_identity {
             for (&id, connection) in &self.connections {
-                if let own @ 1.. = self.watches.count_of(id) {
-                    counts.add_owner(id, &connection.auth, own);
+                if let own @ 1.. = watches.count_of(id) {
+                    watches.tenants.add_owner(id, &connection.auth, own);
                 }
             }
         }
-        self.watches.tenants = counts;
     }
 }
 

@@ -16,6 +16,17 @@ use stateright::actor::Id;
 /// The cost of looking up a znode and adding a watch.
 const WATCH_COST: usize = 2 * cost::ENTRY;
 
+/// A setWatches with more watches than this does not start in the step that receives it.
+const FEW_WATCHES: usize = 50;
+
+/// Leaves a large request to the job's next slice. Each step has a new budget, so a read would
+/// otherwise wait for one slice of every client that has reconnected.
+pub(crate) fn defer_if_large(env: &mut Env, all: &mut SetWatches) {
+    if count(all) > FEW_WATCHES {
+        env.budget.pause(Job::Restore);
+    }
+}
+
 impl Service {
     /// Runs a slice of the job. The connections take turns.
     pub(crate) fn restore_watches(&mut self, env: &mut Env) {
@@ -36,7 +47,7 @@ impl Service {
                 connection.pending.front_mut().map(std::sync::Arc::make_mut)
             && let Waiting::ForEarlierRequests(Read::Request(Request::SetWatches(rest))) = request
         {
-            let count: usize = lists(rest).iter().map(|it| it.len()).sum();
+            let count = count(rest);
             let limit = env.config.max_watches_per_part;
             if !env.budget.take(Job::Restore, count.min(limit) * WATCH_COST) {
                 self.restoring.push_back(id);
@@ -71,6 +82,10 @@ impl Service {
         }
         true
     }
+}
+
+fn count(all: &mut SetWatches) -> usize {
+    lists(all).iter().map(|it| it.len()).sum()
 }
 
 /// Removes and returns the first `count` watches.

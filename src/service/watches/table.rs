@@ -95,6 +95,16 @@ pub struct Watches {
     bytes: u64,
     /// The watches of the tenants that have a limit.
     pub(crate) tenants: Counts<Id>,
+    uncounted: Vec<Uncounted>,
+}
+
+/// The watches of one kind from the time at which a subtree got its limit.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Uncounted {
+    subtree: Tenant,
+    by_path: OrdMap<Arc<str>, Watchers>,
+    /// The count continues at this path.
+    next: Arc<str>,
 }
 
 /// The watches of one connection, and their memory.
@@ -265,18 +275,37 @@ impl Watches {
         self.by_connection.len()
     }
 
-    /// Returns the number of watches in a subtree. It visits each watched path there.
-    pub(crate) fn count_in(&self, subtree: &Tenant) -> usize {
-        let root: Arc<str> = subtree.to_string().into();
-        let candidates = self.by_kind.iter().flat_map(|by_path| {
-            by_path
-                .range(root.clone()..)
-                .take_while(|(path, _)| path.starts_with(&*root))
-        });
-        candidates
-            .filter(|(path, _)| subtree.has_path(path))
-            .map(|(_, watchers)| watchers.len())
-            .sum()
+    /// Starts to count the existing watches of a subtree. Later changes count as they occur.
+    pub(crate) fn start_count(&mut self, subtree: &Tenant) {
+        self.uncounted.retain(|it| it.subtree != *subtree);
+        self.uncounted
+            .extend(self.by_kind.iter().map(|by_path| Uncounted {
+                subtree: subtree.clone(),
+                by_path: by_path.clone(),
+                next: subtree.to_string().into(),
+            }));
+    }
+
+    /// Runs a slice of the counts that have been started.
+    pub(crate) fn count_subtrees(&mut self, budget: &mut Budget) {
+        while let Some(Uncounted {
+            subtree,
+            by_path,
+            next,
+        }) = self.uncounted.last_mut()
+        {
+            let root = subtree.to_string();
+            let rest = by_path.range(next.clone()..);
+            for (path, watchers) in rest.take_while(|(path, _)| path.starts_with(&root)) {
+                if !budget.take(Job::Watches, cost::ENTRY) {
+                    return next.clone_from(path);
+                }
+                if subtree.has_path(path) {
+                    self.tenants.add_items(subtree, watchers.len());
+                }
+            }
+            self.uncounted.pop();
+        }
     }
 
     /// Returns the number of watches of one connection.
