@@ -10,8 +10,9 @@
 
 use super::collector::collect_metrics;
 use super::handle::Handle;
-use super::listings::{elapsed_ms, off_loop};
+use super::listings::{Fields, elapsed_ms, off_loop};
 use super::status::Status;
+use super::watch_listing::WatchListing;
 use super::{ClientPort, NOT_SERVING, VERSION, environment};
 use members::{Endpoint, PeerAddress};
 use metrics::Sizes;
@@ -20,7 +21,7 @@ use serde_json::{Map, Value, json};
 use service::quorum::ServerRole;
 use service::stats::Mode;
 use stateright::actor::Id;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 use storage::Layout;
@@ -71,7 +72,7 @@ pub(super) enum CommandError {
 #[derive(Serialize)]
 struct CommandResponse {
     #[serde(flatten)]
-    fields: Option<Value>,
+    fields: Option<Fields>,
     command: String,
     error: Option<String>,
 }
@@ -95,12 +96,12 @@ impl ClientPort {
         off_loop(move || serde_json::to_string_pretty(&response).unwrap_or_default()).await
     }
 
-    /// Runs a command and returns the fields of its response as a JSON object.
-    pub(super) async fn command_fields(&self, name: &str) -> Result<Value, CommandError> {
+    /// Runs a command and returns the fields of its response.
+    pub(super) async fn command_fields(&self, name: &str) -> Result<Fields, CommandError> {
         let unknown = || CommandError::Unknown(name.to_owned());
         let command = primary_name(name).ok_or_else(unknown)?;
         let status = self.status().await.ok_or(CommandError::NotServing)?;
-        Ok(match command {
+        Ok(Fields::Json(match command {
             "environment" => json!(BTreeMap::from(environment())),
             "get_trace_mask" => json!({"tracemask": self.mask.get()}),
             "zabstate" => zab_state(&status),
@@ -130,9 +131,9 @@ impl ClientPort {
                 "num_paths": status.watches.path_count(),
                 "num_total_watches": status.watches.len(),
             }),
-            "watches" | "watches_by_path" => self.watches(command, status).await,
+            "watches" | "watches_by_path" => return Ok(self.watches(command, status)),
             _ => return Err(unknown()),
-        })
+        }))
     }
 
     fn configuration(&self) -> Value {
@@ -253,27 +254,17 @@ impl ClientPort {
         shown
     }
 
-    /// Groups the watches by session or by path, or counts them, depending on `command`.
-    async fn watches(&self, command: &'static str, status: Status) -> Value {
+    /// Groups the watches by session or by path, depending on `command`.
+    fn watches(&self, command: &str, status: Status) -> Fields {
         let mut sessions = BTreeMap::new();
         for (id, handle) in self.connections.lock().iter() {
             sessions.insert(Id::from(*id), handle.stats.lock().session.0);
         }
-        let sorted = off_loop(move || {
-            let mut by_session = BTreeMap::<i64, BTreeSet<&str>>::new();
-            let mut by_path = BTreeMap::<&str, BTreeSet<i64>>::new();
-            for (path, connection) in status.watches.iter() {
-                if let Some(&session) = sessions.get(&connection) {
-                    by_session.entry(session).or_default().insert(path);
-                    by_path.entry(path).or_default().insert(session);
-                }
-            }
-            match command {
-                "watches" => json!({"session_id_to_watched_paths": by_session}),
-                _ => json!({"path_to_session_ids": by_path}),
-            }
-        });
-        sorted.await
+        Fields::Watches(Box::new(WatchListing {
+            watches: status.watches,
+            sessions,
+            is_by_path: command == "watches_by_path",
+        }))
     }
 }
 

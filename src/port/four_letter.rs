@@ -9,7 +9,7 @@
 
 use super::collector::collect_metrics;
 use super::handle::Handle;
-use super::listings::{self, elapsed_ms, off_loop};
+use super::listings::{elapsed_ms, off_loop};
 use super::quorum::quor;
 use super::status::Status;
 use super::{ClientPort, ConnectionId, NOT_SERVING, VERSION, environment};
@@ -73,7 +73,7 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
     if LISTING_COMMANDS.contains(&word) {
         let fields = port.command_fields(word).await.ok()?;
         let word = word.to_owned();
-        return Some(off_loop(move || listings::text(&word, &fields)).await);
+        return Some(off_loop(move || fields.text(&word)).await);
     }
     let status = port.status().await?;
     let serves = status.stats.mode != Mode::Looking;

@@ -52,6 +52,7 @@ mod tls_records;
 mod trace_mask;
 mod usage;
 mod view_slot;
+mod watch_listing;
 mod wrong_protocol;
 
 pub use alarms::{AlarmInputs, AlarmLog};

@@ -5,8 +5,35 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::watch_listing::WatchListing;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 use std::time::Instant;
+
+/// The fields of the response to an AdminServer command.
+pub(super) enum Fields {
+    Json(Value),
+    Watches(Box<WatchListing>),
+}
+
+impl Fields {
+    /// Formats the response to the corresponding four-letter command.
+    pub(super) fn text(&self, word: &str) -> String {
+        match self {
+            Self::Json(fields) => text(word, fields),
+            Self::Watches(listing) => listing.to_string(),
+        }
+    }
+}
+
+impl Serialize for Fields {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Json(fields) => fields.serialize(to),
+            Self::Watches(listing) => to.collect_map([(listing.field(), listing)]),
+        }
+    }
+}
 
 /// Runs `work` on a blocking thread. Returns the default value if the server is shutting down.
 pub(super) async fn off_loop<T: Default + Send + 'static>(
@@ -20,8 +47,7 @@ pub(super) fn elapsed_ms(start: Instant, moment: Option<Instant>) -> u64 {
     moment.map_or(0, |moment| (moment - start).as_millis() as u64)
 }
 
-/// Formats the response to `word` from the fields of the corresponding AdminServer command.
-pub(super) fn text(word: &str, fields: &Value) -> String {
+fn text(word: &str, fields: &Value) -> String {
     match word {
         "dirs" => format!(
             "datadir_size: {}\nlogdir_size: {}\n",
@@ -31,8 +57,6 @@ pub(super) fn text(word: &str, fields: &Value) -> String {
             "{} connections watching {} paths\nTotal watches:{}\n",
             fields["num_connections"], fields["num_paths"], fields["num_total_watches"]
         ),
-        "wchc" => grouped(&fields["session_id_to_watched_paths"], "") + "\n",
-        "wchp" => grouped(&fields["path_to_session_ids"], "") + "\n",
         "hash" => {
             let digests = fields["digests"].as_array().into_iter().flatten();
             let lines = digests.map(|entry| {
@@ -57,26 +81,16 @@ fn dump(fields: &Value) -> String {
     }
     text += "ephemeral nodes dump:\n";
     text += &format!("Sessions with Ephemerals ({}):\n", count(owners));
-    text + &grouped(owners, ":")
-}
-
-/// Formats each key of a map on its own line, followed by `suffix`, with its values indented below
-/// it.
-fn grouped(groups: &Value, suffix: &str) -> String {
-    let mut text = String::new();
-    for (key, values) in groups.as_object().into_iter().flatten() {
-        text += &format!("{}{suffix}\n", shown(key));
-        for value in values.as_array().into_iter().flatten() {
-            text += &match value {
-                Value::String(path) => format!("\t{path}\n"),
-                id => format!("\t{}\n", shown(&id.to_string())),
-            };
+    for (session, paths) in owners.as_object().into_iter().flatten() {
+        text += &format!("{}:\n", shown(session));
+        for path in paths.as_array().into_iter().flatten() {
+            text.extend(["\t", path.as_str().unwrap_or_default(), "\n"]);
         }
     }
     text
 }
 
-/// Formats a session id in hexadecimal. Returns a path unchanged.
+/// Formats a session id in hexadecimal.
 fn shown(key: &str) -> String {
     match key.parse::<i64>() {
         Ok(session) => format!("0x{session:x}"),
@@ -92,11 +106,6 @@ mod tests {
     #[test]
     fn the_format_matches_zookeeper() {
         let render = |word, fields: Value| text(word, &fields);
-        let watched = json!({"session_id_to_watched_paths": {"255": ["/a", "/b"]}});
-        assert_eq!(render("wchc", watched), "0xff\n\t/a\n\t/b\n\n");
-        let watchers = json!({"path_to_session_ids": {"/a": [255, -1]}});
-        let expected = "/a\n\t0xff\n\t0xffffffffffffffff\n\n";
-        assert_eq!(render("wchp", watchers), expected);
         let counts = json!({"num_connections": 1, "num_paths": 2, "num_total_watches": 3});
         let expected = "1 connections watching 2 paths\nTotal watches:3\n";
         assert_eq!(render("wchs", counts), expected);
