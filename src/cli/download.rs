@@ -60,7 +60,7 @@ pub fn request(
         request = request.header("Authorization", credentials);
     }
     let agent = config.build().new_agent();
-    let invalid = |error| anyhow!("cannot send a request to {url}: {error}");
+    let invalid = |error| anyhow!("cannot send a request to {url}: {error}; use http://HOST:PORT");
     let response = match body {
         Some(body) => agent.run(request.method("POST").body(body).map_err(invalid)?),
         None => agent.run(request.body(()).map_err(invalid)?),

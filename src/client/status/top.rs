@@ -36,7 +36,7 @@ pub struct Row {
     pub name: String,
     /// The load per second.
     pub load: Load,
-    /// The server that has served the session.
+    /// The server that has served the session during the sample, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub server: Option<u64>,
     /// The address of the client, if it is still connected.
@@ -126,6 +126,11 @@ impl Report {
     /// Adds the report of another server.
     pub fn merge(mut self, other: Self) -> Self {
         self.sessions.extend(other.sessions);
+        // Every server reports the sessions that own ephemerals.
+        self.sessions
+            .sort_by_cached_key(|it| (it.name.clone(), it.server.is_none()));
+        self.sessions
+            .dedup_by(|later, first| later.name == first.name && later.server.is_none());
         for row in other.subtrees {
             match self.subtrees.iter_mut().find(|it| it.name == row.name) {
                 Some(known) => known.load += row.load,

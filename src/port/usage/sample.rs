@@ -4,8 +4,9 @@ use super::counters::Sample;
 use crate::handle::Handle;
 use crate::status::Status;
 use crate::{ClientPort, ConnectionId};
-use client::status::top::{MAX_ROWS, Order, Report, Row, SAMPLE_TIME};
+use client::status::top::{Load, MAX_ROWS, Order, Report, Row, SAMPLE_TIME};
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::sync::Mutex;
@@ -77,8 +78,10 @@ fn sessions(
         ..Row::default()
     };
     let mut rows = Vec::new();
+    let mut others = BTreeSet::from_iter(status.tree.sessions().keys().copied());
     for (id, handle) in connections {
         let session = handle.stats.lock().session;
+        others.remove(&session);
         let identities = handle.identities.lock();
         let shown = identities
             .iter()
@@ -93,6 +96,12 @@ fn sessions(
             )
         });
     }
+    // A session keeps its ephemerals without a connection. Another server may report it too.
+    others.retain(|it| status.tree.owned_count(*it) > 0 && !sample.sessions.contains_key(it));
+    rows.extend(others.into_iter().map(|session| Row {
+        server: None,
+        ..row(session, Load::default())
+    }));
     // These sessions have disconnected during the sample.
     rows.extend(
         sample

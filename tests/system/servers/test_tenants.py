@@ -136,3 +136,24 @@ def test_metrics_name_a_bounded_number_of_namespaces(servers, cleanup):
     }
     assert len(counts) == 101 and counts["late%20%22one%22"] >= 200
     assert "identities" not in top(servers)["sessions"][0], "dump is not allowed"
+
+
+@pytest.mark.settings("admission.memoryBytes=4194304")
+def test_watches_and_identities_cannot_fill_the_memory(servers, cleanup):
+    greedy, other = (cleanup.enter_context(connected(servers.host(1))) for _ in range(2))
+    with pytest.raises(QuotaExceededError):
+        for number in range(200):
+            greedy.exists(f"/{number:010000}", watch=id)
+    other.create("/lock", ephemeral=True)
+    assert other.exists("/lock", watch=id)
+    assert "bytes of watches" in attempt(servers.binary, "status", servers.hosts).stdout
+
+    def owners():
+        return [it.get("server") for it in top(servers)["sessions"] if it["ephemerals"]]
+
+    assert owners() == [1]
+    greedy.add_auth("digest", "a" * 600_000)
+    greedy.add_auth("digest", "a" * 600_000)
+    assert "identities" not in servers.log(1)
+    greedy.add_auth_async("digest", "b" * 600_000)
+    eventually(lambda: "1 MiB of identities" in servers.log(1), "the connection is closed")
