@@ -55,6 +55,8 @@ static MIXED_KINDS: LazyLock<Vec<FaultKind>> = LazyLock::new(|| {
 const MIXED_PREFIX: &str = "mixed/";
 /// The start of the text of a plan with limited machines.
 const LIMITED_PREFIX: &str = "limited/";
+/// The start of the text of a plan in which the operator acts against clients.
+const TENANTS_PREFIX: &str = "tenants/";
 
 pub(crate) fn kinds(is_mixed: bool) -> &'static [FaultKind] {
     if is_mixed { &MIXED_KINDS } else { &KINDS }
@@ -86,6 +88,8 @@ pub struct Plan {
     pub(crate) is_mixed: bool,
     /// Whether the machines have so little memory and disk space that a client fills them.
     pub(crate) is_limited: bool,
+    /// Whether the operator limits the ephemerals and ends sessions.
+    pub(crate) has_tenants: bool,
     /// The number of ordinary clients.
     pub(crate) clients: u64,
     pub(crate) faults: Vec<Fault>,
@@ -140,11 +144,14 @@ impl Plan {
                 ..outages.draw_one(&mut rng, at_ms)
             });
         }
+        let clients = 1 + rng.below(MAX_CLIENTS);
+        let is_limited = !is_mixed && rng.one_in(8);
         Self {
             seed,
             is_mixed,
-            clients: 1 + rng.below(MAX_CLIENTS),
-            is_limited: !is_mixed && rng.one_in(8),
+            clients,
+            is_limited,
+            has_tenants: !is_mixed && !is_limited && rng.one_in(8),
             faults,
         }
     }
@@ -181,6 +188,7 @@ impl Plan {
                 }
             };
             attempt(&|plan| plan.is_limited = false);
+            attempt(&|plan| plan.has_tenants = false);
             attempt(&|plan| plan.clients = 0);
             attempt(&|plan| plan.clients = plan.clients.saturating_sub(1));
             for index in 0..before.faults.len() {
@@ -197,13 +205,15 @@ impl Plan {
     }
 }
 
-/// Formats the plan as `[mixed/|limited/]SEED/CLIENTS/FAULT/FAULT...`.
+/// Formats the plan as `[mixed/|limited/|tenants/]SEED/CLIENTS/FAULT/FAULT...`.
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let prefix = if self.is_mixed {
             MIXED_PREFIX
         } else if self.is_limited {
             LIMITED_PREFIX
+        } else if self.has_tenants {
+            TENANTS_PREFIX
         } else {
             ""
         };
@@ -235,7 +245,8 @@ impl FromStr for Plan {
         let mixed = text.strip_prefix(MIXED_PREFIX);
         let kinds = kinds(mixed.is_some());
         let limited = text.strip_prefix(LIMITED_PREFIX);
-        let mut parts = mixed.or(limited).unwrap_or(text).split('/');
+        let tenants = text.strip_prefix(TENANTS_PREFIX);
+        let mut parts = mixed.or(limited).or(tenants).unwrap_or(text).split('/');
         let mut number = |most: u64| {
             let number = parts.next().and_then(|part| part.parse().ok());
             number.filter(|it| *it <= most).ok_or(ParsePlanError::Start)
@@ -244,6 +255,7 @@ impl FromStr for Plan {
             seed: number(u64::MAX)?,
             is_mixed: mixed.is_some(),
             is_limited: limited.is_some(),
+            has_tenants: tenants.is_some(),
             clients: number(MAX_CLIENTS)?,
             faults: parts.map(str::parse).collect::<Result<_, _>>()?,
         };

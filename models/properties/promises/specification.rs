@@ -4,7 +4,8 @@
 //! wrong decision of the leader therefore shows as a difference.
 
 use crate::reference::{Caller, Features, ReferenceTree};
-use jute::{KeeperWrite, Request, Response};
+use jute::{CreateMode, KeeperWrite, Request, Response};
+use service::tenants::LIMITS_PATH;
 use types::Zxid;
 use types::small::VecMap;
 use znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
@@ -23,7 +24,11 @@ pub struct Specification {
 impl Specification {
     /// Records a write that a client sends.
     pub fn on_write(&mut self, session: SessionId, xid: i32, request: &Request) {
-        if !matches!(request, Request::Reconfig(_) | Request::MoveLeader { .. }) {
+        if !matches!(
+            request,
+            Request::Reconfig(_) | Request::MoveLeader { .. } | Request::EndSession { .. }
+        ) && request.path() != Some(LIMITS_PATH)
+        {
             self.requests.insert((session, xid), request.clone());
         }
     }
@@ -35,6 +40,17 @@ impl Specification {
             // The write has no effect if its client has lost its session or has moved meanwhile.
             Some(_) if is_denied(txn) => {}
             Some(request) if self.is_limited && is_rejected(txn) && needs_space(tree, &request) => {
+            }
+            Some(request)
+                if is_rejected(txn)
+                    && ephemerals_left(tree, &request).is_some_and(|it| it <= 0) => {}
+            Some(request)
+                if matches!(txn.body, TxnBody::Create { .. })
+                    && ephemerals_left(tree, &request).is_some_and(|it| it < 0) =>
+            {
+                return Err(format!(
+                    "the ephemeral of {zxid} exceeds the operator's limit"
+                ));
             }
             Some(request) => {
                 let caller = Caller {
@@ -75,6 +91,23 @@ pub fn is_rejected(txn: &Txn) -> bool {
         TxnBody::FailedMulti(errors) => errors.contains(&full),
         body => *body == TxnBody::Error(full),
     }
+}
+
+/// If a request creates an ephemeral and the root has a limit on them, returns its unused part.
+fn ephemerals_left(tree: &Tree, request: &Request) -> Option<i64> {
+    let Request::Create {
+        mode: CreateMode::Ephemeral | CreateMode::EphemeralSequential,
+        ..
+    } = request
+    else {
+        return None;
+    };
+    let node = tree.node(LIMITS_PATH)?;
+    let rest = str::from_utf8(&node.data)
+        .ok()?
+        .strip_prefix("ephemerals=")?;
+    let limit: i64 = rest.strip_suffix(" /")?.parse().ok()?;
+    Some(limit - tree.ephemeral_count() as i64)
 }
 
 /// Returns false for the writes of a cleanup: those that delete znodes, or at least half of a value.

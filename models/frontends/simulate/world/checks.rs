@@ -90,7 +90,9 @@ impl World<'_> {
 
     pub(super) fn check_lost_connection(&mut self, number: usize, machine: usize) {
         let id = self.setup.ids[machine];
-        if self.checks.settled.contains(id) {
+        let session = self.users[number].client.session();
+        let is_ended = self.tenants.iter().any(|it| it.ended.contains(&session));
+        if self.checks.settled.contains(id) && !is_ended {
             self.check(self.users[number].client.check_loss_on_healthy_server(id));
         }
     }

@@ -13,6 +13,7 @@ mod migration;
 mod operator;
 mod processes;
 mod tcp;
+mod tenants;
 
 use crate::Subject;
 use crate::machine::{Machine, ProcessEvent};
@@ -122,6 +123,7 @@ struct World<'a> {
     connections: VecMap<u64, Connection>,
     operator: Operator,
     overload: Option<Overload>,
+    tenants: Option<tenants::Tenants>,
     /// The faults that wait for a server to change its state.
     waiting: Vec<Fault>,
     /// The time at which the faults that were injected so far have ended.
@@ -153,6 +155,7 @@ impl<'a> World<'a> {
             transactions: Default::default(),
             operator: Operator::default(),
             overload: None,
+            tenants: None,
             waiting: Vec::new(),
             faults_end: Duration::ZERO,
             oracle: Oracle::with_specification(),
@@ -166,6 +169,9 @@ impl<'a> World<'a> {
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
         if self.setup.is_mixed() {
             self.install_zookeeper();
+        }
+        if plan.has_tenants {
+            self.tenants = Some(tenants::Tenants::new(plan.seed.rotate_left(16)));
         }
         if plan.is_limited {
             let mut rng = Rng::new(plan.seed.rotate_left(16));
@@ -208,6 +214,7 @@ impl<'a> World<'a> {
                     self.sample_migration();
                 }
                 self.operate();
+                self.restrict_tenants();
                 self.check_capacity();
                 self.check_progress();
             }
