@@ -96,6 +96,8 @@ pub struct EventLoop<A: Application> {
     /// The links, the timers and the saves of the actor.
     pub context: Context<A>,
     disk: DiskMonitor,
+    /// The time that the current iteration has spent on peer messages.
+    message_time: Duration,
 }
 
 impl<A: Application> EventLoop<A> {
@@ -103,6 +105,7 @@ impl<A: Application> EventLoop<A> {
     pub fn new(app: A, link_layer: LinkLayer<A::Message>, seed: u64) -> Self {
         Self {
             disk: DiskMonitor::new(app.now(), app.zab().config.disk_timeout),
+            message_time: Duration::ZERO,
             app,
             context: Context {
                 link_layer,
@@ -152,7 +155,8 @@ impl<A: Application> EventLoop<A> {
     /// Passes one slice of the messages that have been read to the actor.
     fn deliver_messages(&mut self) {
         let Self { app, context, .. } = self;
-        let end = app.now() + MESSAGE_TIME_SLICE;
+        let start = app.now();
+        let end = start + MESSAGE_TIME_SLICE.saturating_sub(self.message_time);
         let mut clock_updated = false;
         // The link layer repeats a report until the actor has it, and a failed actor never will.
         while !app.has_failed()
@@ -168,6 +172,9 @@ impl<A: Application> EventLoop<A> {
             if may_pause && context.link_layer.has_backlog() && app.now() >= end {
                 break;
             }
+        }
+        if clock_updated {
+            self.message_time += app.now() - start;
         }
     }
 
@@ -195,6 +202,7 @@ impl<A: Application> EventLoop<A> {
     pub fn end_iteration(&mut self) {
         self.report_progress();
         let Self { app, context, .. } = self;
+        self.message_time = Duration::ZERO;
         app.after_events(context);
         while let Some(timer) = context.deferred.pop_first() {
             app.on_event(Event::Timeout(timer), context);
