@@ -45,6 +45,11 @@ pub trait Wire: Clone + Serialize + DeserializeOwned + Send + 'static {
     fn zab_mut(&mut self) -> Option<&mut Message<Self::Payload>>;
     /// Returns whether this message forwards writes to the leader. Such messages stay in order.
     fn is_forward(&self) -> bool;
+    /// Returns whether this is the status that the service repeats periodically. An unchanged one
+    /// may wait for a link heartbeat.
+    fn is_status(&self) -> bool {
+        false
+    }
 
     /// Converts the message for a peer that supports only this older version. Returns `None` if the
     /// message has not changed since that version.

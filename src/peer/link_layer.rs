@@ -7,7 +7,8 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::encoding::{self, Encoder, Encoding, Received, Wire};
-use crate::transport::{Datagrams, Transport, links::MIN_TIMEOUT_TICKS};
+use crate::transport::links::{MIN_TIMEOUT_TICKS, Pace};
+use crate::transport::{Datagrams, Transport, pace::Role};
 use parking_lot::{Mutex, MutexGuard};
 use service::PeerMsg;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +19,8 @@ use zab::{Contact, Payload, PeerSummary, State, Zab};
 
 /// An incoming message counts as making progress for this time after a part of it has arrived.
 const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
+/// The shortest syncLimit with which a repeated status may wait for half a second.
+const MIN_PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A fact that the link layer reports to the actor.
 pub enum Event<M> {
@@ -48,6 +51,12 @@ pub struct LinkLayer<M: Wire = PeerMsg> {
     /// The encoding jobs that no thread has taken yet.
     to_encode: Vec<Encoding<M>>,
     encoder: Encoder<M>,
+    /// The tick in which the summary was last updated.
+    described_at: u32,
+    /// Whether the actor's timeouts allow a repeated status to wait.
+    pub(crate) holds_repetitions: bool,
+    /// The time at which the first delayed message is due.
+    delayed_until: Option<Instant>,
     corruption: Arc<OnceLock<String>>,
 }
 
@@ -62,6 +71,9 @@ impl<M: Wire> LinkLayer<M> {
             undecodable: 0,
             to_encode: Vec::new(),
             encoder: Encoder::new(),
+            described_at: 0,
+            holds_repetitions: false,
+            delayed_until: None,
             corruption: Arc::default(),
         }
     }
@@ -71,11 +83,41 @@ impl<M: Wire> LinkLayer<M> {
         self.transport.lock()
     }
 
-    /// Sets what this server's heartbeats state about its data.
-    pub fn describe(&mut self, zab: &Zab<M::Payload>, state: &State<M::Payload>) {
-        let own = &mut self.transport().own;
-        own.has_data = state.storage().has_data();
-        own.summary = Some(zab.summarize(own.from, state));
+    /// Describes the actor's state to the transport. `has_readers` is false if no client could
+    /// notice that this server applies a transaction slightly later.
+    pub fn describe(
+        &mut self,
+        zab: &Zab<M::Payload>,
+        state: &State<M::Payload>,
+        has_readers: bool,
+    ) {
+        let mut transport = self.transport.lock();
+        let me = transport.own.from;
+        let role = match state.is_ready() {
+            true if state.is_leading() => Role::Leader,
+            true => Role::Learner,
+            false => Role::NotServing,
+        };
+        transport.set_role(role);
+        let tolerant = transport
+            .partners
+            .iter()
+            .filter(|id| transport.tolerates_delay(*id));
+        transport.spare = zab.spare_followers(me, state, tolerant.collect());
+
+        let tick = transport.own.tick;
+        let has_ticked = std::mem::replace(&mut self.described_at, tick) != tick;
+        let tolerates_delay = role == Role::Learner && !has_readers;
+        // Short connections must not cause a heartbeat each.
+        if has_ticked || !tolerates_delay {
+            transport.set_tolerates_delay(tolerates_delay);
+        }
+        // At the slow pace all peers serve, so none of them needs the very latest summary.
+        if has_ticked || transport.own.pace != Pace::Slow {
+            transport.own.has_data = state.storage().has_data();
+            transport.own.summary = Some(zab.summarize(me, state));
+            self.holds_repetitions = zab.config.peer_timeout >= MIN_PEER_TIMEOUT;
+        }
     }
 
     /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
@@ -94,6 +136,7 @@ impl<M: Wire> LinkLayer<M> {
         if !is_long {
             encoding::verify(message, &self.corruption);
         }
+        let may_hold = self.holds_repetitions && transport.own.pace == Pace::Slow;
         match transport.primary(to).map(|it| &mut it.outgoing) {
             Some(outgoing) if is_long => {
                 let (chunks, source) = tokio::sync::mpsc::channel(self.max_encoded_chunks);
@@ -106,7 +149,8 @@ impl<M: Wire> LinkLayer<M> {
                 });
             }
             outgoing => {
-                let is_queued = outgoing.is_some_and(|it| it.send(message, &mut self.encoder));
+                let is_queued =
+                    outgoing.is_some_and(|it| it.send(message, &mut self.encoder, may_hold));
                 transport.counters.dropped += u64::from(!is_queued);
             }
         }
@@ -177,9 +221,11 @@ impl<M: Wire> LinkLayer<M> {
                 return Some(Event::Summary(peer, Box::new(summary)));
             }
         }
-        let reached = transport.links().union(&transport.foreign);
-        let reached = reached.union(&ServerSet::of(transport.own.from));
-        let missing = || zab.voter_config(state).voters().difference(&reached);
+        let missing = || {
+            let reached = transport.links().union(&transport.foreign);
+            let reached = reached.union(&ServerSet::of(transport.own.from));
+            zab.voter_config(state).voters().difference(&reached)
+        };
         if are_known(&transport, state) || missing().is_empty() {
             let lost = std::mem::take(&mut transport.lost);
             let up = transport
@@ -204,14 +250,12 @@ impl<M: Wire> LinkLayer<M> {
     /// Emits all datagrams that are due. Call it after each loop iteration and at
     /// [`Self::deadline`]. The backlog of any server that is not in `partners` is dropped.
     pub fn transmit(&mut self, now: Instant, partners: ServerSet, emit: impl FnMut(Datagrams<'_>)) {
-        let mut transport = self.transport();
-        transport.partners = partners.clone();
-        let connections = transport.connections.values_mut();
-        for it in connections.filter(|it| it.outgoing.bytes() > 0 || it.outgoing.has_transfer()) {
-            let is_partner = it.peer.is_some_and(|peer| partners.contains(peer));
-            it.outgoing.flush(&mut it.quic, is_partner);
-            it.is_dirty = true;
+        let mut transport = self.transport.lock();
+        if transport.partners != partners {
+            transport.partners = partners;
+            transport.alert();
         }
+        self.delayed_until = transport.flush(now);
         transport.transmit(now, emit);
     }
 
@@ -220,9 +264,13 @@ impl<M: Wire> LinkLayer<M> {
     pub fn deadline(&self, now: Instant, state: &State<M::Payload>) -> Option<Instant> {
         let transport = self.transport();
         let has_news = are_known(&transport, state) && !transport.lost.is_empty();
-        (has_news || self.has_backlog())
-            .then_some(now)
-            .or_else(|| transport.deadline())
+        (has_news || self.has_backlog()).then_some(now).or_else(|| {
+            transport
+                .deadline()
+                .into_iter()
+                .chain(self.delayed_until)
+                .min()
+        })
     }
 }
 

@@ -36,6 +36,11 @@ impl Wire for PeerMsg {
         matches!(self, Self::Forward(_))
     }
 
+    #[inline]
+    fn is_status(&self) -> bool {
+        matches!(self, Self::Capacity(_))
+    }
+
     fn split(
         tree: &Tree,
     ) -> (

@@ -43,6 +43,11 @@ pub trait Application: Sized {
     fn zab(&self) -> &Zab<Self::Payload>;
     /// Returns the state of the replication protocol.
     fn zab_state(&self) -> &zab::State<Self::Payload>;
+    /// Returns whether a client could notice that this server applies a transaction slightly later.
+    /// Otherwise the leader may send it fewer and larger packets.
+    fn has_readers(&self) -> bool {
+        true
+    }
     /// Returns whether the actor has failed and ignores all inputs. The loop then releases no more
     /// messages or saves.
     fn has_failed(&self) -> bool {
@@ -215,7 +220,7 @@ impl<A: Application> EventLoop<A> {
         let now = app.now();
         let partners = app.zab_state().partners();
         let link_layer = &mut context.link_layer;
-        link_layer.describe(app.zab(), app.zab_state());
+        link_layer.describe(app.zab(), app.zab_state(), app.has_readers());
         link_layer.transmit(now, partners, |datagrams| app.send(datagrams));
         // Queue the saves after sending. The log writer may preempt this thread, and the peers need
         // longer because they must both receive and save.

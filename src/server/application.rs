@@ -294,6 +294,10 @@ impl<S: Io> Application for App<S> {
         self.state().zab()
     }
 
+    fn has_readers(&self) -> bool {
+        self.replica.has_readers(self.state())
+    }
+
     fn step(&mut self, input: Input, context: &mut Context<Self>) {
         let journal = self.journal.as_mut();
         let io = &self.io;

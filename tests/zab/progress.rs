@@ -75,6 +75,26 @@ fn fetch(sim: &mut Sim, epoch: u32, after: u32) -> Effects {
 }
 
 #[test]
+fn follower_is_spare_only_if_a_quorum_keeps_up_without_it() {
+    let mut sim = ensemble();
+    let spare = |sim: &Sim, candidates: &[u64]| {
+        let candidates = candidates.iter().copied().map(s).collect();
+        let spare = sim
+            .cluster
+            .zab
+            .spare_followers(LEADER, leader(sim), candidates);
+        Vec::from_iter(spare.iter().map(|id| id.0))
+    };
+    write(&mut sim, 1);
+    sim.run_ms(100);
+    assert_eq!(spare(&sim, &[1, 2]), [1]);
+    assert_eq!(spare(&sim, &[2]), [2]);
+    write_without(&mut sim, 2, 5);
+    assert_eq!(spare(&sim, &[1, 2]), [2]);
+    assert!(spare(&sim, &[1]).is_empty());
+}
+
+#[test]
 fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
     let mut sim = ensemble();
     let zxid = z(1, 1);

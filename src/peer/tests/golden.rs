@@ -420,6 +420,8 @@ fn envelopes() -> [String; 2] {
             is_migrating: true,
         },
         version: EnsembleVersion(2),
+        pace: crate::transport::links::Pace::Slow,
+        tolerates_delay: true,
     };
     let heartbeat = postcard::to_stdvec(&heartbeat).expect("in memory");
     let frame = encode(&PeerMsg::DeclineLeadership { epoch: EPOCH }).expect("in memory");

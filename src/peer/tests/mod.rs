@@ -3,6 +3,7 @@
 mod admission;
 mod golden;
 mod links;
+mod pace;
 mod sockets;
 mod streams;
 
@@ -24,7 +25,7 @@ use zab::Message;
 const PORT: u16 = 2888;
 const STEP: Duration = Duration::from_millis(5);
 
-/// Hosts that are numbered by the last byte of their address. Each has the members 1 to 3.
+/// Hosts that are numbered by the last byte of their address. Their members are numbered from 1.
 struct Net {
     now: Instant,
     hosts: BTreeMap<u8, LinkLayer>,
@@ -39,6 +40,13 @@ struct Net {
     failure_timeout: Option<Duration>,
     /// The number of processes that have started.
     starts: u8,
+    members: u8,
+    /// The server that all others follow. It replaces `partners`.
+    leader: Option<u8>,
+    /// The number of datagrams sent so far.
+    sent: usize,
+    /// The latency, which is also the resolution of time.
+    step: Duration,
 }
 
 fn address(host: u8) -> SocketAddr {
@@ -91,6 +99,10 @@ impl Net {
             partners: ids([1, 2, 3]),
             failure_timeout: None,
             starts: 0,
+            members: 3,
+            leader: None,
+            sent: 0,
+            step: STEP,
         }
     }
 
@@ -134,12 +146,9 @@ impl Net {
             seed: [self.starts; 32],
         };
         let mut transport = Transport::new(settings, identity);
-        transport.set_members(
-            [1, 2, 3]
-                .map(|id| (ServerId(id), "localhost".into()))
-                .into(),
-        );
-        for peer in (1..=3).filter(|peer| *peer != id) {
+        let members = (1..=self.members).map(|id| (ServerId(id.into()), "localhost".into()));
+        transport.set_members(members.collect());
+        for peer in (1..=self.members).filter(|peer| *peer != id) {
             transport.set_addresses(self.now, ServerId(u64::from(peer)), Ok(vec![address(peer)]));
         }
         self.hosts.insert(host, LinkLayer::new(transport));
@@ -176,14 +185,20 @@ impl Net {
     fn run(&mut self, millis: u64) {
         let end = self.now + Duration::from_millis(millis);
         while self.now < end {
-            self.now += STEP;
+            self.now += self.step;
             for (from, to, bytes) in std::mem::take(&mut self.in_transit) {
                 self.deliver(from, to, &bytes);
             }
             for (host, layer) in &mut self.hosts {
                 layer.receive(self.now);
                 layer.congested();
-                layer.transmit(self.now, self.partners.clone(), |sent| {
+                let partners = match self.leader {
+                    Some(leader) if leader == *host => layer.transport().links(),
+                    Some(leader) => ids([leader]),
+                    None => self.partners.clone(),
+                };
+                layer.transmit(self.now, partners, |sent| {
+                    self.sent += sent.bytes.len().div_ceil(sent.segment_size);
                     let mut from = address(*host);
                     if let Socket::Dialed(attempt, peer) = sent.socket {
                         let number = attempt << 8 | peer.0;

@@ -32,7 +32,7 @@ fn with_body(counter: u32, body: TxnBody) -> Entry<Arc<Txn>> {
     Entry { zxid, txn }
 }
 
-fn proposal(counter: u32, bytes: usize) -> PeerMsg {
+pub(super) fn proposal(counter: u32, bytes: usize) -> PeerMsg {
     PeerMsg::Zab(Message::Propose(zab::Proposal {
         epoch: Epoch(1),
         after: Zxid::ZERO,

@@ -8,7 +8,7 @@
 //! `spec/deviations.toml`.
 
 use super::connection::{Close, Connection, parameters};
-use super::{Handle, Heartbeat, Link, Problem, Socket, Transport, links::ticks};
+use super::{Handle, Heartbeat, Link, Pace, Problem, Socket, Transport, links::ticks};
 use quinn_proto::{ConnectionError, EndpointEvent, Event, Incoming, TransportErrorCode};
 use std::time::Instant;
 
@@ -49,6 +49,11 @@ impl Transport {
             Ok((handle, quic)) => {
                 let connection = Connection::new(quic, socket, None);
                 self.connections.insert(handle, connection);
+                // A peer may have restarted since its last heartbeat. Its previous process must be
+                // known to have ended when the handshake completes, or it looks like a duplicate.
+                if self.own.pace == Pace::Slow {
+                    self.links().iter().for_each(|peer| self.probe(peer));
+                }
             }
             Err(error) => {
                 self.counters.garbage += 1;
@@ -60,12 +65,12 @@ impl Transport {
     /// Handles everything that has happened on a connection. This may remove the connection.
     pub(super) fn process_events(&mut self, now: Instant, handle: Handle) {
         self.connection(handle).is_dirty = true;
-        let own = self.own.clone();
         while let Some(event) = self.connection(handle).quic.poll() {
             match event {
                 Event::Connected => {
                     self.connection(handle).is_secured = true;
-                    self.connection(handle).send_heartbeat(own.clone());
+                    let own = self.own.clone();
+                    self.connection(handle).send_heartbeat(&own);
                 }
                 Event::Stream(_) => self.connection(handle).is_readable = true,
                 Event::ConnectionLost { reason } => self.on_lost(now, handle, &reason),
@@ -117,6 +122,15 @@ impl Transport {
         }
         self.connection(handle).is_confirmed |= heartbeat.is_admitted;
         self.contacts.insert(id, heartbeat.has_data);
+        if heartbeat.pace == Pace::Slow {
+            self.connection(handle).acknowledge_if_idle(now);
+        }
+        if self
+            .link(id)
+            .is_some_and(|it| it.latest.tick != heartbeat.tick)
+        {
+            self.on_pace(now, heartbeat.pace, self.partners.contains(id));
+        }
         if let Some(link) = &mut self.peers.entry(id).or_default().link {
             let lost = link.on_heartbeat(self.settings.id, heartbeat.clone());
             self.summaries
@@ -128,6 +142,7 @@ impl Transport {
         self.update_link(id);
         self.disconnect_if_hung(now);
         if let Some(problem) = self.compare_ensembles(&heartbeat) {
+            self.alert(); // The problem is shown only while heartbeats confirm it.
             self.report(Some(id), Some(handle), problem);
         }
     }
@@ -233,11 +248,12 @@ impl Transport {
             }
             peer.backoff = 0;
         }
+        self.alert();
         self.own.receives_from.insert(id);
         let own = self.own.clone();
         let connection = self.connection(handle);
         (connection.peer, connection.is_admitted) = (Some(id), true);
-        connection.send_heartbeat(own);
+        connection.send_heartbeat(&own);
         if connection.is_dialed() {
             let is_attempt = |it: &Connection| it.peer == Some(id) && !it.is_admitted;
             self.close_where(now, &Close::Unused, is_attempt);
@@ -275,13 +291,14 @@ impl Transport {
         let quiet = connection.quiet;
         connection.close(now, &Close::Unused);
         let Some(id) = id else { return };
+        self.alert();
         // A peer that is still running also forgets outdated and silent connections.
         if let Some(link) = &mut self.peers.entry(id).or_default().link
             && (has_ended && !link.has_ended && is_current && quiet < link.timeout())
         {
             link.has_ended = true;
             // The next heartbeat makes the other peers probe the process, so send it now.
-            self.next_tick = Some(now);
+            self.advance_next_tick(now);
         }
         self.update_link(id);
     }

@@ -23,6 +23,7 @@ impl Transport {
         for it in all.filter(|it| it.serves(peer) && it.is_dialed()) {
             it.quic.ping();
             it.is_dirty = true;
+            it.is_resting = false;
         }
     }
 
@@ -64,7 +65,7 @@ impl Transport {
         }
     }
 
-    fn link(&self, id: ServerId) -> Option<&Link> {
+    pub(super) fn link(&self, id: ServerId) -> Option<&Link> {
         self.peers.get(&id)?.link.as_ref()
     }
 }

@@ -1,7 +1,8 @@
 //! The failure detector for the link to one peer.
 //!
-//! Every [`HEARTBEAT_INTERVAL`], each server sends every peer a heartbeat that lists the
-//! servers from which the sender receives. A link is up while both ends receive from each other.
+//! Each server sends its peers heartbeats that list the servers from which it receives. A link is
+//! up while both ends receive from each other. Silence counts only while a packet is expected,
+//! which depends on the [pace](super::pace).
 //!
 //! A pause of this server must not look like silence of its peers. Time is therefore measured in
 //! *ticks*, which are this server's own heartbeat intervals. A pause counts as one tick.
@@ -19,7 +20,7 @@ use types::version::{Build, EnsembleVersion};
 use types::{ServerId, quorum::ServerSet};
 use zab::PeerSummary;
 
-/// The interval between link heartbeats.
+/// The interval between ticks, and between link heartbeats at the fast pace.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 /// The bounds of the adaptive timeout: half a second, and 1.5 s. The upper bound leaves time to
 /// replace a failed leader within two seconds.
@@ -65,6 +66,45 @@ pub(crate) struct Heartbeat {
     pub(crate) build: Build,
     /// The ensemble version that the sender has applied.
     pub(crate) version: EnsembleVersion,
+    pub(crate) pace: Pace,
+    /// Whether the sender is a learner on which no client could notice a [delay](super::delays).
+    pub(crate) tolerates_delay: bool,
+}
+
+/// The [pace](super::pace) of a server's heartbeats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Pace {
+    /// The fast pace, which the recipient must use too.
+    #[default]
+    Alert,
+    /// The fast pace, because of another server's alert.
+    Fast,
+    Slow,
+}
+
+/// The observation of a peer in one tick, from the least to the most informative.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Activity {
+    /// No packet was expected, and none has arrived.
+    Resting,
+    /// An expected packet has not arrived.
+    Silent,
+    /// A packet has arrived since the previous tick.
+    Received,
+    /// The peer's heartbeat has caused this tick.
+    Prompted,
+}
+
+impl Activity {
+    /// Returns the number of ticks of silence, given their number at the previous tick.
+    pub(super) fn count(self, quiet: u32) -> u32 {
+        match self {
+            Self::Resting => quiet,
+            Self::Silent => quiet.saturating_add(1),
+            Self::Received => 1,
+            Self::Prompted => 0,
+        }
+    }
 }
 
 /// The link to one process of a peer. It exists while a connection to that process is admitted.
@@ -129,6 +169,16 @@ impl Link {
         !self.has_ended && self.omissions < MAX_OMISSIONS + self.rtt
     }
 
+    /// Returns whether there is any sign that the link is failing.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.has_ended || self.omissions > 0
+    }
+
+    /// Returns whether the peer has sent nothing since the previous tick.
+    pub(super) fn has_missed_round(&self) -> bool {
+        self.quiet > 1
+    }
+
     /// Returns whether the peer has been silent for too long.
     pub(super) fn has_expired(&self) -> bool {
         self.quiet >= self.timeout() && !self.is_held
@@ -176,23 +226,31 @@ impl Link {
     pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) -> ServerSet {
         let elapsed = heartbeat.tick.wrapping_sub(self.latest.tick);
         if elapsed.cast_signed() <= 0 {
+            // A learner announces its first client without waiting for a tick.
+            self.latest.tolerates_delay &= heartbeat.tolerates_delay;
             return ServerSet::EMPTY;
         }
         if self.is_receiving() {
-            self.pause = self.pause.max(self.silent.saturating_sub(elapsed - 1));
+            let mut pause = self.silent.saturating_sub(elapsed - 1);
+            if self.latest.pace == Pace::Slow {
+                // A round has a second tick. The limit excludes the drift between the ticks of two
+                // servers, which grows between infrequent heartbeats.
+                pause = pause.min(self.quiet) + 1;
+            }
+            self.pause = self.pause.max(pause);
         }
         (self.silent, self.quiet, self.has_ended) = (0, 0, false);
         let is_omitted = !heartbeat.receives_from.contains(me);
         self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(1);
-        let before = std::mem::replace(&mut self.latest, heartbeat.clone());
-        before.receives_from.difference(&heartbeat.receives_from)
+        let before = std::mem::replace(&mut self.latest, heartbeat);
+        before.receives_from.difference(&self.latest.receives_from)
     }
 
-    /// Advances to the tick `now`. `quiet` is the number of ticks since the last packet on any
-    /// connection. On a saturated path, heartbeats are delayed or lost behind other packets.
-    pub(super) fn tick(&mut self, now: u32, quiet: u32, rtt: Duration) {
+    /// Advances to the tick `now`. `activity` covers all packets on all connections, because
+    /// heartbeats are delayed or lost on a saturated path.
+    pub(super) fn tick(&mut self, now: u32, activity: Activity, rtt: Duration) {
         self.silent = self.silent.saturating_add(1);
-        self.quiet = quiet.min(self.quiet + 1);
+        self.quiet = activity.count(self.quiet);
         self.rtt = ticks(rtt);
         if now.is_multiple_of(PAUSE_DECAY_TICKS) {
             self.pause /= 2;

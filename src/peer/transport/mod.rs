@@ -1,9 +1,10 @@
 //! Carries messages between servers over QUIC connections.
 //!
 //! Every server dials every member, so two servers normally have two connections. The one that the
-//! lower id has dialed carries the messages. The other one carries only heartbeats, which therefore
-//! never wait for a congestion window. Either connection is enough, so a link also works if only
-//! one server knows a correct address of the other.
+//! lower id has dialed carries the messages. The other one is a standby, which is nearly silent
+//! until a server notices a problem. Its heartbeats then never wait for a congestion window. Either
+//! connection is enough, so a link also works if only one server knows a correct address of the
+//! other.
 //!
 //! Messages are lost when a connection ends or a queue is full, and they are reordered between
 //! streams. The actor expects both. This module does no I/O: datagrams and the time go in, and
@@ -13,16 +14,20 @@
 
 mod admission;
 mod connection;
+pub(crate) mod delays;
 mod evidence;
 pub(crate) mod links;
 pub(crate) mod outgoing;
+pub(crate) mod pace;
 mod upkeep;
 
 use crate::identity::Identity;
 use crate::status::{PeerStatus, Problem};
 use connection::{Close, Connection, MAX_LOOPBACK_PAYLOAD_BYTES};
+use delays::Urgency;
 pub use links::HEARTBEAT_INTERVAL;
-use links::{Hang, Heartbeat, Link};
+use links::{Hang, Heartbeat, Link, Pace};
+use pace::Schedule;
 use quinn_proto::{ConnectionHandle as Handle, DatagramEvent, Endpoint, EndpointConfig};
 use quinn_proto::{RandomConnectionIdGenerator, Transmit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +40,7 @@ use zab::PeerSummary;
 
 /// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
 /// heartbeats and frames. The heartbeats then determine the version of the messages.
-pub const PROTOCOL: &[u8] = b"keepright/19";
+pub const PROTOCOL: &[u8] = b"keepright/20";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
@@ -119,13 +124,16 @@ pub struct Transport {
     peers: BTreeMap<ServerId, Peer>,
     /// This server's next heartbeat.
     pub(crate) own: Heartbeat,
-    /// The time of the next tick, or `None` before the first.
+    /// The time at which the next tick must run, or `None` before the first.
     pub(crate) next_tick: Option<Instant>,
+    schedule: Schedule,
     /// The peers whose links are up, and those whose links went down since the actor's last report.
     up: ServerSet,
     pub(crate) lost: ServerSet,
     /// The peers with which the actor exchanges transactions. Only they can be suspected.
     pub(crate) partners: ServerSet,
+    /// The followers whose proposals may be delayed.
+    pub(crate) spare: ServerSet,
     /// The members that are ZooKeeper servers, during a migration. The actor reaches them in another
     /// way, so they count as links, and their silence here is no problem.
     pub foreign: ServerSet,
@@ -165,6 +173,14 @@ struct Peer {
     down: u32,
 }
 
+impl Peer {
+    fn tolerates_delay(&self) -> bool {
+        self.link
+            .as_ref()
+            .is_some_and(|it| it.latest.tolerates_delay)
+    }
+}
+
 impl Transport {
     /// Creates a transport without peers.
     pub fn new(settings: Settings, identity: Identity) -> Self {
@@ -187,6 +203,8 @@ impl Transport {
             connections: BTreeMap::new(),
             peers: BTreeMap::new(),
             next_tick: None,
+            schedule: Schedule::default(),
+            spare: ServerSet::EMPTY,
             up: ServerSet::EMPTY,
             lost: ServerSet::EMPTY,
             partners: ServerSet::EMPTY,
@@ -209,6 +227,25 @@ impl Transport {
     /// Sets the ensemble version. A peer that does not support it is disconnected.
     pub fn set_version(&mut self, version: EnsembleVersion) {
         self.own.version = version;
+        self.alert();
+    }
+
+    /// Sets whether this server's leader may delay its messages. The leader learns at once that it
+    /// no longer may.
+    pub(crate) fn set_tolerates_delay(&mut self, tolerates: bool) {
+        if std::mem::replace(&mut self.own.tolerates_delay, tolerates) && !tolerates {
+            let own = self.own.clone();
+            for leader in self.partners.iter() {
+                if let Some(connection) = self.primary(leader) {
+                    connection.send_heartbeat(&own);
+                }
+            }
+        }
+    }
+
+    /// Returns whether `peer` has reported that it tolerates a delay of its messages.
+    pub(crate) fn tolerates_delay(&self, peer: ServerId) -> bool {
+        self.peers.get(&peer).is_some_and(Peer::tolerates_delay)
     }
 
     /// Returns the version of the messages for `peer`, if it is older than this server's latest.
@@ -219,6 +256,7 @@ impl Transport {
 
     /// Processes received datagrams.
     pub fn on_datagrams(&mut self, now: Instant, datagrams: Datagrams<'_>) {
+        self.run_middle_tick(now);
         let socket = datagrams.socket;
         let remote = datagrams.remote;
         let local_ip = datagrams.local_ip;
@@ -227,9 +265,7 @@ impl Transport {
             let mut out = Vec::new();
             match (self.endpoint).handle(now, remote, local_ip, None, bytes, &mut out) {
                 Some(DatagramEvent::ConnectionEvent(handle, event)) => {
-                    let connection = self.connection(handle);
-                    connection.quic.handle_event(event);
-                    connection.active_at = Some(now);
+                    self.connection(handle).on_datagram(now, event);
                     self.process_events(now, handle);
                 }
                 Some(DatagramEvent::NewConnection(incoming)) => self.accept(now, socket, incoming),
@@ -244,11 +280,32 @@ impl Transport {
         }
     }
 
+    /// Passes the messages of a finished loop iteration to QUIC. Returns the time at which the
+    /// first delayed one is due.
+    pub(crate) fn flush(&mut self, now: Instant) -> Option<Instant> {
+        self.run_ticks(now); // A heartbeat may release messages.
+        let connections = self.connections.values_mut();
+        let deadlines = connections
+            .filter(|it| it.outgoing.has_work())
+            .filter_map(|it| {
+                let id = it.peer?;
+                let needed = match self.peers.get(&id).is_some_and(Peer::tolerates_delay) {
+                    true if self.spare.contains(id) => Urgency::Other,
+                    true => Urgency::Proposal,
+                    false => Urgency::Commit,
+                };
+                it.flush(now, needed, self.partners.contains(id));
+                it.outgoing.delays.deadline
+            });
+        deadlines.min()
+    }
+
     /// Emits all datagrams that are due. Call it after each input and at [`Self::deadline`].
     pub fn transmit(&mut self, now: Instant, mut emit: impl FnMut(Datagrams<'_>)) {
-        if self.next_tick.is_none_or(|at| at <= now) {
-            self.next_tick = Some(now + HEARTBEAT_INTERVAL);
-            self.tick(now);
+        self.run_ticks(now);
+        // After a restart, the reset of an old connection must precede the end of a new handshake.
+        for (socket, transmit, bytes) in self.responses.drain(..) {
+            emit(socket.datagrams(&transmit, &bytes));
         }
         let is_due = |it: &Connection| it.deadline.is_some_and(|at| at <= now);
         for handle in self.handles(is_due) {
@@ -263,23 +320,29 @@ impl Transport {
                 self.buffer.clear();
             }
             (it.deadline, it.is_dirty) = (it.quic.poll_timeout(), false);
-            let primary = it.peer.and_then(|peer| self.peers.get(&peer)?.primary);
+            let primary = || it.peer.and_then(|peer| self.peers.get(&peer)?.primary);
             if it.quic.is_handshaking() && it.quic.stats().udp_rx.datagrams == 0 {
                 it.deadline = None; // The next attempt takes the place of a retransmission.
-            } else if it.is_admitted && primary != Some(*handle) && it.outgoing.bytes() == 0 {
+            } else if it.is_resting {
+                it.deadline = None;
+            } else if self.own.pace != Pace::Slow
+                && it.is_admitted
+                && primary() != Some(*handle)
+                && it.outgoing.bytes() == 0
+            {
                 // Let the next heartbeat carry the acknowledgement.
                 it.deadline = it.deadline.and(it.deadline.max(self.next_tick));
             }
-        }
-        for (socket, transmit, bytes) in self.responses.drain(..) {
-            emit(socket.datagrams(&transmit, &bytes));
         }
     }
 
     /// Returns the time at which [`Self::transmit`] must be called even without new input.
     pub fn deadline(&self) -> Option<Instant> {
         let timers = self.connections.values().filter_map(|it| it.deadline);
-        timers.chain(self.next_tick).min()
+        timers
+            .chain(self.next_tick)
+            .chain(self.schedule.deadline())
+            .min()
     }
 
     /// Closes all connections, so that the peers need not wait for a timeout. Call

@@ -10,11 +10,13 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::delays::{Delays, Urgency};
 use crate::encoding::{self, Encoder, Wire};
 use bytes::Bytes;
 use quinn_proto::{Connection, Dir, StreamId};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Instant;
 use tokio::sync::mpsc::Receiver;
 use types::Zxid;
 use zab::Message;
@@ -30,6 +32,7 @@ pub(crate) const WINDOW_BYTES: u32 = 4 << 20;
 /// The data that a connection has to send.
 #[derive(Default)]
 pub(crate) struct Outgoing {
+    pub(super) delays: Delays,
     control: Queue,
     log: Queue,
     transfer: Queue,
@@ -45,7 +48,7 @@ pub(crate) struct Outgoing {
 #[derive(Default)]
 struct Queue {
     stream: Option<StreamId>,
-    /// The frames of this loop iteration.
+    /// The frames of this loop iteration, and those that are delayed.
     open: Vec<u8>,
     /// The chunks that flow control has not yet let into the stream.
     unsent: VecDeque<Bytes>,
@@ -63,8 +66,13 @@ struct Queue {
 
 impl Outgoing {
     /// Queues a message, unless it has only transactions that are already in transit. Returns
-    /// `false` if the message is dropped.
-    pub(crate) fn send<M: Wire>(&mut self, message: &M, encoder: &mut Encoder<M>) -> bool {
+    /// `false` if the message is dropped. With `may_hold`, a repeated status may wait.
+    pub(crate) fn send<M: Wire>(
+        &mut self,
+        message: &M,
+        encoder: &mut Encoder<M>,
+        may_hold: bool,
+    ) -> bool {
         let (range, has_payload) = match message.zab() {
             Some(Message::Propose(it) | Message::Inform(it)) => {
                 (Some((it.after, it.batch.last_zxid())), true)
@@ -81,6 +89,9 @@ impl Outgoing {
         let before = queue.open.len();
         if queue.bytes >= MAX_QUEUED_BYTES || encoder.append(&mut queue.open, message).is_err() {
             return false;
+        }
+        if !self.delays.admit(message, &queue.open[before..], may_hold) {
+            queue.open.truncate(before);
         }
         queue.bytes += queue.open.len() - before;
         let end = queue.released + queue.bytes;
@@ -110,6 +121,9 @@ impl Outgoing {
 
     /// Releases the acknowledged data, and returns whether a large amount remains.
     pub(crate) fn update_congestion(&mut self) -> bool {
+        if self.bytes() == 0 && self.source.is_none() {
+            return false;
+        }
         for queue in [&mut self.control, &mut self.log, &mut self.transfer] {
             queue.release();
         }
@@ -127,14 +141,43 @@ impl Outgoing {
         self.control.released + self.log.released + self.transfer.released
     }
 
+    /// Returns whether [`Self::flush`] may have an effect.
+    pub(super) fn has_work(&self) -> bool {
+        self.delays.has_work() || self.has_backlog()
+    }
+
+    /// Returns whether the queued messages are [delayed](super::delays).
+    pub(super) fn waits(&mut self, now: Instant, needed: Urgency) -> bool {
+        !self.has_backlog() && self.delays.waits(now, needed)
+    }
+
+    /// Returns whether the streams are blocked, or have so much data that a delay could make them
+    /// look congested.
+    fn has_backlog(&self) -> bool {
+        self.has_transfer()
+            || self.log.bytes > CONGESTED_BYTES / 2
+            || !self.log.unsent.is_empty()
+            || !self.control.unsent.is_empty()
+    }
+
     /// Writes as much to the streams as flow control allows. Unless the peer is a partner, first
     /// abandons the transfer, and the log stream if it is congested.
-    pub(crate) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {
+    pub(super) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {
+        let is_congested = self.log.bytes > CONGESTED_BYTES;
+        let queue = if is_congested {
+            &mut self.control
+        } else {
+            &mut self.log
+        };
+        for frame in self.delays.finish() {
+            queue.open.extend_from_slice(frame);
+            queue.bytes += frame.len();
+        }
         if !is_partner && !self.is_repair && self.has_transfer() {
             (self.source, self.latest) = (None, (None, false));
             self.transfer.reset(quic);
         }
-        if !is_partner && self.log.bytes > CONGESTED_BYTES {
+        if !is_partner && is_congested {
             self.log.reset(quic);
         }
         while self.transfer.bytes < WINDOW_BYTES as usize
@@ -204,10 +247,13 @@ impl Queue {
             self.push(frames.into());
         }
         while let Some(chunk) = self.unsent.front_mut() {
-            self.stream = self.stream.or_else(|| quic.streams().open(Dir::Uni));
+            self.stream = self.stream.or_else(|| {
+                let id = quic.streams().open(Dir::Uni)?;
+                let _ = quic.send_stream(id).set_priority(priority);
+                Some(id)
+            });
             let Some(id) = self.stream else { return };
             let mut stream = quic.send_stream(id);
-            let _ = stream.set_priority(priority);
             // This removes the written bytes from the chunk.
             if stream.write_chunks(std::slice::from_mut(chunk)).is_err() || !chunk.is_empty() {
                 return;

@@ -3,7 +3,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::connection::{Close, Connection, parameters};
-use super::links::{Link, count_lone_silence, hold_while_isolated, ticks};
+use super::links::{Activity, Link, count_lone_silence, hold_while_isolated, ticks};
 use super::{Handle, Identity, Problem, Socket, Transport};
 use std::time::{Duration, Instant};
 use std::{collections::BTreeMap, net::SocketAddr};
@@ -80,7 +80,7 @@ impl Transport {
         }
     }
 
-    /// Advances time by one heartbeat interval.
+    /// Advances time by one tick.
     pub(super) fn tick(&mut self, now: Instant) {
         self.own.tick = self.own.tick.wrapping_add(1);
         if self.own.tick.is_multiple_of(LOG_TICKS) {
@@ -96,10 +96,15 @@ impl Transport {
         }
         for (id, peer) in &mut self.peers {
             let serving = || self.connections.values().filter(|it| it.serves(*id));
-            let quiet = serving().map(|it| it.quiet).min();
-            let rtt = serving().map(|it| it.quic.rtt()).min();
-            if let (Some(link), Some(quiet), Some(rtt)) = (&mut peer.link, quiet, rtt) {
-                link.tick(self.own.tick, quiet, rtt);
+            let least = match (self.partners.contains(*id), self.schedule.is_prompted) {
+                (true, true) => Activity::Prompted,
+                (true, false) => Activity::Silent,
+                (false, _) => Activity::Resting,
+            };
+            let activity = serving().map(|it| it.activity).fold(least, Activity::max);
+            let rtt = serving().map(|it| it.rtt).min();
+            if let (Some(link), Some(rtt)) = (&mut peer.link, rtt) {
+                link.tick(self.own.tick, activity, rtt);
             }
         }
         let links = self.peers.values_mut().filter_map(|it| it.link.as_mut());
@@ -111,16 +116,6 @@ impl Transport {
         self.own.receives_from = ServerSet::EMPTY;
         for id in self.peers.keys().copied().collect::<ServerSet>().iter() {
             self.tick_peer(now, id);
-        }
-        // A heartbeat on the connection for messages costs a separate acknowledgement. The higher
-        // id omits most of these while its own connection works.
-        let may_skip = !self.own.tick.is_multiple_of(4);
-        let has_both = self.peers_where(|_, it| it.is_dialed() && it.quiet == 1 && may_skip);
-        for it in self.connections.values_mut() {
-            let is_spare = |peer| peer < self.settings.id && has_both.contains(peer);
-            if it.is_dialed() || !it.peer.is_some_and(is_spare) {
-                it.send_heartbeat(self.own.clone());
-            }
         }
     }
 
@@ -188,9 +183,11 @@ impl Transport {
         if is_up && !self.up.contains(id) {
             self.up.insert(id);
             peer.problem = None;
+            self.alert();
         } else if !is_up && self.up.contains(id) {
             self.up.remove(id);
             self.lost.insert(id);
+            self.alert();
         }
     }
 
