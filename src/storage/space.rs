@@ -25,6 +25,10 @@ const TIGHT_INTERVAL: Duration = Duration::from_millis(100);
 /// are slow if the directories have many files. It still measures at the maximum interval.
 const PAUSE_FACTOR: u32 = 200;
 const MAX_INTERVAL: Duration = Duration::from_secs(5);
+/// An idle log writer measures when another program that writes at this rate could have made the
+/// space tight, but at least at this interval.
+const FILL_BYTES_PER_SECOND: u64 = 1 << 30;
+const MAX_IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The starts of the names of snapshots and logs, including unfinished ones.
 const PREFIXES: [&str; 4] = [
     "snapshot.",
@@ -54,10 +58,14 @@ impl Volume {
         self.free < 2 * self.reserve()
     }
 
+    /// Returns the number of bytes that can be written before the space is tight.
+    fn spare(self) -> u64 {
+        self.free.saturating_sub(2 * self.reserve())
+    }
+
     /// Returns the number of bytes that a thread may write before it must measure again.
     fn unmeasured_bytes(self) -> u64 {
-        let spare = self.free.saturating_sub(2 * self.reserve());
-        (spare / 4).max(self.reserve() / 8)
+        (self.spare() / 4).max(self.reserve() / 8)
     }
 }
 
@@ -121,6 +129,12 @@ impl Usage {
         self.snapshots.is_tight() || self.logs.is_tight()
     }
 
+    /// Returns the time until the next measurement if the server writes nothing.
+    fn idle_interval(&self) -> Duration {
+        let spare = self.snapshots.spare().min(self.logs.spare());
+        Duration::from_secs(spare / FILL_BYTES_PER_SECOND).clamp(INTERVAL, MAX_IDLE_INTERVAL)
+    }
+
     /// Returns the facts for the service.
     pub(crate) fn summarize(&self, purge: Purge) -> DiskSpace {
         let is_log_space_low = self.logs.free < self.logs.reserve();
@@ -144,6 +158,8 @@ pub(crate) struct SpaceMonitor {
     /// The next measurement is due at this time, or when the log has reached this size.
     due_at: Instant,
     due_bytes: u64,
+    /// The time for which an idle log writer may sleep before it calls [`Self::poll`].
+    pub(crate) idle_interval: Duration,
 }
 
 impl SpaceMonitor {
@@ -153,6 +169,7 @@ impl SpaceMonitor {
             reported: None,
             due_at: Instant::now(),
             due_bytes: 0,
+            idle_interval: INTERVAL,
         }
     }
 
@@ -172,6 +189,7 @@ impl SpaceMonitor {
         let interval = if is_tight { TIGHT_INTERVAL } else { INTERVAL };
         self.due_at = start + (start.elapsed() * PAUSE_FACTOR).clamp(interval, MAX_INTERVAL);
         self.due_bytes = usage.map_or(u64::MAX, |it| written_bytes + it.logs.unmeasured_bytes());
+        self.idle_interval = usage.map_or(INTERVAL, |it| it.idle_interval());
         let space = usage?.summarize(layout.purge);
         if self.reported.replace(space) != Some(space) {
             (self.report)(space);
@@ -250,4 +268,28 @@ fn free_bytes(dir: &Path) -> u64 {
 fn round_down(bytes: u64) -> u64 {
     let shift = bytes.max(1).ilog2().saturating_sub(7);
     bytes >> shift << shift
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn idle_interval_depends_on_the_fuller_volume() {
+        let seconds = |free_gib: [u64; 2]| {
+            let [snapshots, logs] = free_gib.map(|free| Volume {
+                total: 100 << 30,
+                free: free << 30,
+            });
+            let usage = Usage {
+                snapshots,
+                logs,
+                is_shared: false,
+                snapshot_files: 1,
+                log_bytes: 0,
+            };
+            usage.idle_interval().as_secs()
+        };
+        assert_eq!([[90, 90], [90, 7], [0, 90]].map(seconds), [30, 5, 1]);
+    }
 }

@@ -213,16 +213,22 @@ where
 }
 
 /// Waits for the next saves. Returns `None` when the queue is closed. Commits the durable end
-/// if no save arrives for a while. Calls `poll` before each wait.
+/// if no save arrives for a while. Before each wait it calls `poll`, which returns the time after
+/// which it must be called again.
 fn next<P: Payload, C: Codec<P>>(
     store: &mut Store<P, C>,
     saves: &Receiver<Vec<Save<P>>>,
-    poll: &mut dyn FnMut(&mut Store<P, C>),
+    poll: &mut dyn FnMut(&mut Store<P, C>) -> Duration,
 ) -> Option<Vec<Save<P>>> {
     let mut is_recorded = false;
     loop {
-        poll(store);
-        match saves.recv_timeout(IDLE_INTERVAL) {
+        let until_poll = poll(store);
+        let timeout = if is_recorded {
+            until_poll
+        } else {
+            IDLE_INTERVAL
+        };
+        match saves.recv_timeout(timeout) {
             Ok(save) => return Some(save),
             Err(RecvTimeoutError::Disconnected) => return None,
             Err(RecvTimeoutError::Timeout) if is_recorded => {}
@@ -284,9 +290,10 @@ fn write_log<P: Payload, C: Codec<P>>(
 {
     let mut recorded = Instant::now();
     let mut poll = |store: &mut Store<P, C>| {
-        if let Some(monitor) = &mut space {
+        space.as_mut().map_or(Duration::MAX, |monitor| {
             check_space(store, monitor, snapshots);
-        }
+            monitor.idle_interval
+        })
     };
     while let Some(mut batch) = next(store, saves, &mut poll) {
         while batch.len() < MAX_GROUP_SAVES

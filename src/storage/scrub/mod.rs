@@ -33,8 +33,10 @@ const MIN_PAUSE: Duration = Duration::from_secs(5);
 const MAX_PAUSE: Duration = Duration::from_secs(3600);
 /// The shortest default pause while a repair fails, because each attempt starts a new log.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
-/// The number of bytes that the scrubber reads between two sleeps.
-const BURST_BYTES: u64 = 64 << 10;
+/// The scrubber reads at least this number of bytes between two sleeps. It reads more if it would
+/// otherwise wake up too often.
+const MIN_BURST_BYTES: u64 = 64 << 10;
+const MAX_BURSTS_PER_SECOND: u64 = 8;
 /// Memory is checked this many times as fast as files, because the check retains an old version of
 /// the tree.
 const MEMORY_SPEEDUP: usize = 4;
@@ -128,12 +130,13 @@ impl Scrubber {
     pub(crate) fn run(&self, shared: &Shared, stop: &Receiver<()>) {
         let sleep = |time| stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
         let mut pause = MIN_PAUSE;
+        let burst_bytes = MIN_BURST_BYTES.max(self.bytes_per_second.get() / MAX_BURSTS_PER_SECOND);
         let mut burst = 0;
         while sleep(self.interval.unwrap_or(pause)) {
             let mut duration = Duration::ZERO;
             self.pass(shared, &mut |bytes| {
                 burst += bytes as u64;
-                if burst >= BURST_BYTES {
+                if burst >= burst_bytes {
                     let seconds = burst as f64 / self.bytes_per_second.get() as f64;
                     let time = Duration::from_secs_f64(seconds);
                     if !sleep(time) {
