@@ -13,12 +13,13 @@ use storage::testing::Limits;
 /// fall back to an older one.
 pub const RETAINED_SNAPSHOTS: usize = 2;
 
-/// Limits at which each record is written at once, a log is preallocated from its first record on
-/// and is full after three, and a purge shrinks a log in steps.
+/// Limits at which each record is written at once, a log is written in blocks of one sector from
+/// its first record on and is full after three, and a purge shrinks a log in steps.
 pub(crate) const SMALL_LIMITS: Limits = Limits {
     max_segment_bytes: 3 * RECORD_BYTES as u64,
     write_buffer_bytes: RECORD_BYTES,
     min_preallocated_log_bytes: RECORD_BYTES as u64,
+    block_bytes: 512,
     shrink_step_bytes: RECORD_BYTES as u64,
     metadata_bytes: METADATA_BYTES,
 };

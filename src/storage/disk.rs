@@ -17,7 +17,6 @@ use crate::identity::ensure_same_file;
 use crate::limits::Limits;
 use crate::pacing::{LogProgress, Pacer};
 use platform::errors::OsError;
-use platform::fs::FileExt;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::ops::Range;
@@ -413,7 +412,7 @@ impl Disk {
 
     fn write(&self, file: &OpenFile, path: &Path, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.call(Call::Write(path, offset, bytes), |length| {
-            file.file()?.write_all_at(&bytes[..length], offset)
+            file.write_at(&bytes[..length], offset)
         })
     }
 

@@ -305,12 +305,11 @@ impl StorageError {
 
     /// Returns a function for `map_err` that adds the operation and the path to an I/O error.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
-        let path = path.to_owned();
         move |source| match source.downcast() {
             Ok(znode) => Self::CorruptMemory(znode),
             Err(source) => Self::Io {
                 action,
-                path,
+                path: path.to_owned(),
                 source,
             },
         }

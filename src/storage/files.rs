@@ -8,7 +8,7 @@
 use crate::error::StorageError;
 use crate::identity::ensure_same_file;
 use platform::errors::OsError;
-use platform::fs::FileExt;
+use platform::fs::{FileExt, FileId, set_direct_io};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -29,11 +29,18 @@ pub(crate) use in_memory;
 
 /// A file that is open for writing. A file in memory has no descriptor.
 #[derive(Clone, Default)]
-pub(crate) struct OpenFile(Option<Arc<File>>);
+pub(crate) struct OpenFile {
+    file: Option<Arc<File>>,
+    /// The id that the file had when it was opened.
+    id: Option<FileId>,
+}
 
 impl From<File> for OpenFile {
     fn from(file: File) -> Self {
-        Self(Some(Arc::new(file)))
+        Self {
+            id: FileId::of(&file).ok(),
+            file: Some(Arc::new(file)),
+        }
     }
 }
 
@@ -46,12 +53,42 @@ impl OpenFile {
 
     /// Returns the descriptor.
     pub(crate) fn file(&self) -> io::Result<&File> {
-        self.0.as_deref().ok_or(io::ErrorKind::Unsupported.into())
+        self.file
+            .as_deref()
+            .ok_or(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Makes later writes bypass the page cache, if the file system supports that.
+    pub(crate) fn prefer_direct_io(&self) {
+        if let Some(file) = &self.file {
+            set_direct_io(file, true);
+        }
+    }
+
+    /// Writes all bytes at an offset. If the file system rejects a direct write, for example because
+    /// it needs larger blocks, this and all later writes use the page cache.
+    pub(crate) fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        use io::ErrorKind::{InvalidInput, Unsupported};
+        let file = self.file()?;
+        match file.write_all_at(bytes, offset) {
+            Err(error)
+                if matches!(error.kind(), InvalidInput | Unsupported)
+                    && set_direct_io(file, false) =>
+            {
+                file.write_all_at(bytes, offset)
+            }
+            result => result,
+        }
     }
 
     /// Fails if `path` no longer refers to this file.
     pub(crate) fn ensure_at(&self, path: &Path) -> Result<(), StorageError> {
-        let file = self.0.as_deref();
+        // This saves a system call in each flush. A mismatch is not final, because some file systems
+        // change the id of an open file.
+        if self.id.is_some() && self.id == FileId::at(path).ok() {
+            return Ok(());
+        }
+        let file = self.file.as_deref();
         file.map_or(Ok(()), |file| ensure_same_file(path, file))
     }
 }

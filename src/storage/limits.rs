@@ -12,6 +12,8 @@ pub struct Limits {
     pub write_buffer_bytes: usize,
     /// A log that is shorter than this is not preallocated.
     pub min_preallocated_log_bytes: u64,
+    /// A longer log is written in whole blocks of this size.
+    pub block_bytes: u64,
     /// The step by which a large file is shrunk before it is removed.
     pub shrink_step_bytes: u64,
     /// The length of a copy of the metadata is a multiple of this size.
@@ -25,6 +27,7 @@ impl Default for Limits {
             metadata_bytes: 8 << 10,
             write_buffer_bytes: 1 << 20,
             min_preallocated_log_bytes: 4 << 10,
+            block_bytes: 4 << 10,
             shrink_step_bytes: 4 << 20,
         }
     }

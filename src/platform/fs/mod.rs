@@ -55,3 +55,19 @@ pub fn free_bytes(dir: &Path) -> Option<u64> {
     let volume = fs4::statvfs(dir).ok()?;
     (volume.total_space() > 0).then(|| volume.available_space())
 }
+
+/// Turns direct I/O on or off for an open file, and returns whether the mode has changed. Only Linux
+/// supports this, and not on every file system.
+///
+/// A direct write bypasses the page cache, but it still needs a flush. Its offset, length and
+/// address must be multiples of the device's block size.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub fn set_direct_io(file: &File, is_direct: bool) -> bool {
+    #[cfg(target_os = "linux")]
+    if let Ok(flags) = rustix::fs::fcntl_getfl(file) {
+        let direct = rustix::fs::OFlags::DIRECT;
+        return flags.contains(direct) != is_direct
+            && rustix::fs::fcntl_setfl(file, flags ^ direct).is_ok();
+    }
+    false
+}

@@ -13,7 +13,7 @@
 //! Spec: `spec/server/server.md`, `spec/verification/disk-model.md`.
 
 use crate::disk::Call;
-use crate::format::{RECORD_HEADER_BYTES, SECTOR_BYTES};
+use crate::format::{HEADER, RECORD_HEADER_BYTES, SECTOR_BYTES};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -480,7 +480,7 @@ impl Content {
         };
         for (index, change) in self.changes.iter().enumerate() {
             let before = self.after(index);
-            for parts in change.interruptions(before.len()) {
+            for parts in change.interruptions(&before) {
                 let mut bytes = before.clone();
                 change.apply(&mut bytes, parts);
                 add(bytes);
@@ -499,6 +499,14 @@ impl Content {
     }
 }
 
+/// Returns the offset just after the last byte that is not zero.
+fn content_end(bytes: &[u8]) -> usize {
+    bytes
+        .iter()
+        .rposition(|byte| *byte != 0)
+        .map_or(0, |last| last + 1)
+}
+
 impl Change {
     /// Returns the number of steps in which the change can be interrupted.
     fn size(&self) -> usize {
@@ -508,18 +516,33 @@ impl Change {
         }
     }
 
-    /// Returns the numbers of steps after which the model checker interrupts this change to a file
-    /// of `length` bytes: none, half, inside the header of a record, and before its end marker.
-    fn interruptions(&self, length: usize) -> Vec<usize> {
+    /// Returns the numbers of steps after which the model checker interrupts this change to
+    /// `file`: none, half, inside the header of a record, and before its end marker.
+    fn interruptions(&self, file: &[u8]) -> Vec<usize> {
+        let length = file.len();
         let (Self::Write(offset, bytes), size) = (self, self.size()) else {
             return vec![0];
         };
+        // The new records in a write of whole blocks lie between repeated records and zeros.
+        if file.starts_with(&HEADER) && offset % SECTOR_BYTES == 0 && size % SECTOR_BYTES == 0 {
+            let start = content_end(file).max(HEADER.len()).saturating_sub(*offset);
+            let end = content_end(bytes);
+            if start + RECORD_HEADER_BYTES < end {
+                return vec![
+                    0,
+                    start.midpoint(end),
+                    start + RECORD_HEADER_BYTES / 2,
+                    end - 1,
+                    end,
+                ];
+            }
+        }
         // A copy of the metadata can span several sectors. A tear anywhere breaks its checksum.
         if *offset == 0 && size == length && bytes.ends_with(&[0]) && bytes[0] != 0 {
             return vec![0, RECORD_HEADER_BYTES / 2];
         }
-        // A disk overwrites one sector atomically, and the length of a preallocation is irrelevant.
-        if offset + size <= length.min(SECTOR_BYTES) || bytes.iter().all(|byte| *byte == 0) {
+        // A disk overwrites one sector atomically.
+        if offset + size <= length.min(SECTOR_BYTES) {
             vec![0]
         } else if size < MIN_RECORD_BYTES {
             vec![0, size / 2]
