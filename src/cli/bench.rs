@@ -60,6 +60,9 @@ pub struct Options {
     /// Print the results as JSON.
     #[arg(long)]
     json: bool,
+    /// Make each write create a persistent znode. The znodes remain, so this is only for benchmarks.
+    #[arg(long, hide = true)]
+    creates: bool,
     #[command(flatten)]
     tls: TlsOptions,
     #[command(flatten)]
@@ -74,7 +77,11 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         clients: options.clients,
         outstanding: options.outstanding,
         read_percent: options.reads,
-        pattern: client::load::Pattern::Sets,
+        pattern: if options.creates {
+            client::load::Pattern::Creates
+        } else {
+            client::load::Pattern::Sets
+        },
         data_bytes: options.size as usize,
         rate: options.rate,
     };
