@@ -26,10 +26,12 @@ use crate::audit::AuditTrail;
 use bytes::Buf;
 use jute::{ConnectRequest, Request, Response};
 use service::{ClientInput, LongRead};
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -597,6 +599,11 @@ impl Connection<'_> {
         direction: Direction,
     ) -> io::Result<T> {
         let mut work = pin!(work);
+        // Nearly all I/O completes at once, and then needs neither the clock nor a timer.
+        if let Poll::Ready(done) = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await
+        {
+            return done;
+        }
         let start = Instant::now();
         loop {
             if let Ok(done) = timeout(STALL_TIMEOUT_UNDER_PRESSURE, &mut work).await {

@@ -30,6 +30,7 @@ impl Payload for ZooKeeper {
         txn.body.to_string()
     }
 
+    #[inline]
     fn weight(txn: &Arc<Txn>) -> usize {
         txn.body.weight() + TXN_OVERHEAD_BYTES
     }
@@ -38,6 +39,7 @@ impl Payload for ZooKeeper {
         usize::try_from(tree.approximate_data_size()).unwrap_or(usize::MAX)
     }
 
+    #[inline]
     fn change(txn: &Arc<Txn>) -> Option<Change> {
         change(&txn.body)
     }

@@ -24,6 +24,7 @@ impl ServerId {
     pub const MAX: Self = Self(i64::MAX as u64);
 
     /// Converts a stateright actor id. Returns `None` if the id is too large for a server.
+    #[inline]
     pub fn from_actor(id: stateright::actor::Id) -> Option<Self> {
         Some(Self(usize::from(id) as u64)).filter(|id| *id <= Self::MAX)
     }

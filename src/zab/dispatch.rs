@@ -242,6 +242,7 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 }
 
+#[inline]
 fn server_id(id: Id) -> ServerId {
     ServerId::from_actor(id).expect("the id of a Zab actor must be a server id")
 }

@@ -435,6 +435,7 @@ impl<P: Payload> Leader<P> {
 
 impl Broadcast {
     /// Returns the learners that have acknowledged the initial history.
+    #[inline]
     pub(crate) fn synchronized(&self) -> ServerSet {
         self.acked.keys().copied().collect()
     }

@@ -111,7 +111,7 @@ pub(super) fn prefix_and_name(path: &str) -> (&str, &str) {
 
 /// Finds the last slash. For short names, a plain loop is faster than `str::rfind`.
 fn last_slash(path: &str) -> Option<usize> {
-    path.bytes().rposition(|byte| byte == b'/')
+    memchr::memrchr(b'/', path.as_bytes())
 }
 
 /// Returns the path of the child `name` of `parent`.

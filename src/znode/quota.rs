@@ -113,6 +113,7 @@ impl UsageCount {
 
     /// Starts the count that applying `body` would perform, if it can be done in advance. That is
     /// not the case within a multi, or for a subtree that the transaction itself may change.
+    #[inline]
     pub fn before(tree: &Tree, body: &TxnBody) -> Option<Self> {
         counted_by(body).map(|top| Self::new(tree, top))
     }
@@ -165,6 +166,7 @@ impl UsageCount {
 }
 
 /// Returns the subtree that a transaction counts without changing it.
+#[inline]
 fn counted_by(body: &TxnBody) -> Option<&str> {
     let TxnBody::Create { path, .. } = body else {
         return None;

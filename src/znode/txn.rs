@@ -149,6 +149,7 @@ impl TxnBody {
 
     /// Returns the approximate size of the paths and data in bytes. Long ACLs and long lists of
     /// operations also count.
+    #[inline]
     pub fn weight(&self) -> usize {
         let list = |bytes: usize| bytes.saturating_sub(SHORT_LIST_BYTES);
         match self {

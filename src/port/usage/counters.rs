@@ -213,10 +213,8 @@ pub(super) fn namespace(path: &str) -> Option<&str> {
 
 /// Returns the first `depth` components of a path.
 fn prefix(path: &str, depth: usize) -> &str {
-    let mut slashes = 0;
-    let end = path.bytes().enumerate().position(|(index, byte)| {
-        slashes += usize::from(byte == b'/');
-        slashes > depth || index >= MAX_PREFIX_BYTES && path.is_char_boundary(index)
-    });
+    let limit = (MAX_PREFIX_BYTES..path.len()).find(|at| path.is_char_boundary(*at));
+    let path = &path[..limit.unwrap_or(path.len())];
+    let end = memchr::memchr_iter(b'/', path.as_bytes()).nth(depth);
     &path[..end.unwrap_or(path.len())]
 }

@@ -137,6 +137,7 @@ impl State {
 
     /// Returns whether the server serves clients: Zab allows it, and the server leads or has caught
     /// up with its leader.
+    #[inline]
     pub fn serving(&self) -> bool {
         is_ready(&self.zab, &self.lag) && (self.service.is_serving() || self.paused.is_empty())
     }

@@ -211,7 +211,9 @@ impl ActorStep<'_> {
     }
 
     pub(super) fn send_touches(&mut self, sessions: &[SessionId]) {
-        if let Some(leader) = self.service.leader(self.replication.me) {
+        if !sessions.is_empty()
+            && let Some(leader) = self.service.leader(self.replication.me)
+        {
             for touch in self.service.touches(self.env.config, sessions) {
                 self.send_to_peer(leader, PeerMsg::Touch(touch));
             }

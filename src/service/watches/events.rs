@@ -109,6 +109,7 @@ impl EventMeter {
     }
 
     /// Returns the memory of the tracked events that still exist.
+    #[inline]
     pub fn bytes(&self) -> usize {
         self.0.load(Relaxed)
     }

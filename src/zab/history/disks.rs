@@ -37,6 +37,7 @@ impl DiskTable {
     }
 
     /// Returns whether another disk than `disk` is recorded for the server.
+    #[inline]
     pub fn is_replaced(&self, server: ServerId, disk: DiskId) -> bool {
         disk != DiskId::NONE && self.get(server).is_some_and(|recorded| recorded != disk)
     }

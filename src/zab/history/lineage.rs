@@ -246,6 +246,7 @@ impl Lineage {
     }
 
     /// Returns the record of the epoch that wrote the transaction `zxid`, if it is known.
+    #[inline]
     pub fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
         self.records()
             .iter()

@@ -68,12 +68,14 @@ impl<'a> VoterConfig<'a> {
     }
 
     /// Returns whether `servers` are a quorum of the current membership and of any proposed one.
+    #[inline]
     pub fn is_quorum(self, servers: &ServerSet) -> bool {
         let mut memberships = self.memberships();
         memberships.all(|membership| membership.is_quorum(servers))
     }
 
     /// Returns the servers that are voters in at least one of the memberships.
+    #[inline]
     pub fn voters(self) -> ServerSet {
         match self.next {
             None => self.now.voters.clone(),
