@@ -193,6 +193,8 @@ impl Application for App {
     type Input = Input;
     type State = State;
 
+    const HEARTBEAT: Self::Timer = zab::Timer::Heartbeat;
+
     fn state(&self) -> &State {
         &self.state
     }

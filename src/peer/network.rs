@@ -19,7 +19,7 @@ use crate::{encoding::Wire, identity::Identity, link_layer::LinkLayer};
 use config::Config;
 use members::{Endpoint, PeerAddress};
 use parking_lot::Mutex;
-use platform_async::Udp;
+use platform_async::{ThreadTimer, Udp};
 use quinn_udp::{RecvMeta, Transmit};
 use socket2::{Domain, Type};
 use std::io::{self, ErrorKind, IoSliceMut};
@@ -30,9 +30,6 @@ use tokio::task::{JoinHandle, spawn_local, yield_now};
 use tokio::{runtime::Handle, sync::Notify};
 use types::{ServerId, quorum::ServerSet};
 
-/// The interval at which names are resolved while an address may be wrong. Other names of peers are
-/// resolved every 60 intervals, and the server's own names every 5.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The time by which a heartbeat may be late before the keepalive thread sends it.
 const KEEPALIVE_DELAY: Duration = Duration::from_millis(25);
 /// The requested size of the kernel's socket buffers. The kernel may grant less.
@@ -57,8 +54,14 @@ pub enum OpenError {
 pub struct Network {
     /// Signals that the event loop should process peer messages and end an iteration.
     pub wake: Notify,
-    /// The last iteration that the event loop has ended. The loop must keep it up to date.
-    pub last_iteration: Mutex<Iteration>,
+    /// The last iteration that the event loop has ended.
+    last_iteration: Mutex<Iteration>,
+    /// Wakes the keepalive thread. An event loop that is on time always postpones it.
+    keepalive_timer: ThreadTimer,
+    /// The tick for which the event loop has last set that timer.
+    guarded_tick: Mutex<Option<Instant>>,
+    /// Wakes the tasks in `watches`.
+    address_review: Notify,
     me: ServerId,
     /// Whether this server listens on all addresses, because of `quorumListenOnAllIPs` or a
     /// wildcard in its own line. A reconfiguration replaces a wildcard with an address that may not
@@ -110,6 +113,9 @@ impl Network {
                 ended_at: Instant::now(),
                 cpu_limit: None,
             }),
+            keepalive_timer: ThreadTimer::new()?,
+            guarded_tick: Mutex::default(),
+            address_review: Notify::new(),
             me: config.my_id,
             listen_on_all_ips: config.peers.listen_on_all_ips || is_wildcard,
             transport: Arc::clone(&link_layer.transport),
@@ -149,6 +155,26 @@ impl Network {
         };
         tls::reload_on_change(files, move || Identity::load(&config), apply);
         Ok(network)
+    }
+
+    /// Records the end of an iteration. After each tick of the transport, this also postpones the
+    /// keepalive thread and closes the unused sockets.
+    pub fn on_iteration(&self, iteration: Iteration) {
+        let transport = self.transport.lock();
+        *self.last_iteration.lock() = iteration;
+        if let Some(tick) = transport.next_tick
+            && self.guarded_tick.lock().replace(tick) != Some(tick)
+        {
+            self.keepalive_timer.set(tick + KEEPALIVE_DELAY);
+            let mut sockets = self.sockets.lock();
+            sockets.retain(|id, _| matches!(id, Socket::Listening(_)) || transport.uses(*id));
+        }
+    }
+
+    /// Resolves the names whose addresses may be wrong. Call this once per second. Other names of
+    /// peers are resolved at every 60th call, and the server's own names at every fifth.
+    pub fn review_addresses(&self) {
+        self.address_review.notify_waiters();
     }
 
     /// Resolves the addresses of exactly these servers from now on, and rebinds if this server's
@@ -231,7 +257,8 @@ impl Network {
     fn receive(&self, socket: Socket, udp: &Udp) -> bool {
         let mut transport = self.transport.lock();
         let mut buffer = self.buffer.lock();
-        let mut parts = Vec::from_iter(buffer.chunks_mut(BUFFER_BYTES).map(IoSliceMut::new));
+        let mut chunks = buffer.chunks_mut(BUFFER_BYTES);
+        let mut parts = [(); BUFFERS].map(|()| IoSliceMut::new(chunks.next().unwrap_or_default()));
         let mut metas = [RecvMeta::default(); BUFFERS];
         let received = udp.receive(&mut parts, &mut metas);
         let now = Instant::now();
@@ -330,7 +357,7 @@ impl Network {
             if interval == 0 || is_missing || was_failing {
                 was_failing = self.refresh(id, &line, was_failing).await;
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            self.address_review.notified().await;
         }
     }
 
@@ -363,13 +390,12 @@ impl Network {
         problem.is_some()
     }
 
-    /// Closes unused sockets, and runs the transport while the event loop is late by less than
-    /// `limit` and has not stalled. Returns when no other reference to this network is left.
+    /// Runs the transport while the event loop is late by less than `limit` and has not stalled.
+    /// Returns when no other reference to this network is left.
     fn keep_alive(self: Arc<Self>, limit: Duration, mut detector: StallDetector) {
         while Arc::strong_count(&self) > 1 {
             let transport = self.transport.lock();
-            let mut sockets = self.sockets.lock();
-            sockets.retain(|id, _| matches!(id, Socket::Listening(_)) || transport.uses(*id));
+            let sockets = self.sockets.lock();
             let open = Vec::from_iter(sockets.iter().map(|(id, it)| (*id, Arc::clone(&it.0))));
             let due = transport.next_tick.map(|at| at + KEEPALIVE_DELAY);
             drop((transport, sockets));
@@ -387,7 +413,9 @@ impl Network {
             }
             drop(open);
             let wait = wait.filter(|wait| !wait.is_zero());
-            thread::sleep(wait.unwrap_or(HEARTBEAT_INTERVAL + KEEPALIVE_DELAY));
+            let wait = wait.unwrap_or(HEARTBEAT_INTERVAL + KEEPALIVE_DELAY);
+            self.keepalive_timer.set(Instant::now() + wait);
+            self.keepalive_timer.wait();
         }
     }
 }

@@ -37,6 +37,9 @@ pub trait Application: Sized {
     /// The state of the actor.
     type State;
 
+    /// The timer that stands for [`zab::Timer::Heartbeat`].
+    const HEARTBEAT: Self::Timer;
+
     /// Returns the state of the actor.
     fn state(&self) -> &Self::State;
     /// Returns the replication protocol.
@@ -205,6 +208,7 @@ impl<A: Application> EventLoop<A> {
 
     /// Ends an iteration: takes its last steps, sends the datagrams, and queues the saves.
     pub fn end_iteration(&mut self) {
+        self.fire_flexible_timer();
         self.report_progress();
         let Self { app, context, .. } = self;
         self.message_time = Duration::ZERO;
@@ -234,9 +238,9 @@ impl<A: Application> EventLoop<A> {
     pub fn deadline(&self) -> Instant {
         let now = self.app.now();
         let link_layer = self.context.link_layer.deadline(now, self.app.zab_state());
-        let deadlines = [self.context.timers.next(), link_layer];
-        let idle = now + Duration::from_secs(60);
-        deadlines.into_iter().flatten().min().unwrap_or(idle)
+        let timers = self.context.timers.next(self.flexible_timer().as_ref());
+        let earliest = timers.into_iter().chain(link_layer).min();
+        earliest.unwrap_or_else(|| now + Duration::from_secs(60))
     }
 
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
@@ -245,6 +249,26 @@ impl<A: Application> EventLoop<A> {
         let mut transport = self.context.link_layer.transport();
         transport.close(now);
         transport.transmit(now, |datagrams| self.app.send(datagrams));
+    }
+
+    /// Returns the timer that needs no wake-up of its own. During an election or a synchronization,
+    /// progress may depend on the heartbeat, so it is then exact.
+    fn flexible_timer(&self) -> Option<A::Timer> {
+        self.app.zab_state().serving().then_some(A::HEARTBEAT)
+    }
+
+    fn fire_flexible_timer(&mut self) {
+        let now = self.app.now();
+        let is_near = |timer: &A::Timer| self.context.timers.is_near(now, timer);
+        let Some(timer) = self.flexible_timer().filter(is_near) else {
+            return;
+        };
+        // As in `on_timers`, the status must reflect all messages that have arrived.
+        self.process_peer_messages();
+        if !self.context.link_layer.has_backlog() && self.context.timers.take_near(now, &timer) {
+            self.update_clock();
+            self.report(Event::Timeout(timer));
+        }
     }
 
     /// Reports the health of the disk, the transfers and the congested links, if they have changed.

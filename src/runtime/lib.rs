@@ -19,5 +19,6 @@ pub mod driver;
 pub mod event_loop;
 pub mod setup;
 mod timers;
+mod wake_timer;
 
 pub use event_loop::{Application, Context, Event, EventLoop};

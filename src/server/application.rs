@@ -279,6 +279,8 @@ impl<S: Io> Application for App<S> {
     type Input = Input;
     type State = State;
 
+    const HEARTBEAT: Timer = Timer::Zab(zab::Timer::Heartbeat);
+
     #[inline]
     fn state(&self) -> &State {
         self.state.as_ref().expect("every step restores the state")

@@ -26,7 +26,7 @@ use port::{
     Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes,
     Status, StatusRequest, Threads,
 };
-use runtime::driver::{self, Exit, LogError, Process, TimedLogEvent};
+use runtime::driver::{self, Exit, LoopError, Process, TimedLogEvent};
 use runtime::setup::{random, transport, zab_config};
 use runtime::{Application, Context};
 use service::Input;
@@ -41,13 +41,13 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use storage::{LogWriter, Save, StorageError};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use traces::{Traces, WriteTracer};
+use types::quorum::ServerSet;
 use types::{Epoch, ServerId, Zxid};
 use zab::{StepOutcome, Zab};
 
@@ -57,14 +57,14 @@ const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 const ITERATION_CPU_LIMIT: Duration = Duration::from_secs(1);
 /// The additional time for each znode, because one transaction can delete all of them.
 const CPU_LIMIT_PER_ZNODE: Duration = Duration::from_micros(4);
+/// The size up to which one unsaved transaction is far from filling the leader's window.
+const SMALL_SAVE_BYTES: usize = 4 << 10;
 /// The longest time for which a leader that is stopping waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval at which a server looks whether a background thread has found corrupt memory.
-const CORRUPTION_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which the scrubber waits for the event loop.
+const TREE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which a server reads its memory limit, which an operator can change.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
-/// The interval at which the log is updated with the alarms.
-const ALARM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why a server failed to start or had to stop.
 #[derive(Debug, thiserror::Error)]
@@ -106,9 +106,9 @@ pub enum RunError {
     /// The operating system could not provide a thread, a signal handler or random bytes.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),
-    /// The disk or the log writer failed while the server was running.
+    /// The event loop failed, usually because of the disk.
     #[error(transparent)]
-    Log(#[from] LogError),
+    Loop(#[from] LoopError),
 }
 
 /// Runs a server until SIGTERM or SIGINT stops it cleanly.
@@ -132,8 +132,18 @@ pub fn run(
         .enable_all()
         .build()?;
     let traces = Traces::from_environment(config.my_id);
-    let serving = serve(config, examined, journal, on_hangup, traces.clone());
-    let result = LocalSet::new().block_on(&runtime, serving);
+    let journal = journal.map(Path::to_owned);
+    let (sender, mut hangups) = mpsc::unbounded_channel();
+    let serving = serve(config, examined, journal, sender, traces.clone());
+    // This future is polled at every wake-up of the event loop, so a task waits for the signals.
+    let result = LocalSet::new().block_on(&runtime, async {
+        let task = spawn_local(serving);
+        while hangups.recv().await.is_some() {
+            on_hangup();
+        }
+        task.await
+    });
+    let result = result.unwrap_or_else(|error| resume_unwind(error.into_panic()));
     // A pending DNS lookup must not delay the shutdown.
     runtime.shutdown_background();
     // Export the remaining traces. No client waits for this, because all connections are closed.
@@ -147,23 +157,27 @@ pub fn run(
 async fn serve(
     config: Config,
     examined: Examined,
-    journal: Option<&Path>,
-    on_hangup: impl Fn(),
+    journal: Option<PathBuf>,
+    hangups: mpsc::UnboundedSender<()>,
     traces: Option<Arc<Traces>>,
 ) -> Result<(), RunError> {
     // Install the handlers first, so that no signal is lost.
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
     let queue = (sender.clone(), events);
-    let mut corruption = pin!(wait_for_corruption(&sender));
+    let (restart, mut corruption) = mpsc::unbounded_channel();
+    let _ = sender.send(Control::Call(Box::new(|server| {
+        server.app.io.restart = Some(restart);
+        ControlFlow::Continue(())
+    })));
     // The result to return after a stop that was requested.
     let mut outcome = None;
-    let mut running = start(config, examined, None, journal, traces, queue).await?;
+    let mut running = start(config, examined, None, journal.as_deref(), traces, queue).await?;
     spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
     loop {
         tokio::select! {
             ended = running.join() => return ended.and(outcome.unwrap_or(Ok(()))),
-            problem = &mut corruption, if outcome.is_none() => {
+            Some(problem) = corruption.recv(), if outcome.is_none() => {
                 outcome = Some(Err(RunError::CorruptMemory(problem)));
                 drop(sender.send(Control::Stop));
             }
@@ -173,7 +187,7 @@ async fn serve(
                     drop(sender.send(Control::Stop));
                 }
                 SignalAction::Report => drop(sender.send(Control::Report)),
-                SignalAction::Reload => on_hangup(),
+                SignalAction::Reload => drop(hangups.send(())),
             },
         }
     }
@@ -185,58 +199,29 @@ fn memory_limit(configured: Option<u64>) -> Option<u64> {
     limit.filter(|bytes| *bytes > 0)
 }
 
-/// Waits until the server must restart because its memory is corrupt, and describes the corruption.
+/// Requests a restart if a background thread has found that the server's memory is corrupt.
 ///
 /// The actor may delay the restart. The server writes no corrupt snapshot meanwhile, and no peer
 /// accepts one.
-async fn wait_for_corruption(controls: &mpsc::UnboundedSender<Control>) -> String {
-    let mut found_at = None;
-    loop {
-        tokio::time::sleep(CORRUPTION_INTERVAL).await;
-        let (reply, response) = oneshot::channel();
-        // A failure means that the event loop has ended, which the caller observes.
-        let _ = controls.send(Control::Call(Box::new(|server| {
-            if let Some(problem) = memory_corruption(server) {
-                let replica = server.app.replica();
-                let delay = replica
-                    .zab()
-                    .restart_delay(replica.config().sid, server.state().zab());
-                let _ = reply.send((problem.clone(), delay));
-            }
-            ControlFlow::Continue(())
-        })));
-        let Ok((problem, delay)) = response.await else {
-            continue;
-        };
-        let found_at = found_at.get_or_insert_with(|| {
-            tracing::error!(problem, "memory is corrupt; the server will restart");
-            Instant::now()
-        });
-        if found_at.elapsed() >= delay {
-            return problem;
-        }
+fn restart_if_corrupt(server: &mut Server, now: Instant) {
+    let problem = memory_corruption(server).cloned();
+    let Some((problem, restart)) = problem.zip(server.app.io.restart.clone()) else {
+        return;
+    };
+    let found_at = *server.app.io.corrupt_since.get_or_insert_with(|| {
+        tracing::error!(problem, "memory is corrupt; the server will restart");
+        now
+    });
+    let me = server.app.replica().config().sid;
+    if now - found_at >= server.app.zab().restart_delay(me, server.state().zab()) {
+        // The receiver outlives the event loop.
+        let _ = restart.send(problem);
     }
 }
 
 fn memory_corruption(server: &Server) -> Option<&String> {
     let written = server.app.io.log.corruption();
     written.or(server.context.link_layer.corruption())
-}
-
-/// Logs the changes of the alarms until the event loop ends.
-async fn log_alarms(controls: mpsc::UnboundedSender<Control>) {
-    let mut log = AlarmLog::default();
-    loop {
-        tokio::time::sleep(ALARM_INTERVAL).await;
-        let (reply, response) = oneshot::channel();
-        // A failure drops `reply`, which ends this task.
-        let _ = controls.send(Control::Call(Box::new(|server| {
-            let _ = reply.send(alarms(server, &quorum(server)));
-            ControlFlow::Continue(())
-        })));
-        let Ok(alarms) = response.await else { return };
-        log.update(Instant::now(), &alarms);
-    }
 }
 
 /// Returns the function with which the scrubber's thread gets the tree from the event loop.
@@ -249,32 +234,18 @@ fn current_tree(controls: mpsc::UnboundedSender<Control>) -> storage::CurrentTre
         }));
         controls.send(call).ok()?;
         // A loop that has ended does not respond, and it waits for the scrubber.
-        response.recv_timeout(CORRUPTION_INTERVAL).ok()
+        response.recv_timeout(TREE_TIMEOUT).ok()
     })
 }
 
-/// Returns the event that applies `change` to the resources which the actor knows.
-fn update_resources(change: impl FnOnce(&mut Resources) + Send + 'static) -> Control {
-    Control::Call(Box::new(|server| {
-        let before = server.state().service().resources();
-        let mut resources = before;
-        change(&mut resources);
-        if resources != before {
-            server.update_clock();
-            server.step(Input::Resources(resources));
-        }
-        ControlFlow::Continue(())
-    }))
-}
-
-/// Reports the memory limit periodically.
-async fn watch_memory(configured: Option<u64>, controls: mpsc::UnboundedSender<Control>) {
-    while !controls.is_closed() {
-        tokio::time::sleep(MEMORY_INTERVAL).await;
-        // A process without a free file descriptor cannot read the limit, and keeps the last one.
-        if let Some(bytes) = memory_limit(configured) {
-            let _ = controls.send(update_resources(move |it| it.memory_bytes = Some(bytes)));
-        }
+/// Applies `change` to the resources that the actor knows.
+fn update_resources(server: &mut Server, change: impl FnOnce(&mut Resources)) {
+    let before = server.state().service().resources();
+    let mut resources = before;
+    change(&mut resources);
+    if resources != before {
+        server.update_clock();
+        server.step(Input::Resources(resources));
     }
 }
 
@@ -321,11 +292,13 @@ pub(crate) async fn start(
         sockets.map_or((None, None), |it| (Some(it.client), it.peer));
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let current_tree = current_tree(queue.clone());
-    spawn_local(watch_memory(config.memory_bytes, queue.clone()));
     let controls = queue.clone();
-    let on_space =
-        move |space| drop(controls.send(update_resources(move |it| it.disk = Some(space))));
-    spawn_local(log_alarms(queue.clone()));
+    let on_space = move |space| {
+        let _ = controls.send(Control::Call(Box::new(move |server| {
+            update_resources(server, |it| it.disk = Some(space));
+            ControlFlow::Continue(())
+        })));
+    };
     let (log_sender, log_events) = mpsc::unbounded_channel();
     let mut zookeeper = None;
     if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
@@ -433,6 +406,11 @@ pub(crate) async fn start(
         counted: storage.history.last_zxid(),
         applied: Zxid::ZERO,
         stop_at: None,
+        has_queued_small_save: false,
+        alarm_log: AlarmLog::default(),
+        memory_read_at: Instant::now(),
+        corrupt_since: None,
+        restart: None,
     };
     let seed = u64::from_ne_bytes(random()?);
     let mut server = App::start(replica, journal, storage, link_layer, seed, machine);
@@ -552,6 +530,14 @@ pub(crate) struct Machine {
     applied: Zxid,
     /// The time at which a stopping server no longer waits for its successor.
     stop_at: Option<Instant>,
+    /// Whether the last iteration has queued a save with a single small transaction.
+    has_queued_small_save: bool,
+    alarm_log: AlarmLog,
+    memory_read_at: Instant,
+    /// The time at which the event loop learned that the memory is corrupt.
+    corrupt_since: Option<Instant>,
+    /// Requests a restart for the given reason. An embedded server cannot restart.
+    restart: Option<mpsc::UnboundedSender<String>>,
 }
 
 pub(crate) type Server = ServerLoop<Machine>;
@@ -584,6 +570,8 @@ impl Io for Machine {
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
         let now = Instant::now();
         saves.iter().for_each(|_| self.flushes.on_save(now));
+        self.has_queued_small_save = matches!(&saves[..], [Save::Append(entries)]
+            if matches!(&entries[..], [entry] if entry.txn.body.weight() <= SMALL_SAVE_BYTES));
         self.log.save_all(saves);
     }
 
@@ -720,6 +708,34 @@ impl Process for App<Machine> {
                 dir = %self.io.log_dir.display(),
                 "slow fsync of transaction log"
             );
+        }
+    }
+
+    /// A leader that has just sent its only unsaved proposal needs an acknowledgement in any case.
+    fn may_delay_saved(&mut self) -> bool {
+        if !std::mem::take(&mut self.io.has_queued_small_save) {
+            return false;
+        }
+        let zab = self.zab();
+        let state = self.zab_state();
+        let alone = ServerSet::of(self.replica().config().sid);
+        state.is_leading()
+            && state.pending_saves() == 1
+            && !zab.is_quorum(zab.voter_config(state), &alone)
+    }
+
+    fn on_housekeeping(server: &mut Server) {
+        let now = Instant::now();
+        restart_if_corrupt(server, now);
+        let alarms = alarms(server, &quorum(server));
+        let io = &mut server.app.io;
+        io.alarm_log.update(now, &alarms);
+        if now - io.memory_read_at >= MEMORY_INTERVAL {
+            io.memory_read_at = now;
+            // A process without a free file descriptor cannot read the limit, and keeps the last one.
+            if let Some(bytes) = memory_limit(io.port.config().memory_bytes) {
+                update_resources(server, |it| it.memory_bytes = Some(bytes));
+            }
         }
     }
 

@@ -68,6 +68,9 @@ pub fn reload_on_change<T: Send + 'static, E: Display + Send + 'static>(
     load: impl Fn() -> Result<T, E> + Clone + Send + 'static,
     apply: impl Fn(T) + 'static,
 ) {
+    if files.is_empty() {
+        return;
+    }
     let modified =
         move || Vec::from_iter(files.iter().map(|it| it.metadata().ok()?.modified().ok()));
     let mut known = modified();

@@ -3,7 +3,9 @@
 //! The crate `keepright-platform` has all others.
 
 mod signals;
+mod timer;
 mod udp;
 
 pub use signals::{SignalAction, Signals};
+pub use timer::{TaskTimer, ThreadTimer};
 pub use udp::Udp;
