@@ -398,6 +398,16 @@ impl Disk {
             .map_err(StorageError::io("create", path))
     }
 
+    /// Makes later writes bypass the page cache, if the file system supports that. A simulated disk
+    /// keeps the cache, because it must not wait for the real device.
+    pub(crate) fn prefer_direct_io(&self, file: &OpenFile) {
+        if !self.is_simulated()
+            && let Ok(file) = file.file()
+        {
+            platform::fs::set_direct_io(file, true);
+        }
+    }
+
     /// Writes to an open file without flushing it.
     pub(crate) fn write_at(
         &self,

@@ -58,13 +58,6 @@ impl OpenFile {
             .ok_or(io::ErrorKind::Unsupported.into())
     }
 
-    /// Makes later writes bypass the page cache, if the file system supports that.
-    pub(crate) fn prefer_direct_io(&self) {
-        if let Some(file) = &self.file {
-            set_direct_io(file, true);
-        }
-    }
-
     /// Writes all bytes at an offset. If the file system rejects a direct write, for example because
     /// it needs larger blocks, this and all later writes use the page cache.
     pub(crate) fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

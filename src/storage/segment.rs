@@ -96,7 +96,7 @@ impl Segment {
             end += records_end.min(MAX_PREALLOCATION_BYTES) / block * block;
         }
         if self.allocated == 0 {
-            self.file.prefer_direct_io();
+            disk.prefer_direct_io(&self.file);
         }
         self.allocated = self.allocated.max(end);
 
