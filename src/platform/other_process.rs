@@ -48,10 +48,10 @@ impl Process {
         format!("/proc/{}/{name}", self.pid).into()
     }
 
-    /// Returns one of `files` that the process has open for writing.
-    pub fn writes<'a>(&self, files: &'a [PathBuf]) -> Option<&'a PathBuf> {
-        let mut descriptors = self.entry("fd").read_dir().ok()?.flatten();
-        descriptors.find_map(|descriptor| {
+    /// Returns one of `files` that the process has open for writing in its first `limit` descriptors.
+    pub fn writes<'a>(&self, files: &'a [PathBuf], limit: usize) -> Option<&'a PathBuf> {
+        let descriptors = self.entry("fd").read_dir().ok()?.flatten();
+        descriptors.take(limit).find_map(|descriptor| {
             let link = descriptor.path();
             // Compare the names first, because an unrelated file may be on a disk that hangs.
             let target = link.read_link().ok()?;

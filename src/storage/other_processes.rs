@@ -23,6 +23,8 @@ const ZOOKEEPER_MAIN_CLASSES: [&str; 2] = [
     "org.apache.zookeeper.server.quorum.QuorumPeerMain",
     "org.apache.zookeeper.server.ZooKeeperServerMain",
 ];
+/// The descriptors that are examined in most programs. Each costs a system call at every start.
+const MAX_DESCRIPTORS: usize = 1024;
 
 impl Layout {
     /// Fails if another server or another writer uses the directories. Changes nothing.
@@ -43,7 +45,16 @@ impl Layout {
         let lists = [self.list_logs(), self.list_snapshots()];
         let files = Vec::from_iter(lists.into_iter().flatten().flatten().map(|(_, path)| path));
         for process in Process::others() {
-            if let Some(path) = process.writes(&files).or_else(|| serves(process, &dirs)) {
+            // A Java program may embed a ZooKeeper server that has many connections.
+            let limit = match process.name().as_str() {
+                _ if files.is_empty() => 0,
+                "java" => usize::MAX,
+                _ => MAX_DESCRIPTORS,
+            };
+            if let Some(path) = process
+                .writes(&files, limit)
+                .or_else(|| serves(process, &dirs))
+            {
                 return Err(StorageError::InUse {
                     path: path.clone(),
                     pid: process.pid,
