@@ -64,9 +64,10 @@ impl LeaderState {
         let Requester { session, auth, .. } = requester;
         let address = auth.address().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
         let open = self.tree.sessions().len();
+        let warn = &mut |problem, detail| env.warn(problem, detail);
         let fits = self
             .shares
-            .admit(env, session, address, open, self.limit.sessions);
+            .admit(warn, session, address, open, self.limit.sessions);
         self.rejections += u64::from(!fits);
         fits.then_some(()).ok_or(ErrorCode::QuotaExceeded)
     }

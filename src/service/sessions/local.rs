@@ -90,10 +90,11 @@ impl Service {
         };
         let limit = self.resources().capacity().sessions;
         let open = self.local.len();
+        let warn = &mut |problem, detail| env.warn(problem, detail);
         if !self
             .local
             .shares
-            .admit(env, session, handshake.from, open, limit)
+            .admit(warn, session, handshake.from, open, limit)
         {
             return env.send_to_client(id, ClientOutput::Close);
         }

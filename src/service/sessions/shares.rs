@@ -5,7 +5,6 @@
 //!
 //! Spec: `spec/service/admission.md`.
 
-use crate::Env;
 use crate::capacity::is_within_share;
 use std::net::IpAddr;
 use types::persistent::OrdMap;
@@ -24,7 +23,7 @@ impl Shares {
     /// Returns whether a client may add `session` to the `open` ones, and counts it if so.
     pub(crate) fn admit(
         &mut self,
-        env: &mut Env,
+        warn: &mut dyn FnMut(&'static str, String),
         session: SessionId,
         address: IpAddr,
         open: usize,
@@ -42,7 +41,7 @@ impl Shares {
         } else if !std::mem::replace(&mut self.has_warned, true) {
             let detail =
                 format!("{address} has at least {own} of {open}, and the limit is {limit}");
-            env.warn("rejected a client: there are too many sessions", detail);
+            warn("rejected a client: there are too many sessions", detail);
         }
         fits
     }
