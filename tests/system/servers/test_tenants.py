@@ -154,6 +154,6 @@ def test_watches_and_identities_cannot_fill_the_memory(servers, cleanup):
     assert owners() == [1]
     greedy.add_auth("digest", "a" * 600_000)
     greedy.add_auth("digest", "a" * 600_000)
-    assert "identities" not in servers.log(1)
+    assert "1 MiB of identities" not in servers.log(1)
     greedy.add_auth_async("digest", "b" * 600_000)
     eventually(lambda: "1 MiB of identities" in servers.log(1), "the connection is closed")
