@@ -398,3 +398,98 @@ fn explorer_shows_the_counterexample_at_the_printed_address() {
     stream.read_to_string(&mut response).unwrap();
     assert_contains(&response, &["200 OK", "1 and 2 have both won"]);
 }
+
+#[test]
+fn actor_model_keeps_an_acknowledged_write_only_if_quorums_overlap() {
+    for scenario in ["failover", "restart"] {
+        let (code, output) = run("zab_stateright", &["check", scenario]);
+        assert_contains(&output, &["reaches a second epoch", "PASSED"]);
+        assert_eq!(code, Some(0));
+    }
+    let (code, output) = run("zab_stateright", &["check", "bad-quorum"]);
+    let verdict = "violates \"every leader has the acknowledged write\"";
+    assert_contains(&output, &["Crash(Id(2))", verdict]);
+    assert_eq!(code, Some(1));
+}
+
+/// Repeats `attempt` while servers start or elect a leader.
+#[track_caller]
+fn poll<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
+    let began = Instant::now();
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(began.elapsed() < Duration::from_secs(60), "no result");
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn stateright_explorer_serves_the_actor_model() {
+    let port = support::free_port();
+    let arguments = ["explore", "--port", &port.to_string()];
+    let _explorer = Process::start(example("zab_stateright").args(arguments));
+    let mut stream = poll(|| TcpStream::connect(("127.0.0.1", port)).ok());
+    let mut response = String::new();
+    write!(stream, "GET /.states/0 HTTP/1.0\r\n\r\n").unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    assert_contains(&response, &["200 OK", "Notification(", "<svg"]);
+}
+
+/// Sends a line as `nc -u` does, until a response contains `expected`. Returns that response.
+#[track_caller]
+fn netcat(port: u16, line: &str, expected: &str) -> String {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.connect(("127.0.0.1", port)).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(1)))
+        .unwrap();
+    let mut buffer = [0; 1024];
+    poll(|| {
+        socket.send(format!("{line}\n").as_bytes()).ok()?;
+        let length = socket.recv(&mut buffer).ok()?;
+        let response = String::from_utf8_lossy(&buffer[..length]).into_owned();
+        response.contains(expected).then_some(response)
+    })
+}
+
+#[test]
+fn spawned_actors_keep_a_znode_when_the_leader_is_killed() {
+    const GET: &str = r#"{"Get":{"path":"/hello"}}"#;
+    let set = |data: &str| format!(r#"{{"Set":{{"path":"/hello","data":"{data}"}}}}"#);
+    let directory = tempdir().unwrap();
+    let ports = [(); 3].map(|()| support::free_port());
+    let ensemble = ports.map(|port| port.to_string()).join(",");
+    let start = |port: u16| {
+        let arguments = ["spawn", &port.to_string(), "--ensemble", &ensemble];
+        let mut command = example("zab_stateright");
+        (
+            port,
+            Process::start(command.args(arguments).current_dir(&directory)),
+        )
+    };
+    let mut servers = Vec::from(ports.map(start));
+    let status = netcat(ports[0], "\"Status\"", "Leader");
+    servers.sort_by_key(|(port, _)| status.contains(&format!(":{port}\"")));
+    let [follower, other, leader] = [0, 1, 2].map(|index| servers[index].0);
+    netcat(follower, "hello", "expected Set, Get or Status");
+    netcat(follower, &set(&"x".repeat(300)), "the limit");
+    netcat(follower, GET, r#"{"Data":null}"#);
+    netcat(follower, &set("world"), "Committed");
+
+    servers.pop();
+    // This write can commit only under a new leader, so the next read shows that leader's history.
+    netcat(other, r#"{"Set":{"path":"/new","data":""}}"#, "Committed");
+    assert_contains(&netcat(other, GET, "Data"), &["world"]);
+    netcat(other, &set("again"), "Committed");
+    servers.push(start(leader));
+    netcat(leader, GET, "again");
+
+    // One server is not a quorum. Two recover the znode from their files.
+    servers.clear();
+    servers.push(start(follower));
+    netcat(follower, &set("lost"), "no leader");
+    servers.push(start(other));
+    assert_contains(&netcat(follower, GET, "Data"), &["again"]);
+}
