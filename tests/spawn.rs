@@ -46,13 +46,17 @@ fn every_protocol_responds_to_a_client_over_udp() {
 }
 
 #[test]
-fn spawning_zab_suggests_a_real_cluster() {
+fn zab_keeps_a_committed_write_when_its_leader_is_killed() {
+    // The servers inherit the output pipes, so this call returns only when all have ended.
     let (text, code) = spawn("zab");
-    assert!(
-        text.contains("zab runs as a server: keepright cluster"),
-        "{text}"
-    );
-    assert_eq!(code, Some(2), "{text}");
+    assert_eq!(code, Some(0), "{text}");
+    let (before, after) = text.split_once("Killing the leader").expect(&text);
+    assert!(after.contains(r#"{"Data":"world"}"#), "{text}");
+    let epoch = |part: &str| -> u32 {
+        let (_, zxid) = part.split_once(r#""zxid":""#).expect(&text);
+        zxid.split('.').next().unwrap().parse().unwrap()
+    };
+    assert!(epoch(before) < epoch(after), "{text}");
 }
 
 #[test]

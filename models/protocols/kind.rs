@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// The reason why a command could not select or run a protocol.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A protocol or a claim does not exist. The field is the message for the user.
+    /// A claim does not exist. The field is the message for the user.
     #[error("{0}")]
     UnknownName(String),
     /// An operation on the named file or socket failed.

@@ -4,10 +4,9 @@
 //! The handlers are the ones that the checker explores, and they receive the same kinds of input.
 
 use super::environment::client;
-use super::kind::Error;
+use super::kind::{Error, Kind};
 use super::protocol::Protocol;
 use console::outln;
-use explore::display::unknown::unknown;
 use postcard::{from_bytes, to_stdvec};
 use serde::{Serialize, de::DeserializeOwned};
 use stateright::actor::{Actor, Command, Id, Out, spawn};
@@ -23,19 +22,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which the client stops waiting.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Implements `check spawn`: runs the named protocol over UDP and prints the client's response.
+/// Implements `check spawn`: runs one of [`ALL`](super::ALL) over UDP and prints the client's
+/// response.
 ///
 /// # Errors
-/// Fails if the protocol does not exist, its temporary folder or sockets cannot be created, or no
-/// response arrives.
-pub fn run(name: &str) -> Result<(), Error> {
-    let kind = super::find(name).ok_or_else(|| {
-        let known = super::ALL.iter().map(|kind| kind.info.name);
-        Error::UnknownName(match name {
-            "zab" => "zab runs as a server: keepright cluster".to_owned(),
-            _ => unknown("protocol", name, known),
-        })
-    })?;
+/// Fails if the temporary folder or the sockets cannot be created, or no response arrives.
+pub fn run(kind: &Kind) -> Result<(), Error> {
     let deployment = kind.deploy.expect("all built-in protocols are deployable")()?;
     // The actors save their state in the working directory, so give them a temporary one.
     let folder = env::temp_dir().join(format!("keepright-spawn-{}", std::process::id()));
@@ -222,7 +214,10 @@ impl Actor for OnUdp {
 }
 
 /// Opens a socket on an unused loopback address.
-fn bind() -> io::Result<(UdpSocket, SocketAddrV4)> {
+///
+/// # Errors
+/// Fails if the system provides no such socket.
+pub fn bind() -> io::Result<(UdpSocket, SocketAddrV4)> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     let port = socket.local_addr()?.port();
     Ok((socket, SocketAddrV4::new(Ipv4Addr::LOCALHOST, port)))

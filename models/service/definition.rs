@@ -54,7 +54,8 @@ impl Layer {
         }
     }
 
-    fn scenarios(self) -> &'static [Scenario] {
+    /// Returns the scenarios that run on this layer.
+    pub fn scenarios(self) -> &'static [Scenario] {
         match self {
             Self::Oracle => oracle::catalogue::ALL,
             Self::Zab => replica::catalogue::ALL,

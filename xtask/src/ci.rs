@@ -135,7 +135,7 @@ fn searches(sh: &Shell, options: &Options) -> Result<()> {
     let check = programs(sh, options).join("check");
     let record = tools::target(sh).join("ci/checked.txt");
     let commands = [
-        cmd!(sh, "nice -n 19 {check} --all --record {record}"),
+        cmd!(sh, "nice -n 19 {check} --all --verbose --record {record}"),
         cmd!(
             sh,
             "diff --ignore-matching-lines=^# spec/checked.txt {record}"

@@ -21,7 +21,7 @@ Messages can be lost, duplicated, delayed or reordered. The bounds limit all oth
   disk:       start (devices, writes, crashes)
   mixed:      (elections, writes, crashes)
   unbounded:  the number of transactions in flight at one time
-\"pending\" means that saves take time and a crash can lose them. Other bounds: check run --help
+\"pending\" means that saves take time and a crash can lose them. Other bounds: check run --help-all
 ";
 
 /// The legend above the table of invariants.

@@ -1,11 +1,69 @@
-//! The examples at the end of `check --help` and `check COMMAND --help`. A test parses each of
-//! them.
+//! The selection of options in `check COMMAND --help`, and the examples at the end of each help. A
+//! test parses each example.
 //!
 //! Each paragraph is a single line here, because clap wraps it to the width of the terminal.
+
+use clap::{Arg, ArgAction, Command};
+
+/// The commands that have the options of several models.
+const ABRIDGED_COMMANDS: [&str; 4] = ["run", "live", "explore", "exact"];
+
+/// The options that `--help` shows for those commands.
+const COMMON_OPTIONS: &[&str] = &[
+    "port",
+    "mutant",
+    "invariant",
+    "servers",
+    "observers",
+    "writes",
+    "timeouts",
+    "crashes",
+    "snapshots",
+    "pending-saves",
+    "scenario",
+    "json",
+    "save",
+    "svg",
+    "threads",
+    "max-time",
+    "max-states",
+];
+
+/// Limits `--help` to the common options where a command has many, and adds `--help-all` there.
+pub fn abridge(program: Command) -> Command {
+    let hide_if_rare = |option: Arg| {
+        let is_rare = option
+            .get_long()
+            .is_some_and(|name| !COMMON_OPTIONS.contains(&name));
+        option.hide_short_help(is_rare)
+    };
+    let flag = |name, action, text| {
+        Arg::new(name)
+            .long(name)
+            .action(action)
+            .help(text)
+            .help_heading(None)
+    };
+    program.mut_subcommands(|command| {
+        if !ABRIDGED_COMMANDS.contains(&command.get_name()) {
+            return command;
+        }
+        command
+            .mut_args(hide_if_rare)
+            .disable_help_flag(true)
+            .arg(flag("help", ArgAction::HelpShort, "Print the common options").short('h'))
+            .arg(flag(
+                "help-all",
+                ArgAction::HelpLong,
+                "Print all options, including those of each model",
+            ))
+    })
+}
 
 pub const CHECK: &str = "\
 Examples:
   check                              run the quick suite (under a minute)
+  check explore                      learn Zab in guided lessons, in a browser
   check --all                        search every recorded configuration
   check run zab --writes 2           search one model within your own bounds
   check bugs zk4643                  explain a ZooKeeper bug and reproduce it
@@ -30,7 +88,7 @@ Examples:
   check run two_phase --claim coordinator_blocks --svg it.svg
   check run election --workers 2           use two processes
 
-Without a bound option, a model is searched in all its recorded configurations (see check list MODEL). If you give any bound, the other bounds take the defaults shown above.";
+Without a bound option, a model is searched in all its recorded configurations (see check list MODEL). If you give any bound, the other bounds take their defaults.";
 
 pub const MUTANTS: &str = "\
 Examples:
@@ -56,10 +114,11 @@ To search one protocol: check run NAME. To see the known weaknesses: check list 
 
 pub const SPAWN: &str = "\
 Examples:
+  check spawn zab                          write a znode, kill the leader, and read it back
   check spawn paxos                        run proposers and acceptors
   check spawn raft                         run three Raft servers
 
-To run Zab, start real servers: keepright cluster --help";
+To send your own messages to Zab, see examples/zab_stateright. For ZooKeeper clients, start real servers with keepright cluster.";
 
 pub const EXACT: &str = "\
 Examples:
@@ -135,7 +194,7 @@ The specification, the theorems and their limits are described in spec/verificat
 
 pub const EXPLORE: &str = "\
 Examples:
-  check explore                            serve the playground, where you control the network
+  check explore                            serve the lessons and the playground
   check explore zab                        serve the explorer at http://localhost:3000
   check explore ensemble --writes 1 --port 3001
   check explore zab --mutant no_trunc      look for the counterexample of a mutant

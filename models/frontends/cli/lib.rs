@@ -18,6 +18,7 @@ mod registry;
 mod report;
 mod run;
 mod select;
+mod spawn;
 mod suite;
 #[cfg(test)]
 mod tests;
@@ -58,7 +59,7 @@ pub fn main() -> ExitCode {
 
 /// Parses the arguments. Applies `--hash-seed` at once, because building a model hashes states.
 fn parse() -> Result<Cli, clap::Error> {
-    let matches = Cli::command().try_get_matches()?;
+    let matches = help::abridge(Cli::command()).try_get_matches()?;
     let options = matches.subcommand().map_or(&matches, |(_, inner)| inner);
     if let Ok(Some(seed)) = options.try_get_one("hash_seed") {
         search::intern::set_hash_seed(*seed);
@@ -78,11 +79,9 @@ fn exit_with(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
-/// Model checker for keepright's replication protocol and service
-///
-/// Searches every reachable state of small ensembles that run the server's protocol code, with
-/// crashes, restarts, and lost, duplicated, delayed and reordered messages. Without a command, runs
-/// a quick suite over all models.
+/// Model checker for keepright's replication protocol and service. It searches every reachable state
+/// of small ensembles that run the server's protocol code, with crashes, restarts, and lost,
+/// duplicated, delayed and reordered messages. Without a command, it runs a quick suite
 #[derive(Parser)]
 #[command(name = "check", version, after_help = help::CHECK, max_term_width = 100, args_conflicts_with_subcommands = true)]
 struct Cli {
@@ -172,10 +171,10 @@ enum Command {
         #[command(flatten, next_help_heading = "Output")]
         files: OutputFiles,
     },
-    /// Open the playground in a browser, or step through the states of any model
+    /// Open the lessons and the playground in a browser, or step through the states of any model
     #[command(after_help = help::EXPLORE)]
     Explore {
-        /// The model to open (see check list models) [default: the playground]
+        /// The model to open (see check list models) [default: the lessons and the playground]
         model: Option<String>,
         /// The port to listen on, on localhost
         #[arg(long, default_value_t = 3000)]
@@ -213,12 +212,9 @@ enum Command {
         #[command(flatten, next_help_heading = "Limits")]
         limits: SearchLimits,
     },
-    /// Run one of the other protocols over UDP on this machine
+    /// Run the actors of Zab or another protocol over UDP on this machine
     #[command(after_help = help::SPAWN)]
-    Spawn {
-        /// The protocol to run (see check list models)
-        protocol: String,
-    },
+    Spawn(spawn::Spawn),
     /// Verify that hash collisions hide no states, by also comparing full states
     #[command(after_help = help::EXACT, mut_arg("claim", |claim| claim.hide(true)))]
     Exact {
@@ -307,7 +303,7 @@ impl Cli {
             Command::Replay(replay) => replay.run(),
             Command::Explain { journals, page } => Ok(replay::explain(&journals, &page)?),
             Command::Compare { json, limits } => Ok(compare::run(limits.get(), json)),
-            Command::Spawn { protocol } => Ok(protocols::spawn::run(&protocol).map(|()| true)?),
+            Command::Spawn(spawn) => spawn.run().map(|()| true),
             Command::Exact { scope, limits } => exact::run(scope.plan()?, limits.get()),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::select::Plan;
 use crate::error::Result;
-use crate::report::{json, overview};
+use crate::report::json;
 use clap::ValueEnum;
 use console::{errln, outln};
 use explore::coverage::Coverage;
@@ -30,7 +30,7 @@ pub enum Engine {
 /// The form of a report.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Format {
-    /// One row per model.
+    /// No tables. The caller summarizes the results.
     Overview,
     /// One row per search and one per invariant.
     Tables,
@@ -147,22 +147,16 @@ fn search_all(
     limits: Limits,
     format: Format,
 ) -> Vec<Run> {
-    let (table, legend) = if format == Format::Overview {
-        (overview::table(), overview::INTRODUCTION)
-    } else {
-        (summary::runs(), summary::BOUNDS_LEGEND)
-    };
-    if format != Format::Json && !models.is_empty() {
-        outln!("{legend}\n{}", table.header());
+    let table = summary::runs();
+    if format == Format::Tables && !models.is_empty() {
+        outln!("{}\n{}", summary::BOUNDS_LEGEND, table.header());
     }
-    let names: Vec<_> = models.iter().map(|model| model.model_info().name).collect();
-    let mut runs: Vec<Run> = Vec::new();
+    let mut runs = Vec::new();
     for model in models {
         let run = match engine {
             Engine::Check => model.run(limits),
             Engine::Stateright => model.erased().run_by_stateright(limits),
         };
-        let name = run.name;
         let must_stop = matches!(run.outcome.end, End::Violation | End::Failed) || interrupted();
         match format {
             Format::Tables => outln!("{}", table.row(summary::row(&run))),
@@ -170,11 +164,6 @@ fn search_all(
             Format::Overview => {}
         }
         runs.push(run);
-        if format == Format::Overview && (must_stop || names.get(runs.len()) != Some(&name)) {
-            let first = runs.iter().position(|run| run.name == name).unwrap_or(0);
-            let planned = names.iter().filter(|other| **other == name).count();
-            outln!("{}", table.row(overview::row(&runs[first..], planned)));
-        }
         if must_stop {
             break;
         }

@@ -5,7 +5,8 @@ use super::registry::model_names;
 use super::run::{self, Engine, Format};
 use super::select::Plan;
 use crate::error::Result;
-use crate::report::{overview, record};
+use crate::report::overview::{self, Overview};
+use crate::report::record;
 use clap::Args;
 use console::outln;
 use explore::exploration::Exploration;
@@ -74,7 +75,7 @@ pub struct Suite {
     /// Search every recorded configuration and check convergence (several minutes, about 3 GB)
     #[arg(long)]
     all: bool,
-    /// Print a row for each configuration and each invariant
+    /// Also print tables of all searches, invariants and models
     #[arg(short, long, help_heading = "Output")]
     verbose: bool,
     /// Print how often each kind of input was exercised in each server state
@@ -100,19 +101,21 @@ impl Suite {
             Format::Overview
         };
         let mut plan = Plan::recorded(model_names())?;
-        let recorded = plan.runs.len();
         if !self.all {
             plan.runs.retain(|model| is_quick(&**model));
         }
-        let selected = plan.runs.len();
-        let sizes = plan
-            .runs
+        if format == Format::Overview {
+            outln!("{}", overview::INTRODUCTION);
+        }
+        let planned = Vec::from_iter(plan.runs.iter().map(|model| model.model_info()));
+        let sizes = planned
             .iter()
-            .filter_map(|model| recorded_states(&model.model_info().heading()));
+            .filter_map(|info| recorded_states(&info.heading()));
         set_planned_states(sizes.sum());
         let mut results = run::run_all(plan, Engine::Check, limits, format, &self.output.files)?;
         set_planned_states(0);
         let coverage = results.coverage();
+        let mut progress = None;
         if self.all && results.conclusion.is_passed() {
             if let Some(file) = &self.record {
                 record::write(file, &results.runs)?;
@@ -123,22 +126,29 @@ impl Suite {
                 Detail::Quiet
             };
             let (liveness, _) = report::run(&report::suite_checks(), detail, limits, &coverage);
-            results.conclusion = results
-                .conclusion
-                .and(liveness)
-                .and(run::coverage_conclusion(&coverage));
+            let further = liveness.and(run::coverage_conclusion(&coverage));
+            results.conclusion = results.conclusion.and(further.clone());
+            progress = Some(further);
         }
         if self.coverage {
             outln!("{}", coverage.table());
         }
-        if format != Format::Json && results.conclusion.is_passed() {
-            outln!("\n{}", overview::scope(&results.runs));
-            if !self.all {
-                outln!(
-                    "This was the quick suite: safety in {selected} of the {recorded} recorded configurations.\n\
-                     For all of them and for convergence: check --all. To see a counterexample: check bugs zk4643\n"
-                );
+        if format != Format::Json {
+            let overview = Overview {
+                planned: &planned,
+                runs: &results.runs,
+            };
+            if self.verbose {
+                overview.print_models();
             }
+            overview.print_statements();
+            if results.conclusion.is_passed() {
+                overview.print_scope(progress.as_ref());
+                results
+                    .conclusion
+                    .summarize("every invariant holds within the bounds");
+            }
+            outln!();
         }
         Ok(results.finish())
     }

@@ -42,6 +42,16 @@ impl Conclusion {
         Self { totals, ..self }
     }
 
+    /// Replaces the reasons by one that summarizes them.
+    pub fn summarize(&mut self, reason: &str) {
+        self.reasons = vec![reason.to_owned()];
+    }
+
+    /// Returns the reasons for the verdict.
+    pub fn reasons(&self) -> &[String] {
+        &self.reasons
+    }
+
     /// Combines two conclusions. The result has the worse verdict and only the reasons for that
     /// verdict.
     pub fn and(mut self, mut other: Self) -> Self {

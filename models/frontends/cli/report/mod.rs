@@ -6,3 +6,4 @@ pub mod json;
 pub mod list;
 pub mod overview;
 pub mod record;
+mod statements;

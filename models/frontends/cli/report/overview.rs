@@ -1,83 +1,260 @@
-//! The short report of `check` without a subcommand: one row per model, then the scope of the
-//! verdict.
+//! The report of `check` without a subcommand: the result for each phase and each promise, and the
+//! limits of the verdict.
+//!
+//! Spec: `spec/verification/reports.md`.
 
-use explore::display::style::wrapped;
-use explore::display::table::{StreamingTable, grouped, number_column, seconds, text_column};
+use super::statements::{PHASES, PROMISES, SIMULATED, Statement};
+use console::outln;
+use explore::checked::{InvariantIds, ModelInfo};
+use explore::display::conclusion::Conclusion;
+use explore::display::style::{Palette, wrapped};
+use explore::display::table::{align_right, counted, grouped, seconds, table_of};
 use explore::run::Run;
 use explore::summary;
 use search::engine::End;
+use service_models::scenario::Layer;
 
-/// The text above the table.
+/// The text that precedes the searches.
 pub const INTRODUCTION: &str = "\
-Searching every reachable state of small ensembles. The Zab and service models run the same protocol
-code as the server.
-";
+Searching every reachable state of small ensembles that run the server's code.
+Messages can be lost, duplicated, delayed and reordered. Other events have bounds.";
 
-/// Returns the subject of a model that runs production code.
-fn subject(model: &str) -> Option<&'static str> {
-    crate::registry::find(model).ok()?.description.subject
+/// The column at which the text of a statement begins.
+const INDENT: usize = 15;
+
+/// The options that count something, each with its noun in the singular and in the plural.
+const COUNTS: &[(&str, &str, &str)] = &[
+    ("servers", "server", "servers"),
+    ("observers", "observer", "observers"),
+    ("devices", "disk", "disks"),
+    ("writes", "write", "writes"),
+    ("timeouts", "timeout", "timeouts"),
+    ("crashes", "crash", "crashes"),
+    ("outages", "power outage", "power outages"),
+    ("wipes", "lost disk", "lost disks"),
+    ("disk-errors", "disk error", "disk errors"),
+    ("link-failures", "link failure", "link failures"),
+    ("partitions", "partition", "partitions"),
+    ("snapshots", "snapshot", "snapshots"),
+    ("elections", "election", "elections"),
+    ("reconnects", "reconnect", "reconnects"),
+    ("expirations", "expiry", "expiries"),
+];
+
+/// The searches of the suite.
+pub struct Overview<'a> {
+    /// The searches that should run.
+    pub planned: &'a [ModelInfo],
+    /// The results of the first searches of `planned`.
+    pub runs: &'a [Run],
 }
 
-/// Returns the layout of the table.
-pub fn table() -> StreamingTable {
-    let columns = vec![
-        text_column("model", 14),
-        text_column("subject", 40),
-        number_column("searches", 8),
-        number_column("states", 10),
-        number_column("time", 7),
-        text_column("result", 11),
-    ];
-    StreamingTable::new(columns, 1)
+impl Overview<'_> {
+    /// Prints one row for each model.
+    pub fn print_models(&self) {
+        let mut table = table_of(&["model", "subject", "searches", "states", "time"]);
+        for runs in self.runs.chunk_by(|run, next| run.name == next.name) {
+            let outcomes = || runs.iter().map(|run| &run.outcome);
+            let model = crate::registry::find(runs[0].name).ok();
+            let subject = model.and_then(|model| model.description.subject);
+            table.add_row([
+                runs[0].name,
+                subject.unwrap_or("teaching model, for comparison"),
+                &runs.len().to_string(),
+                &grouped(outcomes().map(|outcome| outcome.distinct).sum()),
+                &seconds(outcomes().map(|outcome| outcome.elapsed).sum()),
+            ]);
+        }
+        align_right(&mut table, 2..5);
+        outln!("\n{}", table.trim_fmt());
+    }
+
+    /// Prints the result of each statement. After a counterexample, which should stay on the
+    /// screen, prints only the statements that it violates.
+    pub fn print_statements(&self) {
+        if let Some(run) = self.runs.iter().find(|run| run.violation().is_some()) {
+            for statement in PHASES.iter().chain(PROMISES) {
+                if statement.invariants.iter().any(|id| run.found(id)) {
+                    print_row("VIOLATED", statement.text);
+                }
+            }
+            return;
+        }
+        print_heading("The four phases of Zab");
+        PHASES.iter().for_each(|it| self.print_statement(it));
+        print_heading("The promises to applications (spec/promises.md)");
+        PROMISES.iter().for_each(|it| self.print_statement(it));
+        SIMULATED.iter().for_each(|it| print_row("not checked", it));
+    }
+
+    fn print_statement(&self, statement: &Statement) {
+        let (result, bounds) = self.evaluate(statement);
+        print_row(result, statement.text);
+        if let Some(bounds) = bounds {
+            let line = wrapped(&" ".repeat(INDENT), INDENT, &bounds);
+            outln!("{}", Palette::of_stdout().quiet(&line));
+        }
+    }
+
+    /// Returns the result of a statement that no search has violated and, if it holds, its bounds.
+    /// They are those of one search, because no search combines the maxima of all bounds.
+    fn evaluate(&self, statement: &Statement) -> (&'static str, Option<String>) {
+        let is_needed = |ids: &&InvariantIds| statement.invariants.contains(&ids.id);
+        let mut tested = Vec::new();
+        for (index, info) in self.planned.iter().enumerate() {
+            let checked = Vec::from_iter(info.invariants.iter().filter(is_needed));
+            if checked.is_empty() {
+                continue;
+            }
+            let run = self.runs.get(index);
+            let Some(run) = run.filter(|run| run.outcome.end == End::Complete) else {
+                return ("incomplete", None);
+            };
+            let witnessed = checked.iter().filter(|ids| run.found(ids.witness_id));
+            if witnessed.count() == statement.invariants.len() {
+                tested.push((info, run.outcome.distinct));
+            }
+        }
+        let shown = tested
+            .iter()
+            .max_by_key(|(info, states)| (info.name == statement.model, *states));
+        let Some((info, _)) = shown else {
+            return ("not tested", None);
+        };
+        let bounds = describe_bounds(info);
+        let text = match tested.len() {
+            1 => format!("1 search, with {bounds}"),
+            count => format!("{count} searches, such as one with {bounds}"),
+        };
+        ("holds", Some(text))
+    }
+
+    /// Prints the other results and the limits of a suite that has passed. `progress` is the result
+    /// of the further checks of `--all`.
+    pub fn print_scope(&self, progress: Option<&Conclusion>) {
+        print_heading("Also checked");
+        print_item(
+            "Membership changes, observers, snapshots, repair, watches, and migration from \
+             ZooKeeper. For comparison: Paxos, Raft and other protocols, with their known weaknesses.",
+        );
+        if let Some(claim) = self
+            .runs
+            .iter()
+            .find_map(|run| run.unbounded_claim.as_ref())
+        {
+            print_item(&format!("In an abstract model, {claim}."));
+        }
+        if let Some(progress) = progress {
+            print_item(&format!("Progress: {}.", progress.reasons().join("; ")));
+        }
+
+        print_heading("Not covered by this verdict (spec/protocol/assumptions.md)");
+        print_item(
+            "Runs beyond the bounds: a bug that needs one more server, write or fault can be missed.",
+        );
+        if progress.is_none() {
+            print_item(
+                "Progress: that Zab elects a leader again after every fault. Run check --all.",
+            );
+        }
+        print_item(
+            "Availability, readiness and capacity. Run check simulate, which samples random runs.",
+        );
+        print_item("Forged messages, and disks that silently lose data that they have flushed.");
+        print_item(
+            "The network transport, threads, real clocks and a server's exact settings. Most \
+             searches of whole servers also deliver some messages promptly.",
+        );
+        let probability = summary::collision_probability(self.runs);
+        print_item(&format!(
+            "A state that a hash collision hides. The probability is {probability:.0e}."
+        ));
+        outln!(
+            "\nAll searches and invariants: check --verbose. A counterexample: check bugs zk962"
+        );
+    }
 }
 
-/// Returns the cells for the searches of one model. `runs` must not be empty, and `planned` is the
-/// number of searches that should have run.
-pub fn row(runs: &[Run], planned: usize) -> [String; 6] {
-    let outcomes = || runs.iter().map(|run| &run.outcome);
-    let result = match outcomes().rfind(|outcome| outcome.end != End::Complete) {
-        Some(outcome) => summary::end_label(outcome.end),
-        None if runs.len() < planned => summary::end_label(End::Stopped),
-        None => "ok",
+/// Lists the numbers of servers, writes and faults of a search in words.
+fn describe_bounds(info: &ModelInfo) -> String {
+    let words = Vec::from_iter(info.bounds_as_flags.split(' '));
+    let value = |option: &str| {
+        let pair = words
+            .windows(2)
+            .find(|pair| pair[0].strip_prefix("--") == Some(option));
+        pair.map(|pair| pair[1])
     };
-    [
-        runs[0].name.to_owned(),
-        subject(runs[0].name)
-            .unwrap_or("teaching model, for comparison")
-            .to_owned(),
-        runs.len().to_string(),
-        grouped(outcomes().map(|outcome| outcome.distinct).sum()),
-        seconds(outcomes().map(|outcome| outcome.elapsed).sum()),
-        result.to_owned(),
-    ]
+    let layers = [Layer::Oracle, Layer::Zab].into_iter();
+    let mut scenarios = layers
+        .filter(|it| it.name() == info.name)
+        .flat_map(Layer::scenarios);
+    let scenario = scenarios.find(|it| Some(it.name) == value("scenario"));
+    let mut parts = Vec::new();
+    if value("servers").is_none() {
+        parts.extend(scenario.map(|it| counted(it.servers.into(), "server")));
+    }
+    for (option, singular, plural) in COUNTS {
+        match value(option) {
+            None | Some("0") => {}
+            Some("1") => parts.push(format!("1 {singular}")),
+            Some(count) => parts.push(format!("{count} {plural}")),
+        }
+    }
+    parts.extend(value("reconfigure").map(|_| "a membership change".to_owned()));
+    parts.extend(scenario.map(|_| "scripted clients".to_owned()));
+    let last = parts.pop().unwrap_or_default();
+    if parts.is_empty() {
+        return last;
+    }
+    format!("{} and {last}", parts.join(", "))
 }
 
-/// Describes the bounds and the assumptions under which the verdict for `runs` holds.
-pub fn scope(runs: &[Run]) -> String {
-    let models = runs.chunk_by(|run, next| run.name == next.name);
-    let largest = models
-        .filter_map(|runs| runs.iter().max_by_key(|run| run.outcome.distinct))
-        .filter(|run| subject(run.name).is_some())
-        .map(|run| format!("  {:<10} {}\n", run.name, run.bounds));
-    let assumptions = format!(
-        "messages can be lost, duplicated, delayed and reordered, but not forged. Most replica \
-         scenarios deliver some of them promptly. Servers fail by crashing, and data that a disk \
-         has reported as durable survives a crash. The models do not include the network \
-         transport or real clocks. A hash collision hides a state with probability {:.0e}. See \
-         spec/protocol/assumptions.md.",
-        summary::collision_probability(runs)
-    );
-    let closest = runs.iter().find(|run| run.name == "production");
-    let differences = closest.and_then(|run| run.remark.as_ref()).map(|remark| {
-        let text = format!("{remark} For the other models of Zab, add --verbose.");
-        wrapped("", 2, &text) + "\n\n"
-    });
-    format!(
-        "Bounds of the largest search of each model. The numbers are (servers, writes, timeouts, \
-         crashes),\nfor service and replica (servers),\n\
-         for disk (devices, writes, crashes), and for mixed (elections, writes, crashes):\n{}\n{}{}\n",
-        largest.collect::<String>(),
-        differences.unwrap_or_default(),
-        wrapped("Assumptions: ", 2, &assumptions)
-    )
+fn print_heading(text: &str) {
+    outln!("\n{}", Palette::of_stdout().strong(text));
+}
+
+fn print_row(result: &str, text: &str) {
+    let start = format!("  {result:<width$}", width = INDENT - 2);
+    outln!("{}", wrapped(&start, INDENT, text));
+}
+
+fn print_item(text: &str) {
+    outln!("{}", wrapped("  * ", 4, text));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registry;
+    use search::engine::Limits;
+
+    #[test]
+    fn every_statement_is_checked_by_its_model() {
+        for statement in PHASES.iter().chain(PROMISES) {
+            let model = registry::find(statement.model).unwrap();
+            for id in statement.invariants {
+                model.invariant(id).unwrap();
+            }
+            for configuration in &model.recorded {
+                let text = describe_bounds(&configuration.unmodified().model_info());
+                assert!(text.contains(" server") || model.name() == "disk", "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn statement_holds_only_if_its_searches_finish_and_test_it() {
+        let mut recorded = registry::find("ensemble").unwrap().recorded.iter();
+        let small = recorded.find(|it| it.bounds() == "(2,1,0,0) observers 1");
+        let model = small.unwrap().unmodified();
+        let runs = &[model.run(Limits::none(1))];
+        let planned = [model.model_info(), model.model_info()];
+        let evaluate = |planned, phase: usize| Overview { planned, runs }.evaluate(&PHASES[phase]);
+
+        let bounds = "1 search, with 2 servers, 1 observer and 1 write".to_owned();
+        assert_eq!(evaluate(&planned[..1], 0), ("holds", Some(bounds)));
+        // Without a fault, there is no second epoch.
+        assert_eq!(evaluate(&planned[..1], 1), ("not tested", None));
+        assert_eq!(evaluate(&planned, 0), ("incomplete", None));
+    }
 }
