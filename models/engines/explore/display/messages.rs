@@ -5,8 +5,14 @@ use types::small::VecMap;
 
 /// The messages sent so far, identified by keys of type `K`.
 pub struct Messages<K> {
-    /// Each message, and whether it has been delivered.
-    sent: VecMap<K, (Sent, bool)>,
+    sent: VecMap<K, Tracked>,
+}
+
+struct Tracked {
+    sent: Sent,
+    /// The first word of the message's description.
+    kind: String,
+    is_delivered: bool,
 }
 
 impl<K: Ord> Default for Messages<K> {
@@ -28,24 +34,27 @@ impl<K: Ord> Messages<K> {
         describe: impl FnOnce() -> String,
     ) {
         self.sent.entry(key).or_insert_with(|| {
-            let label = short(&describe());
-            (
-                Sent {
+            let text = describe();
+            let label = short(&text);
+            Tracked {
+                sent: Sent {
                     since,
                     from,
                     to,
                     label,
                 },
-                false,
-            )
+                kind: text.split([' ', '(']).next().unwrap_or_default().to_owned(),
+                is_delivered: false,
+            }
         });
     }
 
     /// Records the delivery of a message and returns its arrow. Returns `None` if the
     /// message was never recorded as in flight.
     pub fn arrive(&mut self, key: &K) -> Option<Arrow> {
-        let (sent, arrived) = self.sent.get_mut(key)?;
-        *arrived = true;
+        let tracked = self.sent.get_mut(key)?;
+        tracked.is_delivered = true;
+        let sent = &tracked.sent;
         Some(Arrow {
             from: sent.from,
             since: Some(sent.since),
@@ -60,41 +69,58 @@ impl<K: Ord> Messages<K> {
     /// in `ordered_kinds` is also drawn if its destination received a later one of that kind from
     /// the same sender. Messages of `ignored_kind` are never drawn.
     pub fn undelivered(&self, ordered_kinds: &[&str], ignored_kind: &str) -> Vec<Sent> {
-        fn kind(sent: &Sent) -> &str {
-            sent.label.split(' ').next().unwrap_or_default()
-        }
-        let (arrived, lost): (Vec<_>, Vec<_>) = self.sent.values().partition(|(_, done)| *done);
-        let matters = |lost: &Sent| {
-            arrived.iter().any(|(other, _)| {
+        let (arrived, mut lost): (Vec<_>, Vec<_>) =
+            self.sent.values().partition(|it| it.is_delivered);
+        let matters = |Tracked {
+                           sent: lost, kind, ..
+                       }: &Tracked| {
+            arrived.iter().any(|tracked| {
+                let other = &tracked.sent;
                 let same = other.since == lost.since && other.label == lost.label;
                 let is_later = other.since > lost.since && other.to == lost.to;
                 let overtaken =
-                    is_later && kind(other) == kind(lost) && ordered_kinds.contains(&kind(lost));
+                    is_later && tracked.kind == *kind && ordered_kinds.contains(&kind.as_str());
                 other.from == lost.from && (same || overtaken)
             })
         };
-        let mut lost: Vec<_> = lost.into_iter().map(|(sent, _)| sent.clone()).collect();
-        lost.retain(|lost| kind(lost) != ignored_kind && matters(lost));
+        lost.retain(|lost| lost.kind != ignored_kind && matters(lost));
+        let mut lost: Vec<_> = lost.into_iter().map(|it| it.sent.clone()).collect();
         lost.sort();
         lost
     }
 }
 
 /// The maximum length of an arrow's label, in characters.
-const MAX_LABEL_CHARS: usize = 22;
+const MAX_LABEL_CHARS: usize = 24;
 
 /// Shortens the description of a message to its name and, if it fits, its first field other than
-/// the epoch or round.
+/// the epoch or round. All messages of an election have the same name, so only their field is kept.
 pub fn short(message: &str) -> String {
     let (name, rest) = message.split_once('(').unwrap_or((message, ""));
     let name = name.trim_end().trim_start_matches("a ");
-    let field = rest.trim_end_matches(')').split(", ");
+    let field = rest
+        .rsplit_once(')')
+        .map_or(rest, |(fields, _)| fields)
+        .split(", ");
     // The lane already shows the epoch.
-    let mut field = field.filter(|part| !part.starts_with("epoch ") && !part.starts_with("round "));
-    let field = field.next().unwrap_or_default();
-    let field = field.split(" after ").next().unwrap_or_default();
-    let field = field.split(" with ").next().unwrap_or_default();
-    let both = format!("{name} {field}");
+    let mut fields =
+        field.filter(|part| !part.starts_with("epoch ") && !part.starts_with("round "));
+    let field = fields.next().unwrap_or_default();
+    let both = match (name, fields.next()) {
+        ("Notification", _) => field.replace("votes for", "Vote for"),
+        ("AckEpoch", Some(history)) => format!("{name} {field}, {history}"),
+        ("NewLeader", Some(start)) => {
+            format!("{name} {field} {}", start.replace("begins with", "at"))
+        }
+        ("SNAP", _) => format!("{name} {}", field.trim_end_matches(": -")),
+        _ => {
+            let field = field.split(" after ").next().unwrap_or_default();
+            format!(
+                "{name} {}",
+                field.split(" with ").next().unwrap_or_default()
+            )
+        }
+    };
     let fits = |text: &str| text.chars().count() <= MAX_LABEL_CHARS;
     match both.trim_end() {
         both if fits(both) => both.to_owned(),
@@ -121,8 +147,13 @@ mod tests {
             ("NewEpoch(1, leader has 0/0)", "NewEpoch 1"),
             (
                 "Notification(round 0.1, votes for 3 with 0/0)",
-                "Notification",
+                "Vote for 3 with 0/0",
             ),
+            ("Notification(round 0.1, follows 3)", "follows 3"),
+            ("FollowerInfo(accepted 1)", "FollowerInfo accepted 1"),
+            ("AckEpoch(2, has 1/1.1)", "AckEpoch 2, has 1/1.1"),
+            ("TRUNC(from 1.2 to 1.1) of epoch 2", "TRUNC from 1.2 to 1.1"),
+            ("SNAP(at 1.2: -) of epoch 1", "SNAP at 1.2"),
             ("Append 2: x=1 (behind 0)", "Append 2: x=1 behind 0"),
             ("Refused", "Refused"),
             ("a request for the transaction", "request for the…"),
