@@ -27,7 +27,8 @@ for path, page in pages.items():
         if url.scheme or url.netloc:
             continue
         target = (path.parent / unquote(url.path)).resolve() if url.path else path
-        anchor = unquote(url.fragment)
+        # In the playground, a fragment names a lesson. The tests of the lessons check those links.
+        anchor = "" if target.parent.name == "playground" else unquote(url.fragment)
         if not target.is_file() or (anchor and target in pages and anchor not in pages[target].anchors):
             broken.append(f"{path.relative_to(folder)}: {link}")
 print("\n".join(broken) or f"all links in {len(pages)} pages are valid")

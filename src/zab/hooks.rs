@@ -174,3 +174,15 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     /// Decides whether a server declines leadership.
     fn declines_leadership(&self, real: bool, state: &State<P>) -> bool;
 }
+
+/// The name and the text of each file of the core protocol. The playground shows its handlers.
+pub static SOURCES: &[(&str, &str)] = &[
+    ("election.rs", include_str!("election.rs")),
+    ("discovery.rs", include_str!("discovery.rs")),
+    ("synchronization.rs", include_str!("synchronization.rs")),
+    ("broadcast.rs", include_str!("broadcast.rs")),
+    ("dispatch.rs", include_str!("dispatch.rs")),
+    ("retransmission.rs", include_str!("retransmission.rs")),
+    ("progress.rs", include_str!("progress.rs")),
+    ("history/log.rs", include_str!("history/log.rs")),
+];

@@ -29,4 +29,12 @@ pub enum Error {
     ReceiverDown,
     #[error("this step is not enabled")]
     NotEnabled,
+    #[error("the actor has no handler {0:?}")]
+    UnknownHandler(String),
+    #[error("lesson {lesson}: {line:?} fails in this state; update lessons.toml\n{state}")]
+    Script {
+        lesson: &'static str,
+        line: String,
+        state: String,
+    },
 }

@@ -15,10 +15,15 @@ use types::ServerId;
 use zab::{Role, State};
 
 /// The maximum number of steps. An ensemble that needs more has no connected quorum.
-const MAX_STEPS: usize = 400;
+pub const MAX_STEPS: usize = 400;
 
 /// Extends `run` until it is quiescent or violates another invariant. Returns the new steps.
 pub fn steps(run: &mut Run) -> Vec<Step> {
+    until(run, &|_| false)
+}
+
+/// Like [`steps`], but also stops as soon as `is_done` returns true.
+pub fn until(run: &mut Run, is_done: &dyn Fn(&Run) -> bool) -> Vec<Step> {
     let first = run.frames.len();
     let violated = run.last().violated.len();
     // A round takes steps until only a retry is possible, and the next round begins with that
@@ -28,13 +33,15 @@ pub fn steps(run: &mut Run) -> Vec<Step> {
     driver.run(run, |run, round| {
         let start = run.frames.len();
         run.extend(first + MAX_STEPS - start, |run| {
-            if round > 0 && run.frames.len() == start {
+            if is_done(run) {
+                None
+            } else if round > 0 && run.frames.len() == start {
                 retry(run, run.last())
             } else {
                 next(run, run.last())
             }
         });
-        (run.last().violated.len() > violated).then_some(())
+        (is_done(run) || run.last().violated.len() > violated).then_some(())
     });
     run.steps(first)
 }

@@ -3,12 +3,17 @@
 //! `check explore` serves the web page in `models/engines/explore/display/page/`, and this module
 //! responds to its requests. The page stores only the name of a scenario and a list of steps. Both
 //! are in its URL, so a link reproduces the same run. Every step is validated against the model.
+//!
+//! In the book, `models/frontends/web` runs this module in the browser, as WebAssembly.
 
 mod error;
 mod fault_free;
+mod lesson;
 mod random_walk;
 mod run;
 mod scenario;
+mod script;
+mod source;
 mod step;
 #[cfg(test)]
 mod tests;
@@ -45,6 +50,10 @@ enum Operation {
     Scenarios,
     /// Describes all steps, and the ensemble after the first `position` of them.
     View { position: usize },
+    /// Plays the scenario's lesson. Returns its steps, and the position after each sentence.
+    Lesson,
+    /// Returns the source code of a handler.
+    Source { handler: String },
     /// Continues the run without faults.
     FaultFree,
     /// Continues the run with `count` random steps.
@@ -100,6 +109,16 @@ impl Playground {
                 position,
                 &self.invariants,
             ),
+            Operation::Lesson => {
+                let mut cache = lock(&self.run);
+                let run = load(&mut cache, &request)?;
+                let lesson = run.scenario.lesson;
+                let ends = lesson.map(|it| script::play(run, it)).transpose()?;
+                json!({ "steps": step::write(&run.steps(1)), "ends": ends })
+            }
+            Operation::Source { handler } => {
+                json!(source::find(&handler).ok_or(Error::UnknownHandler(handler))?)
+            }
             Operation::FaultFree => {
                 appended(fault_free::steps(load(&mut lock(&self.run), &request)?))
             }
@@ -141,7 +160,10 @@ fn load<'a>(cache: &'a mut Option<Run>, request: &Request) -> Result<&'a mut Run
     let scenario = scenario::all().iter().find(|known| known.name == name);
     let scenario = scenario.ok_or_else(|| Error::UnknownScenario(name.clone()))?;
     cache.take_if(|run| run.scenario.name != name);
-    let run = cache.get_or_insert_with(|| Run::of(scenario));
+    let run = match cache {
+        Some(run) => run,
+        None => cache.insert(script::start(scenario)?),
+    };
     run.replay(&steps)?;
     Ok(run)
 }

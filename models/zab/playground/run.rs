@@ -2,19 +2,21 @@
 //!
 //! The model's network is a set of messages that delivery does not consume. A run also records
 //! whether each message is in flight, delivered or lost, so that the page can show it. A delivered
-//! message can arrive again, and a lost message can still arrive late.
+//! message can arrive again, and a lost message can still arrive late. A message to a server
+//! that is down counts as lost.
 
 use super::error::Error;
 use super::scenario::Scenario;
 use super::step::Step;
 use crate::bounded::model::{Action, Environment};
-use crate::bounded::state::{Envelope, World};
+use crate::bounded::state::{Envelope, World, Writes};
 use explore::checked::Checked as _;
 use explore::explorer;
 use search::intern::Interned;
 use serde::Serialize;
 use stateright::Model as _;
 use types::ServerId;
+use zab::{Payload as _, Role, State};
 
 /// A scenario and the steps that were taken in it.
 pub struct Run {
@@ -162,6 +164,9 @@ impl Run {
                 next.packets[number - 1].delivery = Delivery::Delivered;
                 Action::Deliver(envelope)
             }
+            Step::Forward(server) => self
+                .forwarded_write(frame, server)
+                .ok_or(Error::NotEnabled)?,
             Step::Local(action) if self.local_actions(frame).contains(&action) => action,
             Step::Local(_) => return Err(Error::NotEnabled),
         };
@@ -175,12 +180,34 @@ impl Run {
         for envelope in self.model.intern_envelopes(sent) {
             next.record_sent(envelope);
         }
+        for packet in &mut next.packets {
+            if packet.delivery == Delivery::InFlight
+                && next.world.state(packet.envelope.dst).is_none()
+            {
+                packet.delivery = Delivery::Lost;
+            }
+        }
+        let description = match step {
+            Step::Forward(server) => format!("server {server} forwards a client's write"),
+            _ => explorer::step::description(&self.model, &frame.world, &action),
+        };
         next.transition = Some(Transition {
             step,
             action: Some(action),
-            description: explorer::step::description(&self.model, &frame.world, &action),
+            description,
         });
         Ok(next)
+    }
+
+    /// Returns the write at the leader of `server`, if that learner serves and can reach it.
+    fn forwarded_write(&self, frame: &Frame, server: ServerId) -> Option<Action> {
+        let server = frame.world.ids().find(|id| *id == server)?;
+        let Role::Following(follower) = frame.world.state(server).map(State::role)? else {
+            return None;
+        };
+        let write = Action::Write(follower.leader);
+        let can_send = follower.serving && !frame.is_disconnected(server, follower.leader);
+        (can_send && self.local_actions(frame).contains(&write)).then_some(write)
     }
 
     /// Returns the enabled actions other than deliveries.
@@ -200,13 +227,28 @@ impl Run {
         self.model.next_state(&frame.world, action).is_some()
     }
 
+    /// Returns whether an action sends a message again that is not in flight and would have an
+    /// effect. The model's state does not show this, because its network keeps every message.
+    pub fn retransmits(&self, frame: &Frame, action: Action) -> bool {
+        let step = self.model.step_of(&frame.world, action);
+        let effects = step.into_iter().flat_map(|step| &step.remote_effects);
+        effects.flat_map(|it| &it.effect.get().sent).any(|sent| {
+            let is_gone = |it: &Packet| it.envelope == *sent && it.delivery != Delivery::InFlight;
+            frame.packets.iter().any(is_gone)
+                && frame.is_up(sent.dst)
+                && self.has_effect(frame, Action::Deliver(*sent))
+        })
+    }
+
     /// Iterates over the messages that can still arrive. Each has its number and whether its
     /// delivery has an effect.
     pub fn deliveries(&self, frame: &Frame) -> impl Iterator<Item = (usize, Packet, bool)> {
         (1..=frame.packets.len()).filter_map(|number| {
             let packet = *frame.packet(number).ok()?;
             let action = Action::Deliver(packet.envelope);
-            let has_effect = frame.is_up(packet.envelope.dst) && self.has_effect(frame, action);
+            let is_new = packet.delivery == Delivery::InFlight;
+            let has_effect = frame.is_up(packet.envelope.dst)
+                && (self.has_effect(frame, action) || is_new && self.retransmits(frame, action));
             Some((number, packet, has_effect))
         })
     }
@@ -279,6 +321,12 @@ impl Frame {
         };
         let packet = number.checked_sub(1).and_then(|i| self.packets.get(i));
         packet.filter(is_in_network).ok_or(Error::UnknownMessage)
+    }
+
+    /// Returns the names of the writes that any server has committed so far.
+    pub fn committed(&self) -> Vec<String> {
+        let entries = self.world.record.get().delivered.iter();
+        entries.map(|entry| Writes::describe(&entry.txn)).collect()
     }
 
     pub fn is_up(&self, server: ServerId) -> bool {

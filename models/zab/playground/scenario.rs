@@ -1,11 +1,13 @@
-//! The scenarios of the playground: the unmodified protocol, and one mutant per historical bug.
+//! The scenarios of the playground: the lessons, the unmodified protocol, and the historical bugs.
 //!
 //! A search needs small budgets for writes and faults in order to terminate. A scenario has budgets
 //! that a user will not exhaust.
 
+use super::lesson::{self, Lesson};
 use crate::bounded::bounds::Bounds;
 use crate::bounded::catalogue::{self, Spec};
-use crate::bounded::model::Environment;
+use crate::bounded::features::{OBSERVER, PENDING};
+use crate::bounded::model::{Environment, Setting};
 use crate::bugs::{self, Bug, case::Case};
 use crate::mutants::cases;
 use serde_json::{Value, json};
@@ -21,8 +23,9 @@ pub struct Scenario {
     pub bug: Option<&'static Bug>,
     /// The test case of the mutant.
     pub mutant: Option<&'static Case>,
-    /// Whether a save completes in a separate step. Applies only to the unmodified protocol.
-    pending_saves: bool,
+    pub lesson: Option<&'static Lesson>,
+    /// The bounds of a search. For a bug, they are the smallest that reproduce it.
+    pub bounds: Bounds,
 }
 
 /// The budget for writes. Writes are numbered, and the number 100 is reserved.
@@ -35,56 +38,80 @@ pub fn all() -> &'static [Scenario] {
     static ALL: LazyLock<Vec<Scenario>> = LazyLock::new(|| {
         let bug_scenarios = bugs::all().iter().filter_map(from_bug);
         let unmodified = [
-            unmodified("zab", "Unmodified Zab", false),
-            unmodified("slow-disks", "Unmodified Zab with slow disks", true),
+            unmodified("zab-1", "1 server", voters(1)),
+            unmodified("zab-2", "2 servers", voters(2)),
+            unmodified("zab", "3 servers", voters(3)),
+            unmodified("zab-4", "4 servers", voters(4)),
+            unmodified("zab-5", "5 servers", voters(5)),
+            unmodified(
+                "zab-observer",
+                "3 servers and an observer",
+                voters(3).with(OBSERVER),
+            ),
+            unmodified(
+                "slow-disks",
+                "3 servers with slow disks",
+                voters(3).with(PENDING),
+            ),
         ];
-        unmodified.into_iter().chain(bug_scenarios).collect()
+        let lessons = lesson::all().iter().map(from_lesson);
+        lessons.chain(unmodified).chain(bug_scenarios).collect()
     });
     &ALL
 }
 
-fn unmodified(name: &'static str, title: &'static str, pending_saves: bool) -> Scenario {
+/// Returns bounds with one write, one timeout and one crash.
+fn voters(count: u8) -> Bounds {
+    Bounds::new(count, 1, 1, 1)
+}
+
+fn unmodified(name: &'static str, title: &'static str, bounds: Bounds) -> Scenario {
     Scenario {
         name,
         title,
         bug: None,
         mutant: None,
-        pending_saves,
+        lesson: None,
+        bounds,
+    }
+}
+
+fn from_lesson(lesson: &'static Lesson) -> Scenario {
+    let bounds = Bounds {
+        observers: lesson.observers,
+        ..voters(lesson.voters.unwrap_or(3))
+    };
+    Scenario {
+        lesson: Some(lesson),
+        ..unmodified(&lesson.name, &lesson.title, bounds)
     }
 }
 
 /// Returns the scenario for a bug whose mutant belongs to the Zab actor.
 fn from_bug(bug: &'static Bug) -> Option<Scenario> {
     let mutant = bug.mutant()?;
+    let case = cases::all().find(|case| case.name == mutant)?;
     Some(Scenario {
         bug: Some(bug),
-        mutant: Some(cases::all().find(|case| case.name == mutant)?),
-        ..unmodified(&bug.name, &bug.title, false)
+        mutant: Some(case),
+        ..unmodified(&bug.name, &bug.title, case.bounds)
     })
 }
 
 impl Scenario {
-    /// Returns the bounds of the smallest search that reproduces the bug.
-    pub fn smallest_bounds(&self) -> Bounds {
-        match self.mutant {
-            Some(case) => case.bounds,
-            None => Bounds {
-                pending_saves: self.pending_saves,
-                ..Bounds::new(3, 1, 1, 1)
-            },
-        }
-    }
-
     /// Returns the model with large budgets.
     pub fn environment(&self) -> Environment {
         let mut bounds = Bounds {
             writes: WRITE_BUDGET,
             timeouts: FAULT_BUDGET,
             crashes: FAULT_BUDGET,
-            ..self.smallest_bounds()
+            ..self.bounds
         };
         if !self.spec().setting.links {
             bounds.link_failures = FAULT_BUDGET;
+        }
+        if self.bug.is_none() {
+            bounds.snapshots = FAULT_BUDGET;
         }
         self.with_bounds(bounds)
     }
@@ -94,11 +121,21 @@ impl Scenario {
         let spec = self.spec();
         // Check only the bug's own invariant. The mutant may violate others earlier as a side
         // effect.
-        let (mutant, ids) = match self.mutant {
-            Some(case) => (case.mutant, vec![case.invariant]),
-            None => (Mutant::Unmodified, spec.invariants()),
+        let challenge = self.lesson.and_then(|lesson| lesson.challenge.as_ref());
+        let (mutant, ids) = match (self.mutant, challenge) {
+            (Some(case), _) => (case.mutant, vec![case.invariant]),
+            (None, Some(challenge)) => {
+                let case = cases::all().find(|case| case.name == challenge.mutant);
+                let mutant = case.expect("the lesson names a mutant").mutant;
+                (mutant, vec![challenge.invariant.as_str()])
+            }
+            (None, None) => (Mutant::Unmodified, spec.invariants()),
         };
-        cases::environment(spec.setting, bounds, mutant, &ids, false)
+        let setting = Setting {
+            start_down: spec.setting.start_down || self.lesson.is_some(),
+            ..spec.setting
+        };
+        cases::environment(setting, bounds, mutant, &ids, false)
     }
 
     fn spec(&self) -> &'static Spec {
@@ -123,6 +160,7 @@ impl Scenario {
             "decision": self.bug.map_or("", |bug| &bug.decision),
             "address": self.bug.map(|bug| &bug.address),
             "invariant": self.mutant.map(|case| case.invariant),
+            "lesson": self.lesson,
             "counterexample": self.counterexample(),
         })
     }

@@ -27,6 +27,8 @@ pub enum Step {
     Disconnect(ServerId, ServerId),
     /// Reconnects two servers. Messages that were blocked can then arrive.
     Reconnect(ServerId, ServerId),
+    /// Sends a write to the leader of this learner. The service does this in a real server.
+    Forward(ServerId),
     /// Takes any other action of the model.
     Local(Action),
 }
@@ -51,6 +53,7 @@ impl fmt::Display for Step {
             Self::Lose(number) => write!(f, "x{number}"),
             Self::Disconnect(one, other) => write!(f, "k{one}-{other}"),
             Self::Reconnect(one, other) => write!(f, "m{one}-{other}"),
+            Self::Forward(server) => write!(f, "u{server}"),
             Self::Local(action) => match action {
                 Action::Flush(server) => write!(f, "s{server}"),
                 Action::Elect { server, leader } => write!(f, "e{server}-{leader}"),
@@ -110,6 +113,7 @@ impl FromStr for Step {
             'x' => return Ok(Self::Lose(numbers[0].into())),
             'k' => return Ok(Self::Disconnect(server, peer)),
             'm' => return Ok(Self::Reconnect(server, peer)),
+            'u' => return Ok(Self::Forward(server)),
             's' => Action::Flush(server),
             'e' => Action::Elect { server, leader },
             'f' => Action::Finalize(server),

@@ -176,6 +176,8 @@ fn invalid_steps_are_rejected_with_a_reason() {
             "step 1, k1-1: there is no link between servers 1 and 1",
         ),
         ("zab", "c9", "step 1, c9: this step is not enabled"),
+        ("zab", "u9", "step 1, u9: this step is not enabled"),
+        ("zab", "u1", "step 1, u1: this step is not enabled"),
         ("zab", "?", "invalid step \"?\""),
         ("zab", "d0", "step 1, d0: no such message is in flight"),
         ("zab", "r1-1-1-1-99999", "invalid step \"r1-1-1-1-99999\""),
@@ -208,4 +210,110 @@ fn the_view_marks_steps_without_effect_and_draws_dropped_messages() {
     assert!(strip("3").contains(">FollowerInfo") && !strip("3").contains("'lost'"));
     assert!(strip("4").contains("'lost'") && strip("4").contains(">NewEpoch 1<"));
     assert_eq!(dropped["steps"][4]["idle"], false);
+}
+
+/// Returns whether one of the methods `names` is `target` or calls it, possibly through others.
+fn leads_to(mut names: Vec<&str>, target: &str) -> bool {
+    let mut index = 0;
+    while index < names.len() && !names.contains(&target) {
+        if let Some(source::Method { text, lines, .. }) = source::find(names[index]) {
+            let lines = text.lines().take(lines.end).skip(lines.start);
+            let members = lines.flat_map(|line| line.split('.').skip(1));
+            for (name, _) in members.filter_map(|member| member.split_once('(')) {
+                names.extend((!names.contains(&name)).then_some(name));
+            }
+        }
+        index += 1;
+    }
+    names.contains(&target)
+}
+
+#[test]
+fn lessons_make_true_claims_and_link_to_their_handlers() {
+    let mut failures = Vec::new();
+    for lesson in lesson::all() {
+        let played = script::start(scenario(&lesson.name))
+            .and_then(|mut run| Ok((script::play(&mut run, lesson)?, run)));
+        let Ok((ends, run)) = played.map_err(|error| failures.push(error.to_string())) else {
+            continue;
+        };
+        let mut first = 1;
+        for (step, last) in lesson.steps.iter().zip(ends) {
+            let text = &step.text;
+            assert!(!step.claims.is_empty(), "no claims: {text}");
+            assert!(!text.contains(". "), "more than one sentence: {text}");
+            assert_eq!(step.hint.is_some(), lesson.challenge.is_some(), "{text}");
+            let frames = run.frames[first..=last].iter();
+            let actions = frames.filter_map(|frame| frame.transition.as_ref()?.action);
+            let mut handlers = Vec::from_iter(actions.filter_map(source::handler));
+            // The save of a write completes in the same step.
+            handlers.extend(handlers.contains(&"on_propose").then_some("on_saved"));
+            for name in handlers.iter().chain([&step.handler.as_str()]) {
+                assert!(source::find(name).is_some(), "the actor has no {name}");
+            }
+            assert!(leads_to(handlers, &step.handler), "wrong handler: {text}");
+            first = last + 1;
+        }
+        let violation = run.frames.iter().position(|it| !it.violated.is_empty());
+        let expected = lesson.challenge.as_ref().map(|_| run.frames.len() - 1);
+        assert_eq!(violation, expected, "{}", lesson.name);
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+#[test]
+fn the_introduction_links_to_all_lessons_and_quotes_the_transcripts() {
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+    let read = |path: &str| std::fs::read_to_string(root.join(path)).expect(path);
+    let page = read("docs/src/zab.md");
+    let appendix = read("docs/src/transcripts.md");
+    for lesson in lesson::all() {
+        let link = format!("playground/index.html#{})", lesson.name);
+        assert!(page.contains(&link), "no link to {link}");
+    }
+    let mut transcripts = Vec::new();
+    for entry in std::fs::read_dir(root.join("tests/transcripts")).unwrap() {
+        let path = format!("tests/transcripts/{}", entry.unwrap().file_name().display());
+        if path.ends_with(".txt") {
+            assert!(
+                page.contains(&path) && appendix.contains(&path),
+                "no link to {path}"
+            );
+            transcripts.push(read(&path));
+        }
+    }
+    for block in page.split("```text").skip(1) {
+        let (quote, _) = block.split_once("```").expect("the block ends");
+        let is_source = |transcript: &String| {
+            let mut lines = transcript.lines();
+            quote
+                .trim()
+                .lines()
+                .all(|quoted| lines.any(|line| line.trim() == quoted.trim()))
+        };
+        assert!(
+            transcripts.iter().any(is_source),
+            "no transcript has these lines:{quote}"
+        );
+    }
+}
+
+#[test]
+fn ensembles_of_each_size_recover_from_repeated_restarts() {
+    for scenario in scenario::all()
+        .iter()
+        .filter(|it| it.name.starts_with("zab"))
+    {
+        let mut run = Run::of(scenario);
+        // After the second restart, the peers only repeat messages that they have sent before.
+        for steps in ["", "c1.r1", "c1.r1"] {
+            for step in step::read(steps).expect("steps") {
+                run.push(step).expect("the step is enabled");
+            }
+            fault_free::steps(&mut run);
+            let world = &run.last().world;
+            let serves = |id| world.state(id).is_some_and(State::serving);
+            assert!(world.ids().all(serves), "{}: {world:?}", scenario.name);
+        }
+    }
 }

@@ -2,20 +2,21 @@
 //!
 //! The format is that of the explorer, with additional fields for the picture of the ensemble.
 
-use super::run::{Delivery, Frame, Packet, Run};
+use super::run::{Frame, Packet, Run, Transition};
+use super::source;
 use super::step::Step;
 use crate::bounded::diagram;
 use crate::bounded::model::Action;
 use crate::bounded::state::{Envelope, Process, Writes};
 use explore::checked::Checked as _;
 use explore::display::messages::short;
-use explore::display::svg::{Diagram, LaneRole, LaneState, Sent};
+use explore::display::svg::{Arrow, Diagram, LaneRole, LaneState, Sent};
 use explore::explorer;
 use serde_json::{Value, json};
 
 use std::iter;
 use types::{ServerId, Zxid};
-use zab::{Message, Payload as _, PeerState, State};
+use zab::{Difference, Message, Payload as _, PeerState, Role, State};
 
 /// Describes all steps of `run`, and the ensemble after the first `position` of them.
 pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
@@ -30,7 +31,8 @@ pub fn of(run: &Run, position: usize, invariants: &toml::Table) -> Value {
         "next": next_steps(run, frame),
         "diagram": explorer::step::diagram_to_json(&sequence_diagram(run)),
         "properties": properties(run, invariants),
-        "servers": Value::from_iter(frame.world.ids().map(|id| server(frame, before, id))),
+        "servers": Value::from_iter(frame.world.ids().map(|id| server(run, frame, before, id))),
+        "committed": frame.committed(),
         "messages": messages(run, frame),
         "disconnected": Value::from_iter(disconnected.map(|(one, other)| [one.0, other.0])),
     })
@@ -57,32 +59,50 @@ fn sequence_diagram(run: &Run) -> Diagram {
         })
     });
     let mut diagram = diagram::of_path(&run.model, &path);
+    for (row, frame) in diagram.rows.iter_mut().zip(&run.frames) {
+        if let Some(Transition {
+            step: Step::Forward(from),
+            action: Some(write),
+            ..
+        }) = frame.transition
+        {
+            row.arrow = Some(Arrow {
+                from: diagram::lane(from),
+                since: None,
+                to: diagram::lane(write.server()),
+                label: "forwarded write".to_owned(),
+            });
+        }
+        for id in frame.world.ids() {
+            row.states[diagram::lane(id)] = role_label(run, frame, id);
+        }
+    }
     // A message that has not arrived may still be in flight. Show it as lost only in a
     // counterexample, which it often explains.
-    if run.last().violated.is_empty() {
+    if run.last().violated.is_empty() || run.scenario.lesson.is_some() {
         diagram.undelivered.clear();
     }
     diagram.undelivered.extend(lost);
     diagram
 }
 
-/// Returns whether a step sends a message again that is not in flight and would have an effect. The
-/// model's state does not show this, because its network keeps every message.
-fn retransmits(run: &Run, before: &Frame, frame: &Frame) -> bool {
-    let mut packets = before.packets.iter().zip(&frame.packets);
-    packets.any(|(old, new)| {
-        old.delivery != Delivery::InFlight
-            && new.delivery == Delivery::InFlight
-            && frame.is_up(new.envelope.dst)
-            && run.has_effect(frame, Action::Deliver(new.envelope))
-    })
+/// Returns the role of a server. Unlike the actor's roles, it distinguishes an observer.
+fn role_label(run: &Run, frame: &Frame, id: ServerId) -> LaneState {
+    let state = frame.world.state(id);
+    let mut role = diagram::role_label(state.map(State::role));
+    if state.is_some_and(|state| run.model.zab.voter_config(state).observers().contains(id)) {
+        role.label = role.label.replace("FOLLOWING", "OBSERVING");
+    }
+    role
 }
 
 /// Describes the step from `before` to `frame`, or the initial state if `before` is `None`.
 fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
     let transition = frame.transition.as_ref();
     let action = transition.and_then(|transition| transition.action);
-    let retransmits = before.is_some_and(|before| retransmits(run, before, frame));
+    let retransmits = before
+        .zip(action)
+        .is_some_and(|(before, action)| run.retransmits(before, action));
     let before = before.map(|before| &before.world);
     let model = &run.model;
     let after = &frame.world;
@@ -93,9 +113,13 @@ fn step(run: &Run, before: Option<&Frame>, frame: &Frame) -> Value {
     if let Some(transition) = transition {
         json["step"] = transition.step.to_string().into();
         json["description"] = transition.description.as_str().into();
+        if let Step::Forward(from) = transition.step {
+            json["from"] = from.0.into();
+        }
     }
     if let Some(action) = action {
         json["server"] = action.server().0.into();
+        json["handler"] = source::handler(action).into();
     }
     if let Some(Action::Deliver(envelope)) = action {
         json["about"] = name(&envelope.get().message).1.into();
@@ -109,14 +133,28 @@ fn next_steps(run: &Run, frame: &Frame) -> Vec<Value> {
     let deliveries = run.deliveries(frame).filter(|(.., has_effect)| *has_effect);
     let deliveries = deliveries.map(|(number, ..)| Step::Deliver(number));
     let describe = |next| Some(step(run, Some(frame), &run.apply(frame, next).ok()?));
-    deliveries.chain(local).filter_map(describe).collect()
+    let forwards = frame.world.ids().map(Step::Forward);
+    deliveries
+        .chain(local)
+        .chain(forwards)
+        .filter_map(describe)
+        .collect()
 }
 
 /// Describes the role and the history of a server.
-fn server(frame: &Frame, before: Option<&Frame>, id: ServerId) -> Value {
+fn server(run: &Run, frame: &Frame, before: Option<&Frame>, id: ServerId) -> Value {
     let server = frame.world.server(id);
     let process = &server.get().process;
-    let LaneState { kind, label } = diagram::role_label(process.state.as_ref().map(State::role));
+    let LaneState { kind, label } = role_label(run, frame, id);
+    let state = process.state.as_ref();
+    let storage = state.map_or(&process.disk, State::storage);
+    let vote = state.and_then(|state| match state.role() {
+        // The round stays zero if an oracle elects the leader.
+        Role::Looking(election) if election.round.count > 0 && run.model.always_votes(id) => {
+            Some(json!({ "leader": election.vote.leader.0, "count": election.supporters.len() }))
+        }
+        _ => None,
+    });
     let role = match kind {
         LaneRole::Down => "down",
         LaneRole::Idle => "looking",
@@ -127,6 +165,9 @@ fn server(frame: &Frame, before: Option<&Frame>, id: ServerId) -> Value {
         "id": id.0,
         "role": role,
         "label": label,
+        "vote": vote,
+        "accepted": storage.accepted_epoch.0,
+        "current": storage.current_epoch.0,
         "history": history(process),
         "changed": before.is_some_and(|before| before.world.server(id) != server),
     })
@@ -146,6 +187,7 @@ fn history(process: &Process) -> Value {
             "zxid": entry.zxid.to_string(),
             "name": Writes::describe(&entry.txn),
             "committed": entry.zxid <= committed,
+            "snapshot": entry.zxid <= snapshot.zxid,
             "durable": entry.zxid <= on_disk.last_zxid(),
         })
     };
@@ -179,8 +221,8 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
     match message {
         Message::Notification(notification) => match notification.peer_state {
             PeerState::Looking(vote) => (
-                format!("Vote {}", vote.leader),
-                "The sender votes for this server in a leader election.",
+                format!("Vote for {}", vote.leader),
+                "A vote names a candidate, with its current epoch and its last zxid.",
             ),
             PeerState::Asking => (
                 "Leader?".to_owned(),
@@ -195,8 +237,8 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
                 "The sender is the leader or the prospective leader.",
             ),
         },
-        Message::FollowerInfo(_) => (
-            "FollowerInfo".to_owned(),
+        Message::FollowerInfo(info) => (
+            format!("FollowerInfo {}", info.accepted_epoch),
             "A follower reports the highest epoch that it has accepted.",
         ),
         Message::NewEpoch(zab::NewEpoch { epoch, .. }) => (
@@ -215,10 +257,20 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
             "Reject".to_owned(),
             "The histories of the two servers have diverged.",
         ),
-        Message::Sync(_) => (
-            "Sync".to_owned(),
-            "The leader synchronizes the follower's history with its own.",
-        ),
+        Message::Sync(sync) => match &sync.step {
+            Difference::Diff { after, .. } => (
+                format!("DIFF after {after}"),
+                "The leader sends the transactions that the follower lacks.",
+            ),
+            Difference::Trunc { to, .. } => (
+                format!("TRUNC to {to}"),
+                "The follower must remove the transactions that the leader lacks.",
+            ),
+            Difference::Snap { snapshot, .. } => (
+                format!("SNAP at {}", snapshot.zxid),
+                "The leader sends a snapshot, which replaces the follower's data.",
+            ),
+        },
         Message::NewLeader(zab::NewLeader { epoch, .. }) => (
             format!("NewLeader {epoch}"),
             "The leader has sent the complete initial history of this epoch.",

@@ -49,7 +49,7 @@ fn continuation(run: &Run) -> Environment {
     let world = &run.last().world;
     // Writes are numbered by the budget that has been used, so the numbering must continue.
     let written = run.model.bounds.writes - world.budget.writes;
-    let smallest_bounds = run.scenario.smallest_bounds();
+    let smallest_bounds = run.scenario.bounds;
     let mut environment = run.scenario.with_bounds(Bounds {
         writes: written + smallest_bounds.writes,
         ..smallest_bounds

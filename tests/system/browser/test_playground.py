@@ -18,7 +18,7 @@ def start_check(check, spawn):
     return process
 
 
-def open_page(browser, address=""):
+def open_page(browser, address="#zab"):
     browser.open(PAGE + address)
     browser.until("document.documentElement?.dataset.ready")
 
@@ -75,6 +75,7 @@ def test_playground(browser, check, spawn):
         words["right"] < strip["left"]
         and strip["top"] <= words["top"] < strip["bottom"] <= steps["bottom"] + 1
     ), "its arrow beside its text, in view"
+    browser.click("[data-panel=state-card]")
     notation = browser.value("document.getElementById('notation').innerText")
     assert "highest accepted epoch" in notation and "Client 1" not in notation, (
         "the notation of this state, and no other"
@@ -82,6 +83,7 @@ def test_playground(browser, check, spawn):
     assert count(browser, "#next .dimmed") == 0 and "hidden" in text(browser, "next-count"), (
         "no next step without effect"
     )
+    browser.click("[data-panel=choices]")
     browser.click("#show-idle")
     browser.click("#next .dimmed button")
     shown = count(browser, "#steps li")

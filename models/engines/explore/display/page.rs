@@ -5,7 +5,7 @@
 //! | Mode | Source of the data | Scripts |
 //! | --- | --- | --- |
 //! | explorer | the HTTP server of `check explore MODEL` | `core.js`, `explorer.js` |
-//! | playground | the HTTP server of `check explore` | `core.js`, `ensemble.js`, `playground.js` |
+//! | playground | `check explore`, or WebAssembly | `core.js`, `ensemble.js`, `lessons.js`, `playground.js` |
 //! | incident | HTML that `check explain` renders | none, so that the file is safe to share |
 
 use crate::display::svg::escape;
@@ -19,6 +19,7 @@ const EXPLORER_SCRIPT: &str = concat!(
 const PLAYGROUND_SCRIPT: &str = concat!(
     include_str!("page/core.js"),
     include_str!("page/ensemble.js"),
+    include_str!("page/lessons.js"),
     include_str!("page/playground.js")
 );
 

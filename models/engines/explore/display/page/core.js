@@ -5,6 +5,7 @@
 //   url(run)       returns the URL fragment that encodes the run
 //   openUrl()      opens the run that the current URL encodes
 //   render()       draws the parts of the page that only this mode has
+//   caption(step)  (optional) may return a shorter text for a step, which is then always listed
 //   interrupt()    (optional) is called before the user moves or takes a step
 //   keepsHistory   (optional) whether each move adds an entry to the browser's history
 //   keys           (optional) additional keyboard shortcuts
@@ -35,13 +36,13 @@ const notify = (message = '') => {
 }
 
 // Sends a request to `check`, and resolves to the response or to { error }. The page is marked as
-// busy until it has shown the responses to all requests.
+// busy until it has shown the responses to all requests. In the book, a WebAssembly module responds.
 let pendingRequests = 0
 const getJson = async (url, options) => {
   pendingRequests++
   document.body.ariaBusy = true
   try {
-    return await (await fetch(url, options)).json()
+    return await (await (globalThis.fetchFromModule ?? fetch)(url, options)).json()
   } catch {
     return { error: 'The program check does not respond. Start it again, and this page will continue.' }
   } finally {
@@ -115,6 +116,7 @@ const render = () => {
   renderProperties()
   mode.render()
   renderNotation()
+  revealCurrentStep()
 }
 
 const searchableText = step =>
@@ -166,19 +168,24 @@ const renderSteps = () => {
   const items = view.steps.map((step, number) => {
     const isCurrent = number == loadedRun.position
     if (!matches(searchableText(step))) return null
-    if (isHidden(step) && !isCurrent) return void hiddenCount++
-    const label = [span('number faint', `${number}.`), step.description, step.idle && span('faint', ' (no effect)')]
+    const caption = mode.caption?.(step)
+    if (isHidden(step) && !isCurrent && caption == null) return void hiddenCount++
+    const label = [span('number faint', `${number}.`), caption ?? step.description, step.idle && span('faint', ' (no effect)')]
     const text = make('span', {}, make('span', {}, ...label), ...newViolations(step, view.steps[number - 1]))
     // The server has escaped all text in the strip.
     const strip = make('span', { innerHTML: strips[number] ?? '' })
     const className = number > loadedRun.position ? 'dimmed' : ''
-    const button = make('button', { className: 'step', onclick: () => moveTo(number) }, text, strip)
+    const button = make('button', { className: 'step', title: step.description, onclick: () => moveTo(number) }, text, strip)
     return make('li', { className, ariaCurrent: isCurrent ? 'step' : null }, button)
   })
   list.replaceChildren(...items.filter(Boolean))
   $('steps-count').textContent = hiddenNote(hiddenCount) || ''
   $('lane-names').replaceChildren(...lanes.map(name => span('', name)))
-  // Scroll only the list. On a phone, scrolling the page would hide the state above it.
+}
+
+// Scrolls only the list. On a phone, scrolling the page would hide the state above it.
+const revealCurrentStep = () => {
+  const list = $('steps')
   const current = list.querySelector('[aria-current]')
   if (!current) return
   const bottom = current.offsetTop + current.offsetHeight - list.clientHeight
@@ -274,6 +281,7 @@ const start = async newMode => {
   $('filter-next').onkeydown = event => {
     if (event.key == 'Enter') $('next').querySelector('button')?.click()
   }
+  new ResizeObserver(revealCurrentStep).observe($('steps'))
   onkeydown = onKey
   onhashchange = mode.openUrl
   await mode.openUrl()

@@ -6,6 +6,8 @@ const stage = $('stage')
 const cards = new Map()
 const linkButtons = new Map()
 const messageButtons = new Map()
+// The pairs of servers that the current sentence of a lesson marks.
+let shownQuorums = []
 
 const linkName = (a, b) => `${Math.min(a, b)}-${Math.max(a, b)}`
 const isDisconnected = link => view.disconnected.some(([a, b]) => linkName(a, b) == link)
@@ -13,7 +15,7 @@ const isDisconnected = link => view.disconnected.some(([a, b]) => linkName(a, b)
 // Returns the centre of each server's card, in pixels.
 const serverPositions = count => {
   const { clientWidth: width, clientHeight: height } = stage
-  const cardWidth = Math.min(190, Math.max(104, width * 0.3))
+  const cardWidth = Math.min(count > 4 ? 172 : 200, Math.max(104, width * 0.31))
   stage.style.setProperty('--card-width', `${cardWidth}px`)
   const cardHeight = Math.max(...[...cards.values()].map(card => card.offsetHeight))
   const [left, right, top, bottom] = [cardWidth / 2 + 8, width - cardWidth / 2 - 8, cardHeight / 2 + 8, height - cardHeight / 2 - 8]
@@ -35,6 +37,13 @@ const serverPositions = count => {
       [left, bottom],
       [right, bottom],
     ],
+    5: [
+      [middle, top],
+      [right, centre - 24],
+      [right - width / 10, bottom],
+      [left + width / 10, bottom],
+      [left, centre - 24],
+    ],
   }
   return (
     all[count] ??
@@ -51,22 +60,24 @@ const put = (element, [x, y]) => {
 }
 
 // The labels of the buttons on a server's card, by the letter of their step.
-const BUTTON_LABELS = { w: 'Write', c: 'Crash', r: 'Start', f: 'Elect', s: 'Save' }
+const BUTTON_LABELS = { w: 'Write', u: 'Write', c: 'Crash', r: 'Start', f: 'Elect', s: 'Save' }
 
 // Limits the list of next steps to one server, or removes that limit.
 const toggleServer = id => {
   selectedServer = selectedServer == id ? null : id
   render()
-  if (selectedServer) $('choices').scrollIntoView({ block: 'nearest', behavior: 'smooth' })
+  if (!selectedServer) return
+  showPanel('choices')
+  $('choices').scrollIntoView({ block: 'nearest', behavior: 'smooth' })
 }
 
-const drawTransaction = ({ name, zxid, committed, durable }) => {
-  const className = `${committed ? 'committed' : ''} ${durable ? '' : 'unsaved'}`
+const drawTransaction = ({ name, zxid, committed, durable, snapshot }) => {
+  const className = `${snapshot ? 'snapshot' : committed ? 'committed' : ''} ${durable ? '' : 'unsaved'}`
   const title = [`${name} is transaction ${zxid}`, committed ? 'committed' : 'not known to be committed', durable ? 'on disk' : 'not yet on disk']
-  return make('span', { className, title: title.join(', ') }, name)
+  return make('span', { className, title: title.join(', ') }, make('small', {}, `${zxid} `), name)
 }
 
-const drawServer = ({ id, role, label, history, changed }) => {
+const drawServer = ({ id, role, label, vote, accepted, current, history, changed }) => {
   if (!cards.has(id)) {
     const onclick = event => {
       if (!event.target.closest('button')) toggleServer(id)
@@ -77,10 +88,10 @@ const drawServer = ({ id, role, label, history, changed }) => {
   card.dataset.role = role
   card.classList.toggle('changed', changed)
   card.classList.toggle('selected', selectedServer == id)
-  const log = history.slice(-4).map(drawTransaction)
-  if (history.length > 4) log.unshift('…')
+  const log = history.slice(-3).map(drawTransaction)
+  if (history.length > 3) log.unshift('…')
   const buttons = Object.entries(BUTTON_LABELS).map(([kind, text]) => {
-    const next = view.next.find(next => next.server == id && next.step[0] == kind && !next.idle)
+    const next = view.next.find(next => (next.from ?? next.server) == id && next.step[0] == kind && !next.idle)
     return next && make('button', { title: next.description, onclick: () => take(next.step), data: { kind } }, text)
   })
   const title = `Show all steps of server ${id}`
@@ -88,36 +99,78 @@ const drawServer = ({ id, role, label, history, changed }) => {
   const focused = card.contains(document.activeElement) ? document.activeElement.dataset.kind : null
   card.replaceChildren(
     make('h2', {}, `Server ${id}`),
-    make('div', { className: 'role' }, label),
+    make('div', { className: 'role' }, label, vote && `: ${vote.count} ${vote.count == 1 ? 'vote' : 'votes'} for ${vote.leader}`),
+    make('div', { className: 'epochs faint' }, `epoch: accepted ${accepted}, current ${current}`),
     make('div', { className: 'log' }, ...(log.length ? log : [span('empty', 'empty log')])),
     make('div', { className: 'row' }, ...buttons),
   )
   if (focused) (card.querySelector(`[data-kind="${focused}"]`) ?? card.querySelector('button')).focus()
 }
 
-// Draws the links. Returns the point on each link at which its messages are stacked.
-const drawLinks = positions => {
-  const lines = []
-  const anchors = new Map()
+// Returns a function that maps a fraction to a point on the line from the edge of one server's card
+// to the edge of another's.
+const pathBetween = (from, to, positions) => {
+  const [[ax, ay], [bx, by]] = [positions[from - 1], positions[to - 1]]
+  const covered = card => Math.min((card.offsetWidth / 2 + 5) / Math.abs(bx - ax), (card.offsetHeight / 2 + 5) / Math.abs(by - ay))
+  const [first, last] = [covered(cards.get(from)), 1 - covered(cards.get(to))]
+  return fraction => {
+    const part = first + (last - first) * fraction
+    return [ax + (bx - ax) * part, ay + (by - ay) * part]
+  }
+}
+
+const line = ([x1, y1], [x2, y2], className) => `<line x1="${x1}" y1="${y1}" x2="${x2}" y2="${y2}" class="${className}"/>`
+
+// The centre and the size of each element that has been placed in the current view.
+let occupied = []
+
+// Puts an element as close to a fraction of a path as is possible without covering other elements.
+const placeNear = (element, path, preferred) => {
+  const [width, height] = [element.offsetWidth + 2, element.offsetHeight + 2]
+  const clamp = (value, size, limit) => Math.max(size / 2, Math.min(value, limit - size / 2))
+  const overlap = (distance, sizes) => Math.max(0, sizes / 2 - Math.abs(distance))
+  const { clientWidth, clientHeight } = stage
+  let best
+  for (let fraction = 0; fraction <= 1; fraction += 0.05)
+    for (let shift = -6; shift <= 6; shift += 0.5) {
+      const point = path(fraction)
+      const [x, y] = [clamp(point[0], width, clientWidth), clamp(point[1] + shift * height, height, clientHeight)]
+      let cost = 30 * Math.abs(fraction - preferred) + 25 * Math.abs(shift)
+      for (const other of occupied) cost += 20 * overlap(x - other.x, width + other.width) * overlap(y - other.y, height + other.height)
+      if (!best || cost < best.cost) best = { x, y, width, height, cost }
+    }
+  occupied.push(best)
+  put(element, [best.x, best.y])
+}
+
+// Draws the links, an arrow for each of `messages` that is in flight, and the lesson's quorums.
+const drawLinks = (positions, messages) => {
+  const lines = shownQuorums.map(({ label, servers }, index) => {
+    const [a, b] = servers.map(id => positions[id - 1])
+    const [x, y] = [(a[0] + b[0]) / 2, (a[1] + b[1]) / 2 - 34]
+    return `<g class="quorum-${index}">${line(a, b, 'quorum')}<text x="${x + (x - stage.clientWidth / 2) * 0.65}" y="${y}">${label}</text></g>`
+  })
+  lines.push('<marker id="head" viewBox="0 0 8 8" refX="6" refY="4" markerWidth="6" markerHeight="6" orient="auto"><path d="M0 0L8 4L0 8z"/></marker>')
   for (const { id: a } of view.servers)
     for (const { id: b } of view.servers) {
       if (a >= b) continue
-      const [[ax, ay], [bx, by]] = [positions[a - 1], positions[b - 1]]
       const name = linkName(a, b)
       const isDown = isDisconnected(name)
-      // The midpoints of a square's diagonals coincide, so move them apart.
-      const fraction = view.servers.length > 3 && a + b == 5 ? (a == 1 ? 0.36 : 0.64) : 0.5
-      anchors.set(name, [ax + (bx - ax) * fraction, ay + (by - ay) * fraction])
-      lines.push(`<line x1="${ax}" y1="${ay}" x2="${bx}" y2="${by}" class="${isDown ? 'down' : ''}"/>`)
+      lines.push(line(positions[a - 1], positions[b - 1], isDown ? 'down' : ''))
       if (!linkButtons.has(name)) linkButtons.set(name, stage.appendChild(make('button', { className: 'link' })))
       const button = linkButtons.get(name)
-      button.textContent = isDown ? 'reconnect' : 'disconnect'
+      button.textContent = isDown ? 'reconnect' : view.servers.length > 3 ? '✂' : 'disconnect'
       button.title = button.ariaLabel = `${isDown ? 'Reconnect' : 'Disconnect'} servers ${a} and ${b}`
       button.classList.toggle('down', isDown)
       button.onclick = () => take(`${isDown ? 'm' : 'k'}${name}`)
+      button.hidden = isGuided()
+      if (!button.hidden) placeNear(button, pathBetween(a, b, positions), 0.5)
     }
+  for (const { from, to, status, blocked } of messages) {
+    const path = pathBetween(from, to, positions)
+    if (status == 'in-flight' && !blocked) lines.push(line(path(0), path(1), 'in-flight'))
+  }
   $('links').innerHTML = lines.join('')
-  return anchors
 }
 
 const MESSAGE_STATUS = {
@@ -126,7 +179,7 @@ const MESSAGE_STATUS = {
   lost: { icon: '↻', suffix: ', late', hint: ' It was lost, but can still arrive late.' },
 }
 
-const drawMessage = (message, position, positions) => {
+const drawMessage = (message, positions) => {
   const { number, from, to, name, status } = message
   if (!messageButtons.has(number)) {
     const element = stage.appendChild(make('button', { className: 'message' }))
@@ -139,7 +192,7 @@ const drawMessage = (message, position, positions) => {
   const [[ax, ay], [bx, by]] = [positions[from - 1], positions[to - 1]]
   const arrow = make('i', {}, icon)
   if (status == 'in-flight') arrow.style.rotate = `${Math.atan2(by - ay, bx - ax)}rad`
-  element.replaceChildren(arrow, span('', name + suffix))
+  element.replaceChildren(arrow, span('', name + suffix), status == 'in-flight' ? make('b', { className: 'drop', title: 'Drop this message' }, '×') : '')
   element.classList.toggle('old', status != 'in-flight')
   element.classList.toggle('dimmed', message.idle || message.blocked)
   Object.assign(element.dataset, { status, role: view.servers[from - 1].role })
@@ -147,11 +200,11 @@ const drawMessage = (message, position, positions) => {
   const reason = message.reason ? ` It would be ${message.reason}.` : ''
   element.title = `Server ${from} to server ${to}: ${message.text}\n${message.about}${hint}${blocked}${reason}`
   element.ariaLabel = `${name}, server ${from} to server ${to}`
-  put(element, position)
+  placeNear(element, pathBetween(from, to, positions), 0.4)
   bindMessage(element, message)
 }
 
-// A click or a drag to the receiver delivers a message. A drag to the drop zone loses it.
+// A click or a drag to the receiver delivers a message. Its × or a drag to the drop zone loses it.
 const bindMessage = (element, message) => {
   const deliver = () => {
     if (!message.blocked) take(`d${message.number}`)
@@ -168,6 +221,7 @@ const bindMessage = (element, message) => {
   }
   element.onpointerdown = down => {
     if (down.button) return
+    if (down.target.matches('.drop')) return lose()
     element.setPointerCapture(down.pointerId)
     const box = stage.getBoundingClientRect()
     const home = [element.style.left, element.style.top]
@@ -214,17 +268,17 @@ const drawEnsemble = () => {
   view.servers.forEach(drawServer)
   const positions = serverPositions(view.servers.length)
   positions.forEach((position, index) => put(cards.get(index + 1), position))
-  const anchors = drawLinks(positions)
-  removeUnused(linkButtons, name => anchors.has(name))
-  const shown = view.messages.filter(message => !message.idle || $('show-idle').checked)
-  for (const [name, [x, y]] of anchors) {
-    const stack = shown.filter(({ from, to }) => linkName(from, to) == name)
-    const spacing = Math.min(29, (stage.clientHeight - 40) / (stack.length + 1))
-    const height = stack.length * spacing
-    const top = Math.max(18, Math.min(y - height / 2, stage.clientHeight - 18 - height))
-    put(linkButtons.get(name), [x, top])
-    stack.forEach((message, index) => drawMessage(message, [x, top + (index + 1) * spacing], positions))
-  }
+  stage.dataset.servers = positions.length
+  occupied = positions.map(([x, y], index) => ({ x, y, width: cards.get(index + 1).offsetWidth, height: cards.get(index + 1).offsetHeight }))
+  removeUnused(linkButtons, name => name.split('-').every(id => view.servers[id - 1]))
+  // Late and duplicated messages would clutter a lesson or a large ensemble. The next steps list them.
+  const showsOld = !currentLesson() && positions.length <= 3
+  const isRelevant = ({ idle, status }) => !idle && (status == 'in-flight' || showsOld)
+  const shown = view.messages.filter(message => isRelevant(message) || $('show-idle').checked)
+  drawLinks(positions, shown)
+  // The messages that are placed first get the best positions.
+  shown.sort((a, b) => (b.status == 'in-flight') - (a.status == 'in-flight'))
+  for (const message of shown) drawMessage(message, positions)
   const { step, server } = currentStep()
   for (const [number, element] of messageButtons) {
     if (shown.some(message => message.number == number)) continue
@@ -232,6 +286,7 @@ const drawEnsemble = () => {
     element.disabled = true
     element.style.opacity = 0
     if (step == `d${number}`) put(element, positions[server - 1])
-    setTimeout(() => element.remove(), 350)
+    element.classList.toggle('dropped', step == `x${number}`)
+    setTimeout(() => element.remove(), 700)
   }
 }

@@ -1,4 +1,4 @@
-// The playground mode: the HTTP server of `check explore` computes the states of a Zab ensemble.
+// The playground mode: `check explore` or a WebAssembly module computes the states of a Zab ensemble.
 //
 // The origin of a run is the name of a scenario. models/zab/playground/step.rs defines the steps.
 
@@ -46,7 +46,7 @@ const play = async (steps = run.steps) => {
   const own = (animation = Symbol())
   renderPlayButton()
   const left = steps.length - run.position
-  const delayMs = matchMedia('(prefers-reduced-motion: reduce)').matches ? 900 : left > 60 ? 120 : left > 25 ? 260 : 480
+  const delayMs = matchMedia('(prefers-reduced-motion: reduce)').matches ? 900 : left > 60 ? 120 : left > 25 ? 260 : left > 6 ? 480 : 800
   while (animation == own) {
     const delay = new Promise(resolve => setTimeout(resolve, delayMs))
     if (!(await update({ steps, position: run.position + 1 })) || run.position == steps.length) break
@@ -114,7 +114,6 @@ const settle = async () => {
 
 // Applies a write or a fault to the leader, and plays what follows.
 const runDemo = async name => {
-  if (isBug(run.origin)) await openScenario('zab')
   await moveTo(Infinity)
   if (!writeStep()) await settle()
   const leader = writeStep()?.server
@@ -126,22 +125,29 @@ const runDemo = async name => {
 }
 
 const renderScenario = () => {
-  const { name, title, happened, decision, address } = scenarioOf(loadedRun.origin)
-  // Text between backticks is code.
-  const prose = text => text.split('`').map((part, index) => (index % 2 ? make('code', {}, part) : part))
-  const paragraphs = isBug(name)
+  const { name, title, happened, decision, address, lesson } = scenarioOf(loadedRun.origin)
+  const introduction =
+    'These servers run the production code, and *you control the network*. Click a message to deliver it, or its × to drop it. ' +
+    (name == 'slow-disks' ? 'A crash loses the saves that you have not completed.' : 'If you violate an invariant, you have found a bug.')
+  const parts = isBug(name)
     ? [
-        make('p', {}, make('b', {}, 'The original bug: '), ...prose(happened)),
+        make('h2', {}, `${bugName(name)}: ${title}`),
+        make('p', {}, make('b', {}, 'The original bug: '), ...prose(happened), ' ', address && make('a', { href: address, rel: 'noopener' }, 'Bug report')),
         make('p', {}, make('b', {}, 'The mistake that these servers make: '), ...prose(decision)),
       ]
-    : [make('p', {}, 'A save stays pending until you complete it. A crash loses data that is not yet on disk.')]
-  const back = make('button', { onclick: () => openScenario('zab') }, 'Back to the unmodified protocol')
-  $('scenario').hidden = name == 'zab'
-  $('scenario').replaceChildren(
-    make('h2', {}, isBug(name) ? `${bugName(name)}: ${title}` : title),
-    ...paragraphs,
-    make('div', { className: 'row' }, back, address && make('a', { href: address, rel: 'noopener' }, 'Bug report')),
-  )
+    : [make('p', {}, ...prose(introduction))]
+  $('setup').hidden = Boolean(lesson)
+  $('setup').classList.toggle('bug', isBug(name))
+  $('scenario').replaceChildren(...parts)
+  $('ensemble').value = name
+}
+
+// Shows one of the panels that share the space below the tabs.
+const showPanel = id => {
+  for (const tab of $('tabs').children) {
+    tab.ariaPressed = tab.dataset.panel == id
+    $(tab.dataset.panel).hidden = tab.dataset.panel != id
+  }
 }
 
 // Opens a scenario. By default, a bug has the steps of its counterexample, and the unmodified
@@ -151,36 +157,38 @@ const openScenario = async (name, steps, position = Infinity) => {
     await openScenario('zab')
     return notify(`There is no scenario named ${name}.`)
   }
-  notify()
+  pause()
+  const error = await loadScript(name)
+  notify(error)
+  if (error) return
   selectedServer = null
   const isOpen = await navigate({ origin: name, steps: parseSteps(steps ?? scenarioOf(name).counterexample), position })
   // A URL from another version can contain steps that are no longer enabled.
   if (!isOpen && !(await update({ origin: name, steps: [] }))) return
   renderScenario()
-  if (steps !== undefined || isBug(name)) return
+  if (steps !== undefined || isBug(name) || scenarioOf(name).lesson) return
   await settle()
   const leader = writeStep()?.server
-  if (leader) notify(`Server ${leader} has been elected. Send it a write, crash it, or step back to see the election.`)
+  if (leader) notify(`Server ${leader} has been elected. Step back to see the election.`)
 }
 
 const listScenarios = () => {
   const matches = filterOf('filter-scenarios')
-  const shown = scenarios.filter(({ name, system, title, happened }) => matches([bugName(name), system, title, happened].join(' ')))
+  const shown = scenarios.filter(({ name, system, title, happened }) => isBug(name) && matches([bugName(name), system, title, happened].join(' ')))
   const button = ({ name, title }) => {
     const onclick = async () => {
       $('scenarios').close()
       await openScenario(name, undefined, 0)
-      if (!isBug(name)) return
       // On a small screen, the description of the bug pushes the ensemble out of view.
       stage.scrollIntoView({ block: 'nearest', behavior: 'smooth' })
       play()
     }
-    return make('button', { onclick }, isBug(name) && make('b', {}, `${bugName(name)}: `), title)
+    return make('button', { onclick }, make('b', {}, `${bugName(name)}: `), title)
   }
   const systems = [...new Set(shown.map(({ system }) => system))]
   $('scenario-list').replaceChildren(
     ...systems.flatMap(system => [
-      make('h2', {}, system || 'Unmodified protocol'),
+      make('h2', {}, system),
       ...shown.filter(scenario => scenario.system == system).map(button),
     ]),
   )
@@ -190,6 +198,17 @@ $('open').onclick = () => {
   listScenarios()
   $('scenarios').showModal()
 }
+$('ensemble').append(...scenarios.filter(({ name, lesson }) => !lesson && !isBug(name)).map(({ name, title }) => new Option(title, name)))
+$('ensemble').onchange = () => openScenario($('ensemble').value)
+for (const tab of $('tabs').children) {
+  const panel = $(tab.dataset.panel)
+  panel.classList.add('panel', 'card')
+  $('tabs').parentElement.append(panel)
+  tab.onclick = () => showPanel(panel.id)
+}
+$('property-list').open = true
+showPanel('history')
+listLessons()
 $('filter-scenarios').oninput = listScenarios
 $('demos').onclick = ({ target }) => {
   if (target.dataset.demo) runDemo(target.dataset.demo)
@@ -198,7 +217,10 @@ $('play').onclick = togglePlay
 $('random').onclick = randomWalk
 $('find-violation').onclick = findViolation
 $('restart').onclick = () => openScenario(run.origin, undefined, 0)
-$('badge').onclick = () => $('verdict').scrollIntoView({ block: 'center', behavior: 'smooth' })
+$('badge').onclick = () => {
+  showPanel('property-list')
+  $('tabs').scrollIntoView({ block: 'nearest', behavior: 'smooth' })
+}
 $('share').onclick = async () => {
   try {
     await navigator.clipboard.writeText(location.href)
@@ -207,33 +229,43 @@ $('share').onclick = async () => {
     notify('Copy the URL of this page. It contains all steps.')
   }
 }
-onresize = () => {
+new ResizeObserver(() => {
   if (!view) return
   stage.classList.add('no-animation')
   drawEnsemble()
   stage.getBoundingClientRect() // Apply the new positions before animations resume.
   stage.classList.remove('no-animation')
-}
+}).observe(stage)
 
-setTitle('Break Zab in your browser')
+setTitle('Learn Zab')
 await start({
   load: ({ origin, steps, position }) => send({ type: 'view', scenario: origin, steps: steps.join('.'), position }),
   url: ({ origin, steps, position }) => `#${origin}/${steps.join('.')}${position < steps.length ? `/${position}` : ''}`,
   openUrl() {
     const [name, steps, position] = decodeURIComponent(location.hash.slice(1)).split('/')
-    return openScenario(name || 'zab', steps, position === undefined ? Infinity : parseInt(position) || 0)
+    return openScenario(name || lessons()[0].name, steps, position === undefined ? Infinity : parseInt(position) || 0)
   },
   render() {
-    drawEnsemble()
+    renderLesson()
+    $('step-handler').replaceChildren(currentStep().handler ? handlerLink(currentStep().handler) : '')
+    $('committed').textContent = `Committed: ${view.committed.length > 4 ? '… ' : ''}${view.committed.slice(-4).join(' ') || 'nothing'}`
     renderPlayButton()
     const violated = currentStep().violations.length > 0
     $('badge').hidden = false
     $('badge').textContent = violated ? '✗ Violation' : '✓ No violation'
     $('badge').classList.toggle('violated', violated)
+    drawEnsemble()
   },
+  caption: step => (currentLesson() ? lessonCaption(step) : null),
   interrupt: pause,
   keys: {
-    ' ': togglePlay,
+    ' ': () => (isGuided() ? nextSentence() : togglePlay()),
+    ArrowRight: () => (isGuided() ? nextSentence() : moveTo(run.position + 1)),
+    ArrowLeft: () => (isGuided() ? previousSentence() : moveTo(run.position - 1)),
+    '/': () => {
+      showPanel('choices')
+      $('filter-next').focus()
+    },
     r: randomWalk,
     f: findViolation,
     w: () => (writeStep() ? take(writeStep().step) : notify('There is no leader yet.')),
