@@ -11,6 +11,8 @@ use std::fmt;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServerId(pub u64);
 
+// WebAssembly runs only models, whose ids are small.
+#[cfg(not(target_family = "wasm"))]
 const _: () = assert!(usize::BITS >= 64, "an actor id must hold a server id");
 
 impl From<ServerId> for stateright::actor::Id {

@@ -14,7 +14,7 @@ const STEPS: &[Step] = &[
     }),
     // Installations mostly wait, so they run during the build.
     Step::new("install", install).starts_with("clippy"),
-    Step::new("book", |sh, _| tools::book(sh)).starts_with("clippy"),
+    Step::new("book", |sh, _| tools::book_pages(sh)).starts_with("clippy"),
     Step::new("instructions", |sh, _| bench::instructions(sh, false)),
     Step::new("proof", proof),
     Step::new("system", |sh, options| {

@@ -37,7 +37,7 @@ enum Task {
     /// Run a benchmark.
     #[command(subcommand)]
     Bench(bench::Benchmark),
-    /// Build the book in target/book, and check its links.
+    /// Build the book and its lessons in target/book, and check its links.
     Book,
     /// Build target/pgo/keepright with profile-guided optimization. Compiles the server twice.
     Pgo,

@@ -12,6 +12,9 @@ use xshell::{Cmd, Shell, cmd};
 const STEPS: &[Step] = &[
     Step::new("tests", |sh, _| Ok(cmd!(sh, "cargo test --locked").run()?)),
     Step::new("quick", quick),
+    Step::new("lessons", |sh, options| {
+        pytest(sh, options, "browser/test_lessons.py")
+    }),
     Step::new("models", |sh, options| check(sh, options, "--all")),
     Step::new("slow-tests", |sh, _| {
         Ok(cmd!(sh, "cargo test --locked -- --ignored --skip playground").run()?)

@@ -1,6 +1,7 @@
 //! Installs and starts the programs that several tasks use.
 
 use anyhow::{Context, Result, ensure};
+use base64::prelude::*;
 use std::env;
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
@@ -97,8 +98,34 @@ pub fn mutate(sh: &Shell, arguments: &[&str]) -> Result<()> {
     .run()?)
 }
 
-/// Builds the book. Fails on a warning or a broken link.
+/// Builds the book, including the WebAssembly module of its lessons.
 pub fn book(sh: &Shell) -> Result<()> {
+    book_pages(sh)?;
+    const TARGET: &str = "wasm32-unknown-unknown";
+    let mut path = sh.var("PATH")?;
+    if !sh.path_exists(cmd!(sh, "rustc --print target-libdir --target {TARGET}").read()?) {
+        ensure!(
+            exists("micromamba"),
+            "the lessons need another Rust target; run `rustup target add {TARGET}`"
+        );
+        path = format!("{}:{path}", install(sh, "conda", "wasm")?.display());
+    }
+    cmd!(
+        sh,
+        "cargo rustc --locked -p keepright-web --crate-type cdylib --profile web --target {TARGET}"
+    )
+    .env("PATH", path)
+    .run()?;
+    let module = sh.read_binary_file(target(sh).join(TARGET).join("web/keepright_web.wasm"))?;
+    let script = format!(
+        "const MODULE_BASE64 = '{}'\n",
+        BASE64_STANDARD.encode(module)
+    );
+    Ok(sh.write_file("target/book/playground/module.js", script)?)
+}
+
+/// Builds the pages of the book. Fails on a warning or a broken link.
+pub fn book_pages(sh: &Shell) -> Result<()> {
     let mdbook = if exists("mdbook") {
         "mdbook".into()
     } else {

@@ -102,6 +102,7 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
         }));
     }
     let end = end.unwrap_or(End::Complete);
+    let elapsed = search.elapsed();
     let mut discoveries = search.discoveries;
     discoveries.sort_by_key(|d| (d.depth, d.property));
     let distinct = progress.distinct.load(Relaxed);
@@ -110,7 +111,7 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
         generated: progress.generated.load(Relaxed),
         depth,
         queue: progress.queue.load(Relaxed),
-        elapsed: search.started.elapsed(),
+        elapsed,
         end,
         discoveries,
         collision: collisions::probability(distinct, search.space.collisions()),

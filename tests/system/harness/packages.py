@@ -46,6 +46,7 @@ CONDA = {
     "helm": "kubernetes-helm",
     "llvm-tools": "llvm-tools=22.1.2",
     "solr": "apache-solr=10.0.0 openjdk=21",
+    "wasm": "rust=1.96.0 rust-std-wasm32-unknown-unknown=1.96.0",
 }
 NPM = {
     "grafana": "@grafana/data@12.4.10 @grafana/ui@12.4.10 esbuild@0.28.2 react@18.3.1 "

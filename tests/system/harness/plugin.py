@@ -26,6 +26,7 @@ def pytest_addoption(parser):
     add("--programs", type=path, help="a directory with check and keepright (default: build them)")
     add("--static", type=path, help="a static keepright for `deploy` (default: build it)")
     add("--wheel", type=path, help="the wheel for the book's examples (default: build it)")
+    add("--book", type=path, help="the result of `cargo xtask book` (default: build it)")
     add("--other", type=path, help="the keepright to upgrade to (default: the same one)")
     add("--screenshots", type=path, help="a directory in which the browser saves screenshots")
     add("--record", action="store_true", help="rewrite the recorded packets or data directories")

@@ -19,7 +19,7 @@ use crate::visited::{NO_PARENT, Partition, Visited};
 use crate::workers::Failure;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The inputs and the current state of a search.
 pub struct Search<'a> {
@@ -28,7 +28,8 @@ pub struct Search<'a> {
     pub properties: Vec<(&'static str, bool)>,
     pub limits: Limits,
     pub progress: &'a Progress,
-    pub started: Instant,
+    /// The start of the search. It is `None` in WebAssembly, which has no clock.
+    started: Option<Instant>,
     pub visited: Visited,
     /// A bit mask of the properties that have not been discovered yet.
     pub open: u64,
@@ -82,11 +83,16 @@ impl<'a> Search<'a> {
             properties,
             limits,
             progress,
-            started: Instant::now(),
+            started: cfg!(not(target_family = "wasm")).then(Instant::now),
             visited: Visited::default(),
             discoveries: Vec::new(),
             failure: None,
         }
+    }
+
+    /// Returns the duration of the search so far.
+    pub fn elapsed(&self) -> Duration {
+        self.started.map_or(Duration::ZERO, |start| start.elapsed())
     }
 
     /// Returns the initial states and marks them as visited.
@@ -275,7 +281,7 @@ impl<'a> Search<'a> {
         } = self.limits;
         let over = self.progress.stop.load(Relaxed)
             || max_states.is_some_and(|max| self.progress.distinct.load(Relaxed) >= max)
-            || max_time.is_some_and(|max| self.started.elapsed() >= max);
+            || max_time.is_some_and(|max| self.elapsed() >= max);
         let full = || max_memory.is_some_and(|max| memory::used().is_some_and(|used| used >= max));
         if over {
             return Some(End::Stopped);
