@@ -8,7 +8,7 @@
 
 use crate::encoding::{self, Encoder, Encoding, Received, Wire};
 use crate::transport::links::{MIN_TIMEOUT_TICKS, Pace};
-use crate::transport::{Datagrams, Transport, pace::Role};
+use crate::transport::{Datagrams, Transport, schedule::Role};
 use parking_lot::{Mutex, MutexGuard};
 use service::PeerMsg;
 use std::collections::{BTreeMap, VecDeque};

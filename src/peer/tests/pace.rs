@@ -2,7 +2,7 @@
 
 use super::streams::proposal;
 use super::*;
-use crate::transport::{links::Pace, pace::Role};
+use crate::transport::{links::Pace, schedule::Role};
 
 /// Returns an ensemble that has reached the slow pace. Server 2 leads, so it has both a dialed and
 /// an accepted connection for messages.

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use zab::Message;
 
 /// The longest delay of a new commit or proposal.
-pub(crate) const MAX_DELAY: Duration = Duration::from_millis(2);
+const MAX_DELAY: Duration = Duration::from_millis(2);
 /// The commits per tick from which a commit waits. A few isolated writes would gain nothing.
 const FREQUENT_COMMITS: u32 = 4;
 /// The commits per tick from which a proposal waits. This is one commit per [`MAX_DELAY`].

@@ -14,11 +14,12 @@
 
 mod admission;
 mod connection;
-pub(crate) mod delays;
+mod delays;
 mod evidence;
 pub(crate) mod links;
 pub(crate) mod outgoing;
-pub(crate) mod pace;
+mod pace;
+pub(crate) mod schedule;
 mod upkeep;
 
 use crate::identity::Identity;
@@ -27,9 +28,9 @@ use connection::{Close, Connection, MAX_LOOPBACK_PAYLOAD_BYTES};
 use delays::Urgency;
 pub use links::HEARTBEAT_INTERVAL;
 use links::{Hang, Heartbeat, Link, Pace};
-use pace::Schedule;
 use quinn_proto::{ConnectionHandle as Handle, DatagramEvent, Endpoint, EndpointConfig};
 use quinn_proto::{RandomConnectionIdGenerator, Transmit};
+use schedule::Schedule;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};

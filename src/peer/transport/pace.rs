@@ -24,6 +24,7 @@
 use super::Transport;
 use super::connection::Connection;
 use super::links::{HEARTBEAT_INTERVAL, MIN_TIMEOUT_TICKS, Pace, ticks};
+use super::schedule::Role;
 use std::time::{Duration, Instant};
 
 /// The number of ticks for which an alert outlasts its cause, and for which a peer follows it.
@@ -37,40 +38,6 @@ const REPORT_ROUNDS: u32 = 5;
 /// The longest time without a heartbeat on any connection. Address translators forget an unused
 /// flow after about 30 seconds.
 const KEEPALIVE_TICKS: u32 = ticks(Duration::from_secs(10));
-
-/// The role of a server, as far as it affects the heartbeats.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Role {
-    #[default]
-    NotServing,
-    Leader,
-    Learner,
-}
-
-/// The timing of a transport's ticks, in addition to the time of the next one.
-#[derive(Default)]
-pub(super) struct Schedule {
-    role: Role,
-    /// The remaining ticks of this server's own alert, and of those of its peers.
-    own_alert: u32,
-    peer_alert: u32,
-    rounds: u32,
-    /// The time of the middle tick, until it has run.
-    middle: Option<Instant>,
-    /// Whether the middle tick must be punctual, because it starts a connection attempt.
-    middle_dials: bool,
-    /// The time by which the next tick is postponed to wait for the leader's heartbeat.
-    slack: Duration,
-    /// Whether the leader's heartbeat has just started a round.
-    pub(super) is_prompted: bool,
-}
-
-impl Schedule {
-    /// Returns the time of the middle tick, if the server must wake up for it.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.middle.filter(|_| self.middle_dials)
-    }
-}
 
 impl Transport {
     /// Sets the role of this server.
