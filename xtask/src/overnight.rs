@@ -60,12 +60,14 @@ pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
     steps::run(sh, "overnight", &logged, &options)
 }
 
-/// Checks that the report of the README's first command fits on one screen.
+/// Checks that the report of the README's first command tests each statement and fits on one
+/// screen.
 fn quick(sh: &Shell, options: &Options) -> Result<()> {
     let output = checker(sh, options).ignore_status().output()?;
     let report = String::from_utf8_lossy(&output.stdout);
     println!("{}{report}", String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "check failed");
+    ensure!(!report.contains("not tested"), "a statement is not tested");
     ensure!(
         report.lines().count() <= 60,
         "the report has more than 60 lines"

@@ -40,8 +40,13 @@ pub const PROMISES: &[Statement] = &[
         model: "zab",
     },
     Statement {
-        text: "Consistency: clients see one order of writes, and no write is applied twice.",
-        invariants: &["writes_linearizable", "requests_in_order"],
+        text: "Consistency: all clients see the writes in one order, which respects real time.",
+        invariants: &["writes_linearizable"],
+        model: "service",
+    },
+    Statement {
+        text: "Consistency: a client's requests take effect in order, and at most once.",
+        invariants: &["requests_in_order"],
         model: "service",
     },
     Statement {
