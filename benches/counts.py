@@ -1,14 +1,16 @@
 """Counts the system calls, wake-ups and datagrams of one write, and of an idle ensemble.
 
-The counts are sums over all servers. This needs Linux and root.
+The counts are sums over all servers. This needs Linux. Only root can count system calls.
 
 One client sets 100 bytes and waits for each response. Other work on the machine delays some writes,
 and the servers' timers then add events. The writes are therefore counted in short windows, and only
-the fastest quarter of the windows is used. The servers also get the highest CPU priority.
+the fastest quarter of the windows is used. The servers also get the highest CPU priority. With
+--check, their data is in memory, because a slow disk would add timer events to every write.
 """
 
 import argparse
 import contextlib
+import math
 import os
 import shutil
 import signal
@@ -16,6 +18,7 @@ import socket
 import statistics
 import struct
 import sys
+import tempfile
 import time
 from collections import Counter, namedtuple
 from pathlib import Path
@@ -23,7 +26,7 @@ from pathlib import Path
 from harness import counters, namespaces
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble
 from harness.network import Writer
-from harness.process import LIMIT, background
+from harness.process import LIMIT, background, sh
 
 WINDOWS = 20
 WRITES_PER_WINDOW = 50
@@ -32,6 +35,14 @@ SETTLE_S = 1.5
 IDLE_S = 2
 
 Counts = namedtuple("Counts", "system_calls wake_ups datagrams")
+# The comments show the counts of a release build. The budgets allow for the slower test build. The
+# wake-ups of a write have no budget, because they depend on the scheduler and the number of cores.
+BUDGETS = {
+    "one idle second of 3 voters": Counts(500, 150, 120),  # 225, 55 and 52
+    "one write at the leader": Counts(40, math.inf, 4),  # 30 and 2.5
+    "one write at a follower": Counts(47, math.inf, 6),  # 37 and 4.7
+    "one write with sessions on all servers": Counts(54, math.inf, 7),  # 46 and 6.1
+}
 
 
 @contextlib.contextmanager
@@ -42,7 +53,12 @@ def ensemble(program, voters):
     with servers.running():
         time.sleep(SETTLE_S)
         pids = servers.pids
-        with counters.system_calls(pids) as calls:
+        with contextlib.ExitStack() as stack:
+            try:
+                calls = stack.enter_context(counters.system_calls(pids))
+            except OSError as error:
+                print(f"skipped the system calls: needs root and tracefs: {error}", file=sys.stderr)
+                calls = lambda: math.nan
             yield servers, lambda: Counts(calls(), counters.wake_ups(pids), counters.datagrams())
     shutil.rmtree(servers.dir)
 
@@ -134,9 +150,18 @@ def report(options):
     with contextlib.suppress(OSError):
         os.nice(-20)
         Path("/proc/self/autogroup").write_text("-20")
+    if options.check:
+        sh("mount -t tmpfs tmpfs /dev/shm")
+        tempfile.tempdir = "/dev/shm"
     print("| | system calls | wake-ups | datagrams |\n| --- | --- | --- | --- |")
+    errors = []
     for name, counts in measure(options):
         print(f"| {name} |", *(f"{count:.1f} |" for count in counts), flush=True)
+        for event, count, budget in zip(Counts._fields, counts, BUDGETS.get(name, ())):
+            if options.check and count > budget:
+                errors.append(f"{name}: {count:.1f} {event} exceed the budget of {budget}")
+    hint = "Find the cause with --calls. If it is intended, raise BUDGETS in benches/counts.py."
+    assert not errors, "\n".join([*errors, hint])
 
 
 def main():
@@ -144,7 +169,13 @@ def main():
     parser.add_argument("program", help="the path of a keepright program")
     parser.add_argument("--voters", type=int, nargs="+", default=[3], help="the idle ensembles")
     parser.add_argument("--calls", action="store_true", help="list each thread's calls with perf")
+    parser.add_argument("--check", action="store_true", help="fail if a count exceeds its budget")
     options = parser.parse_args()
+    if not os.access(options.program, os.X_OK):
+        parser.error(f"{options.program} is not a program; build it first")
+    if not namespaces.are_available():
+        print("skipped the counts: needs Linux namespaces")
+        return
     try:
         namespaces.isolated(lambda: report(options))
     except AssertionError as error:

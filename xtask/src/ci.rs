@@ -1,7 +1,7 @@
 //! The steps that must pass before a change is merged. Those of `tidy` come first.
 
 use crate::steps::{self, Options, Step};
-use crate::{bench, tidy, tools};
+use crate::{Forwarded, bench, tidy, tools};
 use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use xshell::{Shell, cmd};
@@ -15,6 +15,7 @@ const STEPS: &[Step] = &[
     // Installations mostly wait, so they run during the build.
     Step::new("install", install).starts_with("clippy"),
     Step::new("book", |sh, _| tools::book_pages(sh)).starts_with("clippy"),
+    Step::new("counts", counts),
     Step::new("instructions", |sh, _| bench::instructions(sh, false)),
     Step::new("proof", proof),
     Step::new("system", |sh, options| {
@@ -89,6 +90,12 @@ fn install(sh: &Shell, _: &Options) -> Result<()> {
         tools::install(sh, "debian", name)?;
     }
     Ok(())
+}
+
+fn counts(sh: &Shell, options: &Options) -> Result<()> {
+    let program = programs(sh, options).join("keepright");
+    let arguments = vec![program.display().to_string(), "--check".to_owned()];
+    bench::script(sh, "counts", Forwarded { arguments })
 }
 
 fn proof(sh: &Shell, options: &Options) -> Result<()> {

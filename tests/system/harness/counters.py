@@ -64,5 +64,5 @@ def system_calls(pids):
                 stack.callback(os.close, counter)
                 counters.append(counter)
             elif thread.exists():
-                raise OSError(ctypes.get_errno(), "cannot count system calls; run this as root")
+                raise OSError(ctypes.get_errno(), "perf_event_open has failed")
         yield lambda: sum(struct.unpack("Q", os.read(counter, 8))[0] for counter in counters)
