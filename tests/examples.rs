@@ -15,6 +15,7 @@ use tempfile::{TempDir, tempdir};
 fn example(name: &str) -> Command {
     let test = std::env::current_exe().unwrap();
     let path = test.ancestors().nth(2).unwrap().join("examples").join(name);
+    let path = path.with_extension(std::env::consts::EXE_EXTENSION);
     assert!(path.exists(), "run `cargo test -p keepright-examples`");
     Command::new(path)
 }

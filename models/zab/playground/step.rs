@@ -93,7 +93,8 @@ impl FromStr for Step {
         let unknown = || Error::InvalidStep(text.to_owned());
         let mut chars = text.chars();
         let kind = chars.next().ok_or_else(unknown)?;
-        let numbers: Result<Vec<u16>, _> = chars.as_str().split('-').map(str::parse).collect();
+        let numbers: Result<Vec<u16>, _> =
+            chars.as_str().split('-').map(str::parse::<u16>).collect();
         let numbers = numbers.map_err(|_| unknown())?;
         let number = |index: usize| {
             let number = numbers.get(index).copied().unwrap_or_default();
