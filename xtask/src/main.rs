@@ -2,6 +2,7 @@
 
 mod bench;
 mod ci;
+mod cross;
 mod overnight;
 mod pgo;
 mod release;
@@ -24,6 +25,8 @@ enum Task {
     Ci(steps::Options),
     /// Check the formatting, the structure and the dependencies, without building the workspace.
     Tidy(steps::Options),
+    /// Type-check for Windows and macOS, and run both programs for Linux on Arm in an emulator.
+    Cross(steps::Options),
     /// Run the tests with real clients, applications and networks. Arguments go to pytest.
     System(Forwarded),
     /// Check that the bugs of the corpus are still detected.
@@ -103,6 +106,7 @@ fn run(task: Task) -> Result<()> {
     match task {
         Task::Ci(options) => ci::run(sh, &options),
         Task::Tidy(options) => steps::run(sh, "tidy", tidy::STEPS, &options),
+        Task::Cross(options) => cross::run(sh, &options),
         Task::System(rest) => tools::pytest(sh, &rest.words()),
         Task::Corpus(rest) => tools::corpus(sh, &rest.words()),
         Task::Coverage(rest) => tools::coverage(sh, &rest.words()),

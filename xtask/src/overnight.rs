@@ -19,6 +19,12 @@ const STEPS: &[Step] = &[
     Step::new("slow-tests", |sh, _| {
         Ok(cmd!(sh, "cargo test --locked -- --ignored --skip playground").run()?)
     }),
+    Step::new("cross", |sh, _| {
+        Ok(sh
+            .cmd(tools::this_program()?)
+            .args(["cross", "--keep-going"])
+            .run()?)
+    }),
     Step::new("coverage", |sh, _| tools::coverage(sh, &[])),
     Step::new("bugs", |sh, options| check(sh, options, "bugs")),
     Step::new("mutants", |sh, options| check(sh, options, "mutants")),

@@ -1,4 +1,4 @@
-//! Selects and runs the named steps of `ci`, `tidy` and `overnight`.
+//! Selects and runs the named steps of `ci`, `tidy`, `cross` and `overnight`.
 
 use crate::tools;
 use anyhow::{Result, ensure};

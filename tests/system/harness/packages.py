@@ -41,8 +41,11 @@ PYTHON = {
     "requests_mock responses",
 }
 CONDA = {
+    "actionlint": "actionlint",
     "cargo-deny": "cargo-deny=0.19.0",
     "compose": "docker-compose",
+    "cross": "rust=1.94.0 rust-std-x86_64-pc-windows-msvc rust-std-aarch64-apple-darwin "
+    "rust-std-aarch64-unknown-linux-gnu",
     "helm": "kubernetes-helm",
     "llvm-tools": "llvm-tools=22.1.2",
     "solr": "apache-solr=10.0.0 openjdk=21",
@@ -56,6 +59,10 @@ NPM = {
 }
 # Each entry maps programs or files to the packages that provide them.
 DEBIAN = {
+    "aarch64": {
+        "aarch64-linux-gnu-gcc": "gcc-aarch64-linux-gnu libc6-dev-arm64-cross",
+        "qemu-aarch64": "qemu-user",
+    },
     "bubblewrap": {"bwrap": "bubblewrap"},
     "buildah": {"buildah": "buildah"},
     "c-cli": {"/usr/lib/zookeeper/bin/cli_mt": "zookeeper-bin"},
