@@ -36,8 +36,7 @@ def book(options):
     return Path(options.book or ROOT / "target/book")
 
 
-# The build of the WebAssembly module takes too long for CI.
-@pytest.fixture(params=[pytest.param("served", marks=pytest.mark.ci), "static"])
+@pytest.fixture
 def origin(request, browser, spawn):
     """Open the page, and return where it comes from."""
     if request.param == "static":
@@ -54,6 +53,10 @@ def origin(request, browser, spawn):
     browser.call("Emulation.setEmulatedMedia", features=[motion])
     browser.open(url)
     browser.until("document.documentElement?.dataset.ready")
+    # Shorten the pauses between the steps of an animation.
+    browser.value(
+        "(real => setTimeout = (run, ms) => real(run, ms / 100))(setTimeout.bind(window))"
+    )
     return request.param
 
 
@@ -78,14 +81,20 @@ def wait_for(browser, selector, text):
     browser.until(IS_IDLE, tries=1200)
 
 
+# The build of the WebAssembly module takes too long for CI.
+@pytest.mark.parametrize(
+    "origin", [pytest.param("served", marks=pytest.mark.ci), "static"], indirect=True
+)
 def test_lessons(browser, origin):
-    # Shorten the pauses between the steps of an animation.
-    browser.value(
-        "(real => setTimeout = (run, ms) => real(run, ms / 100))(setTimeout.bind(window))"
-    )
     for number, lesson in enumerate(LESSONS, 1):
         play_lesson(browser, lesson, f"{origin}-{number}")
         click(browser, "#lesson-next")
+    wait_for(browser, "#notice", "Server 3 has been elected")
+
+
+@pytest.mark.parametrize("origin", ["served", "static"], indirect=True)
+def test_experiments(browser, origin):
+    click(browser, '[href="#zab"]')
     choose_ensembles(browser, origin)
     leave_a_lesson(browser, origin)
     lose_a_write(browser, origin)
@@ -127,6 +136,7 @@ def choose_ensembles(browser, origin):
     assert "Vote for 3 with 0/0" in visible(browser, "#steps .arrow text")
     for size in (1, 5):
         browser.value(f"ensemble.value = 'zab-{size}', ensemble.onchange()")
+        wait_for(browser, "#notice", f"Server {size} has been elected")
         click(browser, "[data-demo=write]")
         assert visible(browser, ".server .committed").count("w1") == size
         browser.screenshot(f"{origin}-size-{size}", whole=False)
