@@ -13,6 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use service::PeerMsg;
 use std::any::Any;
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::Sender;
 use types::{ServerId, Zxid, version::EnsembleVersion};
@@ -22,6 +23,11 @@ use zab::{Difference, Message, Payload, Proposal, Snapshot};
 const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The size of the pieces in which a transfer is passed to its stream.
 const CHUNK_BYTES: usize = 128 << 10;
+/// A longer frame gets its own buffer, so that no server copies or decodes it while it holds the
+/// transport's lock. The end of a session with many ephemerals is such a frame.
+pub(crate) const LARGE_FRAME_BYTES: usize = 2 << 20;
+/// The first byte of an encoded [`Frame::Message`].
+const MESSAGE_TAG: u8 = 0;
 /// The size of a frame's length.
 const LENGTH_BYTES: usize = 4;
 
@@ -124,8 +130,8 @@ impl<M: Wire> Encoder<M> {
         Self { proposal, frame }
     }
 
-    /// Appends a message to `bytes` as one frame. An error leaves `bytes` unchanged.
-    pub(crate) fn append(&mut self, bytes: &mut Vec<u8>, message: &M) -> postcard::Result<()> {
+    /// Encodes a message as one frame. Only a large frame is returned as a copy.
+    pub(crate) fn encode(&mut self, message: &M) -> postcard::Result<Cow<'_, [u8]>> {
         let proposal = match message.zab() {
             Some(Message::Propose(proposal)) => Some(proposal),
             _ => None,
@@ -137,8 +143,11 @@ impl<M: Wire> Encoder<M> {
             append(&mut self.frame, message)?;
             self.proposal = proposal.cloned();
         }
-        bytes.extend_from_slice(&self.frame);
-        Ok(())
+        if self.frame.len() > LARGE_FRAME_BYTES {
+            Ok(Cow::Owned(self.frame.clone()))
+        } else {
+            Ok(Cow::Borrowed(&self.frame))
+        }
     }
 }
 
@@ -306,6 +315,8 @@ impl<M: Wire> Encoding<M> {
 pub enum Received<M: Wire> {
     /// A message of one frame.
     Message(M),
+    /// A message of one large frame, with its length, that is not yet decoded.
+    Encoded(Vec<u8>),
     /// A transfer whose snapshot is not yet complete.
     Transfer(Box<Transfer<M>>),
     /// A frame that cannot be decoded, or that is out of place.
@@ -322,6 +333,10 @@ impl<M: Wire> Received<M> {
     pub fn finish(self) -> Option<M> {
         match self {
             Self::Message(message) => Some(message),
+            Self::Encoded(frame) => match postcard::from_bytes(frame.get(LENGTH_BYTES..)?) {
+                Ok(Frame::<M>::Message(message)) => Some(message),
+                _ => None,
+            },
             Self::Transfer(it) => with_content(it.0, M::finish(it.1), it.2),
             Self::Invalid | Self::Rejected => None,
         }
@@ -345,6 +360,9 @@ pub struct Decoder {
 impl Decoder {
     /// Decodes the complete frames in the buffer, and passes each finished message to `deliver`.
     pub fn decode<M: Wire>(&mut self, mut deliver: impl FnMut(Received<M>)) {
+        if let Some(frame) = self.take_large_message() {
+            deliver(Received::Encoded(frame));
+        }
         let mut buffer = std::mem::take(&mut self.buffer);
         let mut rest = &buffer[..];
         while let Some((length, after)) = rest.split_first_chunk()
@@ -360,6 +378,18 @@ impl Decoder {
         // Release the memory of an unusually long frame.
         buffer.shrink_to((4 * buffer.len()).max(32 * CHUNK_BYTES));
         self.buffer = buffer;
+    }
+
+    /// Removes the first frame if it is a large, complete message. Later frames have arrived since
+    /// the last call, so the window of the stream limits their size.
+    fn take_large_message(&mut self) -> Option<Vec<u8>> {
+        let (length, after) = self.buffer.split_first_chunk()?;
+        let frame = after.get(..u32::from_be_bytes(*length) as usize)?;
+        if frame.len() <= LARGE_FRAME_BYTES || frame[0] != MESSAGE_TAG {
+            return None;
+        }
+        let rest = self.buffer.split_off(LENGTH_BYTES + frame.len());
+        Some(std::mem::replace(&mut self.buffer, rest))
     }
 
     /// Returns whether a message is arriving in parts. Another copy of the previous transfer does

@@ -148,10 +148,19 @@ impl<M: Wire> LinkLayer<M> {
                     corruption: Arc::clone(&self.corruption),
                 });
             }
+            Some(outgoing) if outgoing.is_in_transit(message) => {}
             outgoing => {
-                let is_queued =
-                    outgoing.is_some_and(|it| it.send(message, &mut self.encoder, may_hold));
-                transport.counters.dropped += u64::from(!is_queued);
+                // A large message takes long to encode, and the heartbeats must continue meanwhile.
+                let encoder = &mut self.encoder;
+                if outgoing.is_some_and(|it| it.has_room(message))
+                    && let Ok(frame) =
+                        MutexGuard::unlocked(&mut transport, || encoder.encode(message))
+                    && let Some(connection) = transport.primary(to)
+                {
+                    connection.outgoing.send(message, frame, may_hold);
+                } else {
+                    transport.counters.dropped += 1;
+                }
             }
         }
     }

@@ -200,6 +200,31 @@ fn invalid_frame_does_not_affect_the_next_one() {
 }
 
 #[test]
+fn large_message_is_decoded_late_and_keeps_its_place() {
+    use crate::encoding::{LARGE_FRAME_BYTES, Received};
+    let sent = [
+        proposal(1, 1),
+        proposal(2, 3 * LARGE_FRAME_BYTES),
+        proposal(3, 1),
+    ];
+    let mut decoder = Decoder::default();
+    let mut found = Vec::<Received<PeerMsg>>::new();
+    let bytes = sent.each_ref().map(|it| encode(it).unwrap()).concat();
+    for part in bytes.chunks(LARGE_FRAME_BYTES) {
+        decoder.buffer.extend(part);
+        decoder.decode(|received| found.push(received));
+    }
+    assert!(matches!(found[1], Received::Encoded(_)));
+
+    let mut net = Net::empty().connect();
+    for message in &sent {
+        net.host(1).send(PEER, message);
+    }
+    net.run(2000);
+    assert!(net.messages(2) == sent);
+}
+
+#[test]
 fn batch_is_omitted_only_if_all_of_its_transactions_are_in_transit() {
     let batch = |(first, last): (u32, u32)| {
         let entries = (first..=last).map(|counter| entry(counter, 1)).collect();

@@ -11,9 +11,10 @@
 //! Spec: `spec/server/server.md`.
 
 use super::delays::{Delays, Urgency};
-use crate::encoding::{self, Encoder, Wire};
+use crate::encoding::{self, Wire};
 use bytes::Bytes;
 use quinn_proto::{Connection, Dir, StreamId};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Instant;
@@ -65,40 +66,43 @@ struct Queue {
 }
 
 impl Outgoing {
-    /// Queues a message, unless it has only transactions that are already in transit. Returns
-    /// `false` if the message is dropped. With `may_hold`, a repeated status may wait.
-    pub(crate) fn send<M: Wire>(
-        &mut self,
-        message: &M,
-        encoder: &mut Encoder<M>,
-        may_hold: bool,
-    ) -> bool {
-        let (range, has_payload) = match message.zab() {
-            Some(Message::Propose(it) | Message::Inform(it)) => {
-                (Some((it.after, it.batch.last_zxid())), true)
+    /// Returns whether a message has only transactions that are already in transit.
+    pub(crate) fn is_in_transit(&self, message: &impl Wire) -> bool {
+        range(message).is_some_and(|(after, last)| self.log.is_in_transit(after, last))
+    }
+
+    /// Returns whether the queue for this message can take it.
+    pub(crate) fn has_room(&mut self, message: &impl Wire) -> bool {
+        self.queue(message).bytes < MAX_QUEUED_BYTES
+    }
+
+    /// Queues the frame of a message. With `may_hold`, a repeated status may wait.
+    pub(crate) fn send(&mut self, message: &impl Wire, frame: Cow<'_, [u8]>, may_hold: bool) {
+        if !self.delays.admit(message, &frame, may_hold) {
+            return;
+        }
+        let queue = self.queue(message);
+        queue.bytes += frame.len();
+        match frame {
+            Cow::Borrowed(frame) => queue.open.extend_from_slice(frame),
+            Cow::Owned(frame) => {
+                queue.push_open();
+                queue.push(frame.into());
             }
-            Some(Message::Sync(_)) => (None, true),
-            _ => (None, message.is_forward()),
+        }
+        let end = queue.released + queue.bytes;
+        let batch = range(message).map(|(after, last)| (last, (after, end)));
+        queue.batches.extend(batch);
+    }
+
+    fn queue(&mut self, message: &impl Wire) -> &mut Queue {
+        let has_payload = match message.zab() {
+            Some(Message::Propose(_) | Message::Inform(_) | Message::Sync(_)) => true,
+            _ => message.is_forward(),
         };
         let Self { log, control, .. } = self;
         let is_in_order = has_payload || (log.bytes <= CONGESTED_BYTES && !is_repair(message));
-        let queue = if is_in_order { log } else { control };
-        if range.is_some_and(|(after, last)| queue.is_in_transit(after, last)) {
-            return true;
-        }
-        let before = queue.open.len();
-        if queue.bytes >= MAX_QUEUED_BYTES || encoder.append(&mut queue.open, message).is_err() {
-            return false;
-        }
-        if !self.delays.admit(message, &queue.open[before..], may_hold) {
-            queue.open.truncate(before);
-        }
-        queue.bytes += queue.open.len() - before;
-        let end = queue.released + queue.bytes;
-        queue
-            .batches
-            .extend(range.map(|(after, last)| (last, (after, end))));
-        true
+        if is_in_order { log } else { control }
     }
 
     /// Starts the transfer of `message`, whose chunks will come from `source`.
@@ -193,6 +197,14 @@ impl Outgoing {
     }
 }
 
+/// Returns the zxid before the batch of a message, and the last zxid in it.
+fn range(message: &impl Wire) -> Option<(Zxid, Zxid)> {
+    match message.zab()? {
+        Message::Propose(it) | Message::Inform(it) => Some((it.after, it.batch.last_zxid())),
+        _ => None,
+    }
+}
+
 /// Returns whether a message is part of a repair. It then belongs to no role, so it must not be
 /// abandoned with the backlog of a former leader or learner.
 fn is_repair(message: &impl Wire) -> bool {
@@ -241,11 +253,15 @@ impl Queue {
         }
     }
 
-    fn flush(&mut self, quic: &mut Connection, priority: i32) {
+    fn push_open(&mut self) {
         if !self.open.is_empty() {
             let frames = std::mem::take(&mut self.open);
             self.push(frames.into());
         }
+    }
+
+    fn flush(&mut self, quic: &mut Connection, priority: i32) {
+        self.push_open();
         while let Some(chunk) = self.unsent.front_mut() {
             self.stream = self.stream.or_else(|| {
                 let id = quic.streams().open(Dir::Uni)?;
