@@ -42,6 +42,8 @@ pub(crate) struct Segment {
     pub(crate) allocated: u64,
     /// The bytes from the last block boundary up to `length`, which the next write repeats.
     last_block: Vec<u8>,
+    /// The CRC-32 of `last_block`.
+    last_block_checksum: crc32fast::Hasher,
     /// The memory in which the blocks of a write are assembled. It is empty between writes.
     buffer: Vec<u8>,
     /// Whether the file has unflushed writes.
@@ -60,6 +62,7 @@ impl Segment {
             length: 0,
             allocated: 0,
             last_block: Vec::new(),
+            last_block_checksum: crc32fast::Hasher::new(),
             buffer: Vec::new(),
             dirty: true,
             is_new: true,
@@ -71,16 +74,22 @@ impl Segment {
     /// Writes `bytes` after the last record without flushing them.
     pub(crate) fn append(&mut self, disk: &Disk, bytes: &[u8]) -> Result<(), StorageError> {
         let end = self.length + bytes.len() as u64;
-        if end < disk.limits.min_preallocated_log_bytes {
+        // Corrupt memory must not replace durable records. A partial write uses the page cache.
+        let is_intact =
+            crc32fast::hash(&self.last_block) == self.last_block_checksum.clone().finalize();
+        if end < disk.limits.min_preallocated_log_bytes || !is_intact {
             disk.write_at(&self.file, &self.path, self.length, bytes)?;
         } else {
             self.write_blocks(disk, bytes)?;
         }
         let used = (end % disk.limits.block_bytes) as usize;
-        match bytes.len().checked_sub(used) {
-            Some(boundary) => bytes[boundary..].clone_into(&mut self.last_block),
-            None => self.last_block.extend_from_slice(bytes),
+        if used <= bytes.len() {
+            self.last_block.clear();
+            self.last_block_checksum.reset();
         }
+        let tail = &bytes[bytes.len().saturating_sub(used)..];
+        self.last_block.extend_from_slice(tail);
+        self.last_block_checksum.update(tail);
         self.length = end;
         self.dirty = true;
         Ok(())
@@ -152,6 +161,20 @@ mod tests {
     #[test]
     fn log_uses_the_page_cache_if_the_device_needs_larger_blocks() {
         write_real_log(8);
+    }
+
+    #[test]
+    fn corrupt_memory_does_not_replace_earlier_records() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = Disk::default();
+        let mut log = Segment::begin(&disk, dir.path().join("log.1")).unwrap();
+        log.append(&disk, &[1; 5000]).unwrap();
+        log.last_block[0] = 2;
+        for _ in 0..5 {
+            log.append(&disk, &[1; 1000]).unwrap();
+        }
+        let found = std::fs::read(&log.path).unwrap();
+        assert!(found[HEADER.len()..].starts_with(&[1; 10_000]));
     }
 
     #[test]
