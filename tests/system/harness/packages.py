@@ -44,7 +44,7 @@ CONDA = {
     "actionlint": "actionlint",
     "cargo-deny": "cargo-deny=0.19.0",
     "compose": "docker-compose",
-    "cross": "rust=1.94.0 rust-std-x86_64-pc-windows-msvc rust-std-aarch64-apple-darwin "
+    "cross": "rust=1.96.0 rust-std-x86_64-pc-windows-msvc rust-std-aarch64-apple-darwin "
     "rust-std-aarch64-unknown-linux-gnu",
     "helm": "kubernetes-helm",
     "llvm-tools": "llvm-tools=22.1.2",
