@@ -39,6 +39,12 @@ def wait_until_idle(browser):
     )
 
 
+def wait_until_still(browser):
+    """Wait until the messages have stopped moving, and those that fade out are gone."""
+    browser.until("!document.querySelector('.message:disabled')")
+    browser.until("document.body.ariaBusy == 'false' && !document.getAnimations().length")
+
+
 def box(browser, selector):
     return browser.value(f"document.querySelector('{selector}').getBoundingClientRect().toJSON()")
 
@@ -113,13 +119,13 @@ def test_playground(browser, check, spawn):
     browser.click("#restart")
     browser.press("w")
     browser.until("document.querySelector('.message')")
-    browser.value("new Promise(done => setTimeout(done, 500))")
+    wait_until_still(browser)
     browser.drag(".message:not(.old)", "#drop-zone")
     assert text(browser, "current").endswith("is lost"), (
         "a message dragged to the drop zone is lost"
     )
     assert count(browser, "#steps .lost") == 1, "the diagram shows the loss"
-    browser.value("new Promise(done => setTimeout(done, 500))")
+    wait_until_still(browser)
     browser.click(".message[data-status=lost]")
     assert "receives Propose" in text(browser, "current"), "the lost message arrives late"
     browser.click(".link")
