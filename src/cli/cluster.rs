@@ -26,6 +26,9 @@ To inject a fault, send POST URL/COMMAND with a JSON object of these arguments:
   drop-response    [session path]  commit the next write, and close the connection instead of
                                    responding
   delay-responses  ms [session]    delay responses and watch events; 0 ends the delay
+  start-server     server [client_host client_port peer_port directory settings]
+                                   start a server with this id
+  stop-server      server          stop a server gracefully
   kill, restart    server          stop a server abruptly, or start it again
   pause, resume    server          freeze a server, or let it continue
   partition        servers         separate these servers from the others
@@ -43,8 +46,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The number of servers, from 1 to 9.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
+    /// The number of servers, from 0 to 9. The command start-server adds more.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(0..=9))]
     servers: u8,
     /// The directory for data and configurations. Existing data is reused [default: a temporary
     /// directory, which is removed at the end].
@@ -153,7 +156,12 @@ fn start(options: &Options, directory: Option<PathBuf>) -> Result<Ensemble, Erro
 fn print_summary(ensemble: &Ensemble, directory: Option<&str>, control: &str) {
     errln!("data in {}", directory.unwrap_or("memory"));
     errln!("connect string: {}", ensemble.connect_string());
-    if let Some(address) = ensemble.status().servers[0].admin_address {
+    if let Some(address) = ensemble
+        .status()
+        .servers
+        .first()
+        .and_then(|it| it.admin_address)
+    {
         errln!("status page: http://{address}/");
     }
     errln!(r#"to kill a server: curl {control}/kill -d '{{"server": 1}}'"#);

@@ -217,6 +217,8 @@ impl Network {
 
     /// Closes all sockets now, as the end of the process would.
     pub fn close(&self) {
+        // The task for this server's own line would bind its address again.
+        self.watches.lock().clear();
         self.sockets.lock().clear();
     }
 

@@ -198,12 +198,17 @@ impl EmbeddedServer {
         self.pause = None;
     }
 
-    /// Kills the server, and waits until it has released its data.
+    /// Makes the server end as at SIGTERM. A paused server resumes first. Does not wait.
+    pub fn stop(&mut self) {
+        self.resume();
+        let _ = self.events.send(Control::Stop);
+    }
+
+    /// Waits until the server has released its data. Call [`Self::kill`] or [`Self::stop`] first.
     ///
     /// # Errors
     /// Returns the reason if the server had failed before.
     pub fn join(&mut self) -> Result<(), RunError> {
-        self.kill();
         let panicked = |_| Err(io::Error::other("the server's thread panicked").into());
         let thread = self.thread.take();
         thread.map_or(Ok(()), |thread| thread.join().unwrap_or_else(panicked))
@@ -233,6 +238,7 @@ impl EmbeddedServer {
 
 impl Drop for EmbeddedServer {
     fn drop(&mut self) {
+        self.kill();
         let _ = self.join();
     }
 }
@@ -287,7 +293,11 @@ mod tests {
         let config = Config::load(&file).unwrap();
         let client = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = client.local_addr().unwrap();
-        let sockets = Some(Sockets { client, peer: None });
+        let sockets = Some(Sockets {
+            client,
+            on_client_port: Box::new(drop),
+            peer: None,
+        });
         let examined = Memory::default().examine(&config);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()

@@ -268,7 +268,10 @@ impl Running {
 pub struct Sockets {
     /// The listener that replaces the plaintext client port. It may have another port number.
     pub client: std::net::TcpListener,
-    /// The socket for the peer address in the server's own line. A standalone server has none.
+    /// Receives the client port in the server's own line whenever the member list changes. The
+    /// server keeps its listener, because a proxy serves that port.
+    pub on_client_port: Box<dyn Fn(u16) + Send>,
+    /// The socket for the peer address in the server's own line. Without it, the server binds one.
     pub peer: Option<std::net::UdpSocket>,
 }
 
@@ -288,8 +291,10 @@ pub(crate) async fn start(
         let limit = &mut config.service.max_queued_event_bytes;
         *limit = usize::try_from(bytes / 4).unwrap_or(usize::MAX).min(*limit);
     }
-    let (client_socket, peer_socket) =
-        sockets.map_or((None, None), |it| (Some(it.client), it.peer));
+    let (client_socket, on_client_port, peer_socket) = match sockets {
+        Some(it) => (Some(it.client), Some(it.on_client_port), it.peer),
+        None => (None, None, None),
+    };
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let current_tree = current_tree(queue.clone());
     let controls = queue.clone();
@@ -321,7 +326,7 @@ pub(crate) async fn start(
     let stored = reconfig::servers(None, &examined.history, &moves).remove(&config.my_id);
     let mut transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
     // Only tests bind the sockets in advance, and they need a fast start more than throughput.
-    transport.large_loopback_packets = peer_socket.is_none();
+    transport.large_loopback_packets = client_socket.is_none();
     let link_layer = LinkLayer::new(transport);
     let listed = (config.members.as_ref()).and_then(|all| all.servers().get(&config.my_id));
     let own = listed.map(|listed| stored.as_ref().unwrap_or(listed));
@@ -392,6 +397,7 @@ pub(crate) async fn start(
         zookeeper,
         files,
         port: Arc::clone(&port),
+        on_client_port,
         admin_tls: admin_tls.clone(),
         output: OutputBuffer::default(),
         has_views,
@@ -469,6 +475,7 @@ async fn run_loop(
         audit::on_server("serverStop");
     }
     server.send_shutdown_notice();
+    server.app.io.network.close();
     drop(server);
     Ok(())
 }
@@ -510,6 +517,8 @@ pub(crate) struct Machine {
     pub(crate) zookeeper: Option<Ports>,
     files: Option<MemberFiles>,
     port: Arc<ClientPort>,
+    /// See [`Sockets::on_client_port`].
+    on_client_port: Option<Box<dyn Fn(u16) + Send>>,
     admin_tls: Option<Arc<tls::ReloadingAcceptor>>,
     output: OutputBuffer,
     /// Whether connections may serve reads from a published view, without the actor.
@@ -626,7 +635,10 @@ impl Io for Machine {
         }
         let own = servers.get(&me);
         if let Some(address) = own.and_then(|own| own.client.clone()) {
-            self.port.move_to(address);
+            match &self.on_client_port {
+                Some(notify) => notify(address.port),
+                None => self.port.move_to(address),
+            }
         }
     }
 }

@@ -6,7 +6,7 @@
 
 use crate::ports::HOST;
 use crate::proxy::accept;
-use crate::{Ensemble, Error, ServerStatus, WriteFilter};
+use crate::{Ensemble, Error, ServerOptions, ServerStatus, WriteFilter};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -16,8 +16,11 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -59,25 +62,65 @@ enum Command {
         session: Option<Id>,
         ms: u64,
     },
+    StartServer(StartServer),
+    StopServer {
+        server: u64,
+    },
     Kill {
-        server: u8,
+        server: u64,
     },
     Restart {
-        server: u8,
+        server: u64,
     },
     Pause {
-        server: u8,
+        server: u64,
     },
     Resume {
-        server: u8,
+        server: u64,
     },
     Partition {
-        servers: Vec<u8>,
+        servers: Vec<u64>,
     },
     Heal {},
     AdvanceClock {
         ms: u64,
     },
+}
+
+/// The arguments of `start-server`. [`ServerOptions`] describes them.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct StartServer {
+    server: u64,
+    client_host: Option<IpAddr>,
+    client_port: Option<u16>,
+    peer_port: Option<u16>,
+    directory: Option<PathBuf>,
+    settings: Option<BTreeMap<String, Value>>,
+}
+
+impl StartServer {
+    fn run(self, ensemble: &Ensemble) -> Result<Value, Error> {
+        let settings = self
+            .settings
+            .iter()
+            .flatten()
+            .map(|(key, value)| match value {
+                Value::String(text) => Ok(format!("{key}={text}")),
+                Value::Bool(_) | Value::Number(_) => Ok(format!("{key}={value}")),
+                Value::Null | Value::Array(_) | Value::Object(_) => Err(Error::Invalid(format!(
+                    "the value of {key} must be a string, a number or a boolean"
+                ))),
+            });
+        let options = ServerOptions {
+            client_host: self.client_host.unwrap_or(HOST.into()),
+            client_port: self.client_port.unwrap_or(0),
+            peer_port: self.peer_port.unwrap_or(0),
+            directory: self.directory,
+            settings: settings.collect::<Result<_, _>>()?,
+        };
+        Ok(json!({"line": ensemble.start_server(self.server, options)?}))
+    }
 }
 
 /// A session id. It may be a hexadecimal string, because many JSON libraries round large numbers.
@@ -89,10 +132,16 @@ impl TryFrom<Value> for Id {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Self, String> {
-        let hex = || i64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok();
+        // The sessions of a server with an id above 127 can be negative.
+        let hex = || u64::from_str_radix(value.as_str()?.strip_prefix("0x")?, 16).ok();
         let problem =
             || format!("{value} is not a session id; use a number or a string like \"0x1f\"");
-        value.as_i64().or_else(hex).map(Self).ok_or_else(problem)
+        let unsigned = || value.as_u64().or_else(hex).map(u64::cast_signed);
+        value
+            .as_i64()
+            .or_else(unsigned)
+            .map(Self)
+            .ok_or_else(problem)
     }
 }
 
@@ -185,7 +234,9 @@ async fn handle(
         .map_err(|error| invalid(error.to_string()))?;
     match spawn_blocking(move || run(&ensemble, command)).await {
         Ok(Ok(response)) => Ok(response),
-        Ok(Err(Error::Invalid(problem))) => Err((StatusCode::BAD_REQUEST, problem)),
+        Ok(Err(error @ (Error::Invalid(_) | Error::Config(_)))) => {
+            Err((StatusCode::BAD_REQUEST, error.to_string()))
+        }
         Ok(Err(error)) => Err((StatusCode::CONFLICT, error.to_string())),
         Err(error) => Err((StatusCode::INTERNAL_SERVER_ERROR, error.to_string())),
     }
@@ -206,6 +257,8 @@ fn run(ensemble: &Ensemble, command: Command) -> Result<Value, Error> {
         Command::DelayResponses { session, ms } => {
             ensemble.delay_responses(session.map(|id| id.0), Duration::from_millis(ms))?;
         }
+        Command::StartServer(arguments) => return arguments.run(ensemble),
+        Command::StopServer { server } => ensemble.stop_server(server)?,
         Command::Kill { server } => ensemble.kill(server)?,
         Command::Restart { server } => ensemble.restart(server)?,
         Command::Pause { server } => ensemble.pause(server)?,

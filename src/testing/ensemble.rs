@@ -2,7 +2,7 @@
 
 use crate::member::{Member, Running};
 use crate::proxy::{Proxy, Session, WriteFilter};
-use crate::{Error, Options};
+use crate::{Error, Options, ServerOptions, ports};
 use client::wire::read_frame;
 use jute::Request;
 use parking_lot::Mutex;
@@ -10,6 +10,7 @@ use server::embedded;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 use types::quorum::ServerSet;
@@ -34,7 +35,7 @@ pub struct Ensemble {
     members: Mutex<Vec<Member>>,
     /// The sum of all advances of the clock.
     advanced: Mutex<Duration>,
-    proxy: Proxy,
+    proxy: Arc<Proxy>,
 }
 
 /// The state of an ensemble at one moment.
@@ -44,7 +45,7 @@ pub struct Status {
     /// All servers, ordered by id.
     pub servers: Vec<ServerStatus>,
     /// The sessions that have a connection, each with the id of its server.
-    pub sessions: BTreeMap<i64, u8>,
+    pub sessions: BTreeMap<i64, u64>,
     /// The number of calls of [`Ensemble::drop_response`] that have not affected a write yet.
     pub pending_drops: usize,
 }
@@ -54,7 +55,7 @@ pub struct Status {
 #[non_exhaustive]
 pub struct ServerStatus {
     /// The id of the server.
-    pub id: u8,
+    pub id: u64,
     /// The role that the server itself reports. A partitioned leader may not have stepped down yet.
     pub role: Role,
     /// The address for clients.
@@ -74,7 +75,7 @@ pub enum Role {
     Looking,
     /// The server is paused.
     Paused,
-    /// The server was killed, or has failed.
+    /// The server was killed or stopped, or has failed.
     Down,
 }
 
@@ -104,24 +105,79 @@ impl Ensemble {
     /// Fails if an option or a setting is invalid, or if a port or the directory cannot be used.
     pub fn start(options: Options) -> Result<Self, Error> {
         options.validate()?;
-        let members = (1..=options.servers).map(|id| Member::new(&options, id));
+        let proxy = Arc::new(Proxy::start()?);
+        let mut members = Vec::new();
+        for id in 1..=options.servers {
+            let own = ServerOptions {
+                client_port: ports::nth("client", options.client_port, id)?,
+                peer_port: ports::nth("peer", options.peer_port, id)?,
+                ..ServerOptions::default()
+            };
+            let mut member = Member::new(id.into(), &options, own, None, &proxy)?;
+            if let Some(first) = options.admin_port {
+                member.reserve_admin_port(ports::nth("admin", first, id)?)?;
+            }
+            members.push(member);
+        }
+        let lines = Vec::from_iter(members.iter().map(Member::line));
         let ensemble = Self {
-            members: Mutex::new(members.collect::<Result<_, _>>()?),
+            members: Mutex::new(members),
             advanced: Mutex::default(),
-            proxy: Proxy::start()?,
+            proxy,
             options,
         };
-        let lines = ensemble.server_lines();
         for member in ensemble.members.lock().iter_mut() {
-            member.start(&ensemble.options, &lines, &ensemble.proxy)?;
+            member.configure(&lines);
+            member.start(ensemble.options.journal)?;
         }
-        ensemble.wait_for_leader()?;
+        if ensemble.options.servers > 0 {
+            ensemble.wait_for_leader()?;
+        }
         Ok(ensemble)
+    }
+
+    /// Starts a new server, or starts a server that is down with other options. Returns its
+    /// `server.N` line, with which a `reconfig` request can add it. The member lists of the other
+    /// servers do not change. To wait for a member to serve clients, call [`Self::wait_for_leader`].
+    ///
+    /// # Errors
+    /// Fails if the server is running, and in the same cases as [`Self::start`].
+    pub fn start_server(&self, id: u64, options: ServerOptions) -> Result<String, Error> {
+        let mut members = self.members.lock();
+        let former = members.iter().find(|it| it.id == id);
+        if former.is_some_and(|it| it.running.is_some()) {
+            let problem = format!("server {id} is running; stop it, or choose another id");
+            return Err(Error::Invalid(problem));
+        }
+        let mut member = Member::new(id, &self.options, options, former, &self.proxy)?;
+        if self.options.admin_port.is_some() {
+            member.reserve_admin_port(0)?;
+        }
+        let line = member.line();
+        let others = members.iter().filter(|it| it.id != id).map(Member::line);
+        member.configure(&Vec::from_iter(others.chain([line.clone()])));
+        member.start(self.options.journal)?;
+        disconnect_from_other_parts(&member, &members);
+        member.status()?;
+        members.retain(|it| it.id != id);
+        members.push(member);
+        members.sort_by_key(|it| it.id);
+        apply_partition(&members);
+        Ok(line)
+    }
+
+    /// Stops a server as SIGTERM would, and waits until it has ended. A leader first transfers its
+    /// leadership. Does nothing if the server is down.
+    ///
+    /// # Errors
+    /// Fails if there is no such server, or if the server had failed.
+    pub fn stop_server(&self, server: u64) -> Result<(), Error> {
+        self.with_member(server, Member::stop)
     }
 
     /// Returns the addresses of all servers, for a ZooKeeper client.
     pub fn connect_string(&self) -> String {
-        let address = |member: &Member| member.ports.client.address.to_string();
+        let address = |member: &Member| member.address().to_string();
         Vec::from_iter(self.members.lock().iter().map(address)).join(",")
     }
 
@@ -131,7 +187,7 @@ impl Ensemble {
             let status = member.status();
             let status = status.inspect_err(|error| tracing::error!(%error, "server failed"));
             let role = match status.ok().flatten().map(|it| it.leader) {
-                Some(Some(leader)) if leader.0 == u64::from(member.id) => Role::Leader,
+                Some(Some(leader)) if leader.0 == member.id => Role::Leader,
                 Some(Some(_)) => Role::Follower,
                 Some(None) => Role::Looking,
                 None if member.running.is_some() => Role::Paused,
@@ -140,8 +196,8 @@ impl Ensemble {
             ServerStatus {
                 id: member.id,
                 role,
-                address: member.ports.client.address,
-                admin_address: member.ports.admin.as_ref().map(|it| it.address),
+                address: member.address(),
+                admin_address: member.admin.as_ref().map(|it| it.address),
             }
         };
         let servers = self.members.lock().iter_mut().map(describe).collect();
@@ -159,9 +215,9 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if no quorum can communicate, if a server has failed, or after 30 seconds.
-    pub fn wait_for_leader(&self) -> Result<u8, Error> {
+    pub fn wait_for_leader(&self) -> Result<u64, Error> {
         wait("elect a leader", || {
-            Ok(self.quorum()?.map(|it| it.leader.0 as u8))
+            Ok(self.quorum()?.map(|it| it.leader.0))
         })
     }
 
@@ -183,8 +239,8 @@ impl Ensemble {
                 .flat_map(|it| it.servers.into_keys());
             let mut servers = Vec::from_iter(servers);
             // Only its own server knows a local session.
-            servers.sort_by_key(|server| server.0 != u64::from(session.server));
-            let address = |id: &ServerId| self.with_running(id.0 as u8, |it| it.direct).ok();
+            servers.sort_by_key(|server| server.0 != session.server);
+            let address = |id: &ServerId| self.with_running(id.0, |it| it.direct).ok();
             let mut addresses = servers.iter().filter_map(address);
             Ok(addresses.find_map(|address| close_session(address, &session).ok()))
         });
@@ -265,7 +321,7 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if there is no such server, or if the server had failed.
-    pub fn kill(&self, server: u8) -> Result<(), Error> {
+    pub fn kill(&self, server: u64) -> Result<(), Error> {
         self.with_member(server, Member::kill)
     }
 
@@ -274,11 +330,10 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if there is no such server, or if it cannot start.
-    pub fn restart(&self, server: u8) -> Result<(), Error> {
-        let lines = self.server_lines();
+    pub fn restart(&self, server: u64) -> Result<(), Error> {
         self.with_member(server, |member| {
             member.kill()?;
-            member.start(&self.options, &lines, &self.proxy)
+            member.start(self.options.journal)
         })?;
         apply_partition(&self.members.lock());
         self.with_member(server, Member::status).map(drop)
@@ -288,7 +343,7 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if there is no such server, or if it is down.
-    pub fn pause(&self, server: u8) -> Result<(), Error> {
+    pub fn pause(&self, server: u64) -> Result<(), Error> {
         self.with_running(server, |it| it.server.pause())
     }
 
@@ -296,7 +351,7 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if there is no such server, or if it is down.
-    pub fn resume(&self, server: u8) -> Result<(), Error> {
+    pub fn resume(&self, server: u64) -> Result<(), Error> {
         self.with_running(server, |it| it.server.resume())
     }
 
@@ -305,7 +360,7 @@ impl Ensemble {
     ///
     /// # Errors
     /// Fails if one of the servers does not exist.
-    pub fn partition(&self, servers: &[u8]) -> Result<(), Error> {
+    pub fn partition(&self, servers: &[u64]) -> Result<(), Error> {
         for server in servers {
             self.with_member(*server, |_| Ok(()))?;
         }
@@ -372,20 +427,12 @@ impl Ensemble {
     }
 
     /// Returns the servers that run, are not paused, and are not partitioned from `leader`.
-    fn servers_that_reach(&self, leader: u8) -> Vec<u8> {
+    fn servers_that_reach(&self, leader: u64) -> Vec<u64> {
         let members = self.members.lock();
         let part = members.iter().find(|it| it.id == leader).map(|it| it.part);
         let runs = |it: &&Member| it.running.as_ref().is_some_and(|it| !it.server.is_paused());
         let together = members.iter().filter(|it| Some(it.part) == part);
         together.filter(runs).map(|it| it.id).collect()
-    }
-
-    /// Returns the `server.N` lines. A standalone server has none.
-    fn server_lines(&self) -> Vec<String> {
-        let may_grow = self.options.keys().any(|key| key == "standaloneEnabled");
-        let members = self.members.lock();
-        let lines = members.iter().map(Member::line);
-        lines.filter(|_| members.len() > 1 || may_grow).collect()
     }
 
     /// Returns the servers that can form a quorum, or `None` if some of them do not serve yet.
@@ -395,7 +442,7 @@ impl Ensemble {
             if let Some(status) = member.status()? {
                 member.hasten_election(&status);
                 let part = parts.entry(member.part).or_default();
-                part.insert(ServerId(u64::from(member.id)), status);
+                part.insert(ServerId(member.id), status);
             }
         }
         let mut result = Err(Error::NoQuorum);
@@ -445,17 +492,17 @@ impl Ensemble {
 
     fn with_member<T>(
         &self,
-        id: u8,
+        id: u64,
         action: impl FnOnce(&mut Member) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let mut members = self.members.lock();
-        let count = self.options.servers;
-        let problem = || format!("there is no server {id}; the ids are 1 to {count}");
+        let ids = Vec::from_iter(members.iter().map(|it| it.id));
+        let problem = || format!("there is no server {id}; the ids are {ids:?}");
         let member = members.iter_mut().find(|member| member.id == id);
         action(member.ok_or_else(|| Error::Invalid(problem()))?)
     }
 
-    fn with_running<T>(&self, id: u8, action: impl FnOnce(&mut Running) -> T) -> Result<T, Error> {
+    fn with_running<T>(&self, id: u64, action: impl FnOnce(&mut Running) -> T) -> Result<T, Error> {
         let down = || Error::Invalid(format!("server {id} is down; restart it first"));
         self.with_member(id, |it| it.running.as_mut().map(action).ok_or_else(down))
     }
@@ -470,10 +517,14 @@ impl Drop for Ensemble {
 /// Disconnects each server from the servers in other parts of the network.
 fn apply_partition(members: &[Member]) {
     for member in members {
-        let others = members.iter().filter(|it| it.part != member.part);
-        if let Some(running) = &member.running {
-            (running.server).disconnect(others.map(|it| ServerId(u64::from(it.id))).collect());
-        }
+        disconnect_from_other_parts(member, members);
+    }
+}
+
+fn disconnect_from_other_parts(member: &Member, members: &[Member]) {
+    let others = members.iter().filter(|it| it.part != member.part);
+    if let Some(running) = &member.running {
+        (running.server).disconnect(others.map(|it| ServerId(it.id)).collect());
     }
 }
 

@@ -25,7 +25,7 @@ pub enum Error {
     Directory(PathBuf, io::Error),
     /// The server with this id has failed.
     #[error("server {0} has failed: {1}")]
-    Server(u8, Box<server::RunError>),
+    Server(u64, Box<server::RunError>),
     /// The command needs a leader, and no quorum of servers can communicate.
     #[error(
         "no quorum of servers can communicate; restart or resume servers, or heal the partition"

@@ -20,6 +20,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+mod client_port;
 pub mod control;
 mod ensemble;
 mod error;
@@ -30,5 +31,5 @@ mod proxy;
 
 pub use ensemble::{Ensemble, Role, ServerStatus, Status};
 pub use error::Error;
-pub use options::Options;
+pub use options::{Options, ServerOptions};
 pub use proxy::WriteFilter;

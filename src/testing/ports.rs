@@ -3,52 +3,26 @@
 //! All ports of an ensemble are bound before its first server starts, and they stay bound while a
 //! server is down. Parallel tests therefore do not compete for them.
 
-use crate::{Error, Options};
+use crate::Error;
 use socket2::Socket;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::thread::sleep;
 use std::time::Duration;
 
-/// The address on which all servers listen.
+/// The address on which servers listen by default.
 pub(crate) const HOST: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// A child process shares the sockets of its parent until it has started, so a closed port may
 /// briefly remain in use. Binding it is attempted this often, at this interval.
 const BIND_ATTEMPTS: u32 = 200;
 const BIND_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The ports of one server.
-pub(crate) struct Ports {
-    pub(crate) client: TcpPort,
-    pub(crate) admin: Option<TcpPort>,
-    pub(crate) peer: UdpPort,
-}
-
-impl Ports {
-    /// Binds the ports of the server `id`.
-    pub(crate) fn bind(options: &Options, id: u8) -> Result<Self, Error> {
-        let admin = |first| bind("admin", first, id, TcpPort::reserve);
-        Ok(Self {
-            client: bind("client", options.client_port, id, TcpPort::reserve)?,
-            peer: bind("peer", options.peer_port, id, UdpPort::reserve)?,
-            admin: options.admin_port.map(admin).transpose()?,
-        })
-    }
-}
-
-/// Binds the port of the server `id`, given the port of server 1.
-fn bind<T>(
-    kind: &'static str,
-    first: u16,
-    id: u8,
-    reserve: fn(SocketAddr) -> io::Result<T>,
-) -> Result<T, Error> {
+/// Returns the port of the server `id`, given the port of server 1.
+pub(crate) fn nth(kind: &str, first: u16, id: u8) -> Result<u16, Error> {
     let offset = if first == 0 { 0 } else { id - 1 };
-    let Some(port) = first.checked_add(offset.into()) else {
-        let problem = format!("the {kind} ports would exceed 65535; choose a lower port");
-        return Err(Error::Invalid(problem));
-    };
-    reserve((HOST, port).into()).map_err(|error| Error::Port(kind, port, error))
+    let problem = || format!("the {kind} ports would exceed 65535; choose a lower port");
+    let port = first.checked_add(offset.into());
+    port.ok_or_else(|| Error::Invalid(problem()))
 }
 
 /// A TCP port that refuses connections unless a listener is open on it.
@@ -60,8 +34,9 @@ pub(crate) struct TcpPort {
 }
 
 impl TcpPort {
-    fn reserve(address: SocketAddr) -> io::Result<Self> {
-        let (address, _reservation) = platform::net::reserve_tcp_port(address)?;
+    pub(crate) fn reserve(kind: &'static str, address: SocketAddr) -> Result<Self, Error> {
+        let (address, _reservation) = platform::net::reserve_tcp_port(address)
+            .map_err(|error| Error::Port(kind, address.port(), error))?;
         Ok(Self {
             address,
             _reservation,
@@ -80,8 +55,9 @@ pub(crate) struct UdpPort {
 }
 
 impl UdpPort {
-    fn reserve(address: SocketAddr) -> io::Result<Self> {
-        let socket = UdpSocket::bind(address)?;
+    pub(crate) fn reserve(port: u16) -> Result<Self, Error> {
+        let socket =
+            UdpSocket::bind((HOST, port)).map_err(|error| Error::Port("peer", port, error))?;
         Ok(Self {
             address: socket.local_addr()?,
             socket: Some(socket),
@@ -98,12 +74,23 @@ impl UdpPort {
         Ok(self.socket.insert(socket).try_clone()?)
     }
 
+    /// Frees the port until the next call of [`Self::open`].
+    pub(crate) fn release(&mut self) {
+        self.socket = None;
+    }
+
     /// Makes the port look closed, as after the end of a process. A socket that is connected to
     /// itself keeps its port, and all other senders receive an ICMP error.
     pub(crate) fn close(&mut self) {
         // If this fails, the peers detect the failure by a timeout.
         let _ = self.socket.as_ref().map(|it| it.connect(self.address));
     }
+}
+
+/// Waits briefly for a peer port that a thread of a stopped server may still hold. If the port
+/// remains in use, the next server reports that.
+pub(crate) fn wait_for_peer_port(port: u16) {
+    let _ = bind_again("peer", (HOST, port).into(), UdpSocket::bind);
 }
 
 fn bind_again<T>(

@@ -73,11 +73,11 @@ pub(crate) struct Session {
     pub(crate) credentials: Credentials,
     pub(crate) timeout_ms: i32,
     /// The server to which the client has connected last.
-    pub(crate) server: u8,
+    pub(crate) server: u64,
 }
 
 struct Connection {
-    server: u8,
+    server: u64,
     /// The session that the client has requested or received. It is 0 until a new one is granted.
     session: SessionId,
     client: std::net::TcpStream,
@@ -87,7 +87,7 @@ struct Connection {
 
 impl Traffic {
     /// Returns the sessions that have a connection, each with its server.
-    pub(crate) fn connected(&self) -> BTreeMap<SessionId, u8> {
+    pub(crate) fn connected(&self) -> BTreeMap<SessionId, u64> {
         let all = self.connections.values().map(|it| (it.session, it.server));
         all.filter(|(id, _)| self.sessions.contains_key(id))
             .collect()
@@ -100,7 +100,7 @@ impl Traffic {
 
     /// Registers a connection that begins with this handshake. Returns its number, or `None` if
     /// the session is blocked.
-    fn admit(&mut self, server: u8, client: std::net::TcpStream, handshake: &[u8]) -> Option<u64> {
+    fn admit(&mut self, server: u64, client: std::net::TcpStream, handshake: &[u8]) -> Option<u64> {
         let session = jute::decode_connect(handshake).map_or(SessionId(0), |it| it.session);
         if self.blocked.contains(&session) {
             return None;
@@ -218,7 +218,7 @@ impl Proxy {
     /// Forwards the connections of `listener` to the server with this id and address.
     pub(crate) fn route(
         &self,
-        server: u8,
+        server: u64,
         listener: std::net::TcpListener,
         address: SocketAddr,
     ) -> io::Result<Route> {
@@ -277,7 +277,7 @@ pub(crate) async fn accept(listener: &TcpListener) -> TcpStream {
 /// Forwards one connection until either side or a fault ends it.
 async fn serve(
     traffic: &Mutex<Traffic>,
-    id: u8,
+    id: u64,
     client: TcpStream,
     address: SocketAddr,
 ) -> io::Result<()> {

@@ -5,7 +5,7 @@ use super::*;
 use ::client::requests::{create_with_mode, exists};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
-use testing::{Ensemble, Error, Options, Role, WriteFilter};
+use testing::{Ensemble, Error, Options, Role, ServerOptions, WriteFilter};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -18,8 +18,8 @@ fn start(servers: u8, settings: &[&str]) -> Ensemble {
     Ensemble::start(options).unwrap()
 }
 
-fn address(ensemble: &Ensemble, server: u8) -> SocketAddr {
-    ensemble.status().servers[usize::from(server - 1)].address
+fn address(ensemble: &Ensemble, server: u64) -> SocketAddr {
+    ensemble.status().servers[server as usize - 1].address
 }
 
 fn dial(address: SocketAddr) -> TcpStream {
@@ -28,7 +28,7 @@ fn dial(address: SocketAddr) -> TcpStream {
     stream
 }
 
-fn connect(ensemble: &Ensemble, server: u8) -> Client {
+fn connect(ensemble: &Ensemble, server: u64) -> Client {
     Client::connect(dial(address(ensemble, server)))
 }
 
@@ -212,7 +212,7 @@ fn a_paused_leader_is_replaced_and_responds_after_it_resumes() {
 fn a_partitioned_leader_is_replaced_and_stays_out_until_the_partition_heals() {
     let ensemble = start(3, &[]);
     let first = ensemble.wait_for_leader().unwrap();
-    let role = || ensemble.status().servers[usize::from(first - 1)].role;
+    let role = || ensemble.status().servers[first as usize - 1].role;
     ensemble.partition(&[first]).unwrap();
     let second = ensemble.wait_for_leader().unwrap();
     assert_ne!(second, first);
@@ -228,6 +228,35 @@ fn a_partitioned_leader_is_replaced_and_stays_out_until_the_partition_heals() {
     ensemble.heal();
     ensemble.wait_for_leader().unwrap();
     assert!(has(&mut connect(&ensemble, first), "/a"));
+}
+
+#[test]
+#[cfg(target_os = "linux")] // Only Linux keeps the new port reserved.
+fn the_proxy_follows_a_client_port_that_a_reconfig_has_moved() {
+    let reconfigure = |client: &mut Client, line: &str| {
+        let request = Request::Reconfig(jute::Reconfiguration {
+            joining: line.to_owned(),
+            version: -1,
+            ..jute::Reconfiguration::default()
+        });
+        client.ask(&request).result.unwrap();
+    };
+    let ensemble = start(2, &["reconfigEnabled=true", "skipACL=yes"]);
+    let line = ensemble.start_server(3, ServerOptions::default()).unwrap();
+    let mut client = connect(&ensemble, 1);
+    reconfigure(&mut client, &line);
+    ensemble.wait_for_leader().unwrap();
+    let any = (Ipv4Addr::LOCALHOST, 0).into();
+    let (moved, _reservation) = platform::net::reserve_tcp_port(any).unwrap();
+    let (peer, _) = line.split_once(';').unwrap();
+    reconfigure(&mut client, &format!("{peer};{moved}"));
+    eventually("the move", || address(&ensemble, 3) == moved);
+    let session = Client::connect(dial(moved)).session.id.0;
+    ensemble.expire_session(session).unwrap();
+    ensemble.restart(3).unwrap();
+    ensemble.wait_for_leader().unwrap();
+    let session = Client::connect(dial(moved)).session.id.0;
+    ensemble.expire_session(session).unwrap();
 }
 
 /// A running `keepright cluster`, or the shell that has started it.
@@ -317,8 +346,13 @@ fn the_control_api_injects_faults_and_rejects_bad_requests() {
     client.ask(&Request::Ping);
     assert_eq!(cluster.post("drop-connection", "", &body), (200, json!({})));
     assert!(client.call(&Request::Ping).is_err());
+    let second = |key: &str, value: &str| json!({"server": 2, "settings": {key: value}});
     for (command, body, problem) in [
         ("explode", json!({}), "expire-session"),
+        ("start-server", json!({"server": 1}), "server 1 is running"),
+        ("start-server", second("tickTime", "soon"), "tickTime"),
+        ("start-server", second("myid", "3"), "cannot set myid"),
+        ("start-server", second("server.1", "a:1:2"), "add server.2"),
         ("kill", json!({"server": 2}), "there is no server 2"),
         (
             "drop-response",
@@ -334,6 +368,40 @@ fn the_control_api_injects_faults_and_rejects_bad_requests() {
             "{response}"
         );
     }
+}
+
+#[test]
+fn the_control_api_starts_a_given_server_and_stops_it_gracefully() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let mut program = Command::new("sh");
+    program.args(["-c", "RUST_LOG=info exec \"$@\" 2>\"$0\""]);
+    program.arg(&log).arg(PROGRAM);
+    let cluster = Cluster::start(program, &["--in-memory", "--servers=0"]);
+    let call = |command, body| {
+        let (code, response) = cluster.post(command, "", &body);
+        assert_eq!(code, 200, "{response}");
+        response
+    };
+    let start = |settings| {
+        let body = json!({"server": 456, "directory": dir.path(), "settings": settings});
+        call("start-server", body);
+        assert_eq!(call("wait-for-leader", json!({}))["leader"], 456);
+        let status = call("status", json!({}));
+        status["connect_string"].as_str().unwrap().parse().unwrap()
+    };
+    let address: SocketAddr = start(json!({}));
+    let mut client = Client::connect(dial(address));
+    make(&mut client, "/kept", CreateMode::Persistent);
+    let session = call("status", json!({}))["sessions"][0]["id"].take();
+    call("expire-session", json!({"session": session}));
+    call("stop-server", json!({"server": 456}));
+    assert!(fs::read_to_string(&log).unwrap().contains("shutting down"));
+    assert!(dir.path().join("version-2").exists());
+
+    assert_eq!(start(json!({"extendedTypesEnabled": true})), address);
+    let mut client = Client::connect(dial(address));
+    make(&mut client, "/kept/ttl", CreateMode::Ttl(60_000));
 }
 
 #[test]
