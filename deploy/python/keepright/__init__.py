@@ -44,8 +44,8 @@ class Ensemble:
     `settings` maps keys of zoo.cfg to values. The data is in memory, unless `directory` is given.
     The ensemble stops when `stop` is called, when a `with` block ends, or when this process exits.
 
-    Servers are numbered from 1. A session is identified by its id, such as kazoo's
-    `client.client_id[0]`. Times are in seconds.
+    Servers are numbered from 1. A session is identified by its id, or by kazoo's
+    `client.client_id`. Times are in seconds.
     """
 
     def __init__(self, servers=3, settings=None, directory=None):
@@ -59,12 +59,7 @@ class Ensemble:
         if not line:
             code = self._process.wait()
             raise EnsembleError(f"keepright exited with code {code}; see its standard error")
-        ready = json.loads(line)
-        #: The addresses of all servers, for a ZooKeeper client.
-        self.connect_string = ready["connect_string"]
-        #: The client address of each server, by id.
-        self.addresses = {server["id"]: server["address"] for server in ready["servers"]}
-        self._control = ready["control"]
+        self._control = json.loads(line)["control"]
         # A proxy from the environment could not reach the loopback interface.
         self._http = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -73,6 +68,16 @@ class Ensemble:
 
     def __exit__(self, *_):
         self.stop()
+
+    @property
+    def connect_string(self):
+        """The current addresses of all servers, for a ZooKeeper client."""
+        return self.status()["connect_string"]
+
+    @property
+    def addresses(self):
+        """The current client address of each server, by id."""
+        return {server["id"]: server["address"] for server in self.status()["servers"]}
 
     def stop(self):
         """Stops all servers, and waits until they have stopped."""
@@ -118,6 +123,17 @@ class Ensemble:
         """Delays all responses and watch events, or those of one session. Zero ends the delay."""
         self._call("delay-responses", ms=round(seconds * 1000), session=session)
 
+    def start_server(self, server, **options):
+        """Starts a new server, or one that is down. Returns its line for a `reconfig` request.
+
+        The options are `client_host`, `client_port`, `peer_port`, `directory` and `settings`.
+        """
+        return self._call("start-server", server=server, **options)["line"]
+
+    def stop_server(self, server):
+        """Stops a server as SIGTERM would. A leader first transfers its leadership."""
+        self._call("stop-server", server=server)
+
     def kill(self, server):
         """Stops a server as `kill -9` would. The server keeps its data."""
         self._call("kill", server=server)
@@ -147,7 +163,10 @@ class Ensemble:
         self._call("advance-clock", ms=round(seconds * 1000))
 
     def _call(self, command, **arguments):
-        url, body = f"{self._control}/{command}", json.dumps(arguments).encode()
+        if isinstance(arguments.get("session"), tuple):
+            arguments["session"], _password = arguments["session"]
+        url = f"{self._control}/{command}"
+        body = json.dumps(arguments, default=str).encode()
         try:
             with self._http.open(url, body, _TIMEOUT_SECONDS) as response:
                 return json.load(response)

@@ -31,7 +31,7 @@ def roles(zookeeper):
 
 def test_the_client_learns_that_its_session_has_expired(zookeeper, client):
     client.create("/mine", ephemeral=True)
-    zookeeper.expire_session(client.client_id[0])
+    zookeeper.expire_session(client.client_id)
     assert next_states(client, 3) == [KazooState.SUSPENDED, KazooState.LOST, KazooState.CONNECTED]
     assert client.exists("/mine") is None
 
@@ -56,14 +56,20 @@ def test_responses_are_delayed(zookeeper, client):
 
 def test_the_lock_of_kazoo_survives_a_lost_response(zookeeper, client):
     client.create("/lock")
-    zookeeper.drop_response(client.client_id[0], "/lock")
+    zookeeper.drop_response(client.client_id, "/lock")
     assert client.Lock("/lock").acquire(timeout=TIMEOUT_SECONDS)
     assert zookeeper.status()["pending_drops"] == 0
     assert len(client.get_children("/lock")) == 1
 
 
 @pytest.mark.parametrize(
-    "fault, repair", [("kill", "restart"), ("pause", "resume"), ("partition", "heal")]
+    "fault, repair",
+    [
+        ("kill", "restart"),
+        ("stop_server", "start_server"),
+        ("pause", "resume"),
+        ("partition", "heal"),
+    ],
 )
 def test_the_leader_is_replaced_and_rejoins(zookeeper, fault, repair):
     first = zookeeper.leader()
