@@ -53,6 +53,10 @@ enum Task {
         #[arg(long)]
         binary: Option<PathBuf>,
     },
+    /// Build only the Java test kit. This installs the Debian packages that compile it.
+    Jar(release::Package),
+    /// Build only the npm package.
+    Npm(release::Package),
     /// Build only the Python wheel.
     Wheel {
         /// The directory for the wheel.
@@ -116,6 +120,8 @@ fn run(task: Task) -> Result<()> {
         Task::Book => tools::book(sh),
         Task::Pgo => pgo::build(sh),
         Task::Release { directory, binary } => release::all(sh, &directory, binary.as_deref()),
+        Task::Jar(package) => package.build(sh, release::jar),
+        Task::Npm(package) => package.build(sh, release::npm),
         Task::Wheel {
             directory,
             binary,

@@ -2,10 +2,42 @@
 
 use crate::tools;
 use anyhow::{Context, Result, ensure};
-use std::path::{self, Path};
+use std::path::{self, Path, PathBuf};
 use xshell::{Shell, cmd};
 
 const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+/// The Debian libraries against which the jar is compiled. It contains none of them.
+const JAVA_LIBRARIES: [&str; 4] = [
+    "apiguardian-api",
+    "junit-jupiter-api",
+    "junit-platform-commons",
+    "zookeeper",
+];
+
+/// A function that takes the output directory, a work directory, the program and its version.
+type Packager = fn(&Shell, &Path, &Path, &Path, &str) -> Result<()>;
+
+/// The options of a task that builds one package.
+#[derive(clap::Args)]
+pub struct Package {
+    /// The directory for the package.
+    #[arg(default_value = "target/packages")]
+    directory: PathBuf,
+    /// Package this program instead of building one.
+    #[arg(long)]
+    binary: Option<PathBuf>,
+}
+
+impl Package {
+    /// Builds the static binary unless a program is given, and packages it.
+    pub fn build(&self, sh: &Shell, packager: Packager) -> Result<()> {
+        let out = sh.create_dir(&self.directory)?;
+        let work = sh.create_temp_dir()?;
+        let binary = program(sh, work.path(), self.binary.as_deref())?;
+        let version = version_of(sh, &binary)?;
+        packager(sh, &out, &work.path().join("package"), &binary, &version)
+    }
+}
 
 /// Writes all packages and their checksums to `directory`.
 pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> {
@@ -25,12 +57,7 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
 
     let temporary = sh.create_temp_dir()?;
     let work = temporary.path();
-    let binary = &work.join("build/out/keepright");
-    match prebuilt {
-        Some(prebuilt) => cmd!(sh, "install -D -m 755 {prebuilt} {binary}").run()?,
-        None => cmd!(sh, "deploy/static.sh {work}/build/out").run()?,
-    }
-    cmd!(sh, "chmod 755 {binary}").run()?;
+    let binary = &program(sh, work, prebuilt)?;
     let libraries = cmd!(sh, "ldd {binary}")
         .ignore_status()
         .ignore_stderr()
@@ -39,11 +66,7 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
         !libraries.contains("=>"),
         "the binary needs shared libraries, which the image lacks; build it with deploy/static.sh"
     );
-    let banner = cmd!(sh, "{binary} --version").read()?;
-    let version = banner
-        .split_whitespace()
-        .nth(1)
-        .context("the binary has reported no version")?;
+    let version = &version_of(sh, binary)?;
 
     let architecture = std::env::consts::ARCH;
     sh.copy_file(
@@ -53,6 +76,7 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
     debian(sh, out, &work.join("deb"), binary, version)?;
     wheel(sh, out, Some(binary), &[])?;
     npm(sh, out, &work.join("npm"), binary, version)?;
+    jar(sh, out, &work.join("jar"), binary, version)?;
     image(sh, out, work, version)?;
 
     let _directory = sh.push_dir(out);
@@ -61,6 +85,23 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
     let sums = cmd!(sh, "sha256sum {names...}").read()?;
     println!("{sums}");
     Ok(sh.write_file("SHA256SUMS", sums + "\n")?)
+}
+
+/// Builds or copies the program to `work/build/out`, and returns its path.
+fn program(sh: &Shell, work: &Path, prebuilt: Option<&Path>) -> Result<PathBuf> {
+    let binary = work.join("build/out/keepright");
+    match prebuilt {
+        Some(prebuilt) => cmd!(sh, "install -D -m 755 {prebuilt} {binary}").run()?,
+        None => cmd!(sh, "deploy/static.sh {work}/build/out").run()?,
+    }
+    cmd!(sh, "chmod 755 {binary}").run()?;
+    Ok(binary)
+}
+
+fn version_of(sh: &Shell, binary: &Path) -> Result<String> {
+    let banner = cmd!(sh, "{binary} --version").read()?;
+    let version = banner.split_whitespace().nth(1).map(str::to_owned);
+    version.context("the binary has reported no version")
 }
 
 /// Builds the Python wheel. Without a `prebuilt` program, maturin compiles a release build.
@@ -123,13 +164,48 @@ fn debian(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> R
     .run()?)
 }
 
-fn npm(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> Result<()> {
-    cmd!(sh, "install -D -m 755 -t {top}/bin {binary}").run()?;
+/// Builds the Java test kit in the work directory `top`.
+pub fn jar(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> Result<()> {
+    let pom = sh.read_file("deploy/java/pom.xml")?;
+    ensure!(
+        pom.contains(&format!("\n  <version>{version}</version>")),
+        "deploy/java/pom.xml has another version than the program; change it to {version}"
+    );
+    tools::install(sh, "debian", "jar")?;
+    // With this file, `mvn install:install-file` needs no coordinates.
+    sh.write_file(
+        top.join("META-INF/maven/keepright/keepright-testing/pom.xml"),
+        pom,
+    )?;
+    cmd!(sh, "install -m 644 -t {top}/META-INF {LICENSES...}").run()?;
+    // The directory is named after Java's properties `os.name` and `os.arch`.
+    let platform = format!(
+        "Linux-{}",
+        std::env::consts::ARCH.replace("x86_64", "amd64")
+    );
+    cmd!(sh, "install -D -t {top}/keepright/{platform} {binary}").run()?;
+    let libraries = JAVA_LIBRARIES
+        .map(|name| format!("/usr/share/java/{name}.jar"))
+        .join(":");
+    let sources = cmd!(sh, "find deploy/java/src -name *.java").read()?;
+    let sources = sources.lines();
     cmd!(
         sh,
-        "install -m 644 -t {top} deploy/npm/package.json {LICENSES...}"
+        "javac -g --release 8 -cp {libraries} -d {top} {sources...}"
     )
     .run()?;
+    Ok(cmd!(
+        sh,
+        "jar cf {out}/keepright-testing-{version}.jar -C {top} ."
+    )
+    .run()?)
+}
+
+/// Builds the npm package in the work directory `top`.
+pub fn npm(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> Result<()> {
+    cmd!(sh, "install -D -m 755 -t {top}/bin {binary}").run()?;
+    let files = ["package.json", "index.js", "index.d.ts"].map(|name| format!("deploy/npm/{name}"));
+    cmd!(sh, "install -m 644 -t {top} {files...} {LICENSES...}").run()?;
     let _directory = sh.push_dir(top);
     let architecture = cmd!(sh, "node --print process.arch").read()?;
     cmd!(sh, "npm pkg set version={version} cpu[0]={architecture}").run()?;

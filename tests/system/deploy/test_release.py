@@ -150,6 +150,11 @@ def test_wheel():
     try_program("wheel", Path("venv/bin/keepright").resolve())
 
 
+def test_jar():
+    sh("jar xf artifacts/*.jar && install keepright/Linux-*/keepright extracted")
+    try_program("jar", Path("extracted").absolute())
+
+
 def test_npm():
     sh("npm install --global --offline --prefix npm ./artifacts/*.tgz")
     try_program("npm", Path("npm/bin/keepright").absolute())

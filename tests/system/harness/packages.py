@@ -56,6 +56,7 @@ NPM = {
     "react-dom@18.3.1",
     "node": "node-zookeeper-client@1.1.3",
     "node-native": "zookeeper@7.3.0 ava@6.4.1",
+    "typescript": "typescript@5.9.3 @types/node@20.19.0 @types/node-zookeeper-client@1.1.0",
 }
 # Each entry maps programs or files to the packages that provide them.
 DEBIAN = {
@@ -78,6 +79,11 @@ DEBIAN = {
     "go": {
         "go": "golang-go",
         "/usr/share/gocode/src/github.com/samuel": "golang-github-samuel-go-zookeeper-dev",
+    },
+    "jar": {
+        "javac": "default-jdk-headless",
+        "/usr/share/java/junit-jupiter-api.jar": "junit5",
+        "/usr/share/java/zookeeper.jar": "libzookeeper-java",
     },
     "java": {"javac": "default-jdk-headless"},
     "junit": {
