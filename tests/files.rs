@@ -35,6 +35,7 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
         log_dir: dir.path().to_owned(),
         retain: 3,
         purge: Purge::WithSnapshots,
+        history: Default::default(),
         compression: Compression::Gzip,
     };
     let opened = DataDir::open(layout, ZooKeeperCodec::default()).unwrap();

@@ -28,6 +28,8 @@ mod elections;
 mod ensemble;
 #[path = "server/failover.rs"]
 mod failover;
+#[path = "server/history.rs"]
+mod history;
 #[path = "server/http.rs"]
 mod http;
 #[path = "server/identities.rs"]

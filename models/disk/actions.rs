@@ -58,6 +58,7 @@ impl Model {
                 log_dir: devices[devices.len() - 1].clone(),
                 retain: RETAINED_SNAPSHOTS,
                 purge: Purge::WithSnapshots,
+                history: Default::default(),
                 compression,
             },
             dirs: devices.iter().map(|dir| dir.join("version-2")).collect(),

@@ -6,38 +6,27 @@
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 
+use super::browser::parameter;
 use super::connections::Lease;
-use super::superuser::{self, Rejection, Requester, forbid};
-use super::{Response, page, text};
+use super::stream::{AnyResponse, Stream};
+use super::superuser::{self, Rejection, Requester, forbid, has_passed};
+use super::{Response, text};
 use http_body_util::Either;
-use hyper::body::{Body, Bytes, Frame};
+use hyper::body::Incoming;
 use hyper::header::{HeaderValue, WWW_AUTHENTICATE};
-use hyper::{HeaderMap, StatusCode};
+use hyper::{HeaderMap, Request, StatusCode};
 use port::ClientPort;
 use std::cell::Cell;
-use std::io::{self, BufWriter, ErrorKind, Write};
+use std::io::{self, Write};
 use std::net::IpAddr;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use storage::Layout;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::task::spawn_blocking;
+use storage::backup::Source;
+use tokio::sync::Semaphore;
 
 /// The path of the endpoint.
 pub(super) const PATH: &str = "/backup";
-/// The size of the parts in which the archive is sent.
-const CHUNK_BYTES: usize = 64 << 10;
-/// The number of chunks that may wait for the connection.
-const MAX_QUEUED_CHUNKS: usize = 4;
-/// The time after which a download that makes no progress is aborted. It delays purges until then.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The shortest interval between two warnings about rejected requests.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-
-/// A response whose body is either complete or a stream.
-pub(super) type AnyResponse = hyper::Response<Either<http_body_util::Full<Bytes>, Archive>>;
 
 /// The backup endpoint of one server.
 pub(super) struct Backups {
@@ -61,18 +50,18 @@ impl Backups {
     /// Responds with the archive, or with the reason why there is none.
     pub(super) async fn get(
         &self,
-        headers: &HeaderMap,
+        request: &Request<Incoming>,
         requester: Requester,
         lease: &Lease,
     ) -> AnyResponse {
-        let archive = match self.authorize(headers, requester) {
-            Ok(_) => self.start(requester.address, lease).await,
+        let history = parameter(request.uri().query().unwrap_or_default(), "history");
+        let has_history = history.is_none_or(|it| it != "false");
+        let archive = match self.authorize(request.headers(), requester) {
+            Ok(_) => self.start(requester.address, has_history, lease).await,
             Err(rejection) => Err(self.reject(requester.address, rejection)),
         };
         match archive {
-            Ok(archive) => {
-                page(StatusCode::OK, "application/gzip", "").map(|_| Either::Right(archive))
-            }
+            Ok(archive) => archive.into_response("application/gzip"),
             Err(response) => response.map(Either::Left),
         }
     }
@@ -87,7 +76,7 @@ impl Backups {
     }
 
     fn reject(&self, client: IpAddr, (status, reason): Rejection) -> Response {
-        if has_passed(&self.last_warning, WARNING_INTERVAL) {
+        if superuser::may_warn(&self.last_warning) {
             tracing::warn!(%client, reason, "rejected backup request");
         }
         let mut response = text(status, format!("{reason}\n"));
@@ -98,7 +87,12 @@ impl Backups {
     }
 
     /// Starts a backup and waits for its first chunk, so that an early error has its own status.
-    async fn start(&self, client: IpAddr, lease: &Lease) -> Result<Archive, Response> {
+    async fn start(
+        &self,
+        client: IpAddr,
+        has_history: bool,
+        lease: &Lease,
+    ) -> Result<Stream, Response> {
         let busy = |problem| text(StatusCode::TOO_MANY_REQUESTS, problem);
         let permit = Arc::clone(&self.running).try_acquire_owned();
         let permit =
@@ -118,75 +112,19 @@ impl Backups {
         if self.port.config().audit {
             port::audit::on_backup(client);
         }
-        lease.extend(STALL_TIMEOUT);
         let layout = Layout::from(self.port.config());
-        let (sender, mut chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
-        spawn_blocking(move || {
-            let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(sender.clone()));
-            let result = storage::backup::send(&layout, &mut out);
-            // Discard the buffer after an error, and allow the next backup before this one ends.
-            drop((out.into_parts(), permit));
-            if let Err(error) = result {
+        let write = move |out: &mut dyn Write| {
+            let _permit = permit;
+            let source = Source {
+                layout: &layout,
+                has_history,
+            };
+            storage::backup::send(source, out).map_err(|error| {
                 tracing::warn!(%client, %error, "cannot send backup");
-                let _ = sender.blocking_send(Err(io::Error::other(error.to_string())));
-            }
-        });
-        match chunks.recv().await.transpose() {
-            Ok(first) => Ok(Archive {
-                first,
-                chunks,
-                lease: lease.clone(),
-            }),
-            Err(error) => Err(text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n"))),
-        }
-    }
-}
-
-/// Returns whether `interval` has passed since `last`. If so, sets `last` to the current time.
-fn has_passed(last: &Cell<Option<Instant>>, interval: Duration) -> bool {
-    let has_passed = last.get().is_none_or(|last| last.elapsed() >= interval);
-    if has_passed {
-        last.set(Some(Instant::now()));
-    }
-    has_passed
-}
-
-/// The body of a backup. An error closes the connection without completing the response.
-pub(super) struct Archive {
-    first: Option<Bytes>,
-    chunks: mpsc::Receiver<io::Result<Bytes>>,
-    lease: Lease,
-}
-
-impl Body for Archive {
-    type Data = Bytes;
-    type Error = io::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let chunk = match self.first.take() {
-            Some(first) => Some(Ok(first)),
-            None => std::task::ready!(self.chunks.poll_recv(context)),
+                io::Error::other(error.to_string())
+            })
         };
-        self.lease.extend(STALL_TIMEOUT);
-        Poll::Ready(chunk.map(|chunk| chunk.map(Frame::data)))
-    }
-}
-
-/// Passes bytes to an [`Archive`], and blocks while its queue is full.
-struct ChunkWriter(mpsc::Sender<io::Result<Bytes>>);
-
-impl Write for ChunkWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let chunk = &bytes[..bytes.len().min(CHUNK_BYTES)];
-        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(chunk)));
-        sent.map_err(|_| io::Error::from(ErrorKind::ConnectionAborted))?;
-        Ok(chunk.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
+        let archive = Stream::spawn(lease, write).await;
+        archive.map_err(|error| text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")))
     }
 }

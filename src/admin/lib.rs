@@ -1,6 +1,6 @@
 //! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
 //!
-//! They change no data. They run on the event loop's thread and request its status as four-letter
+//! They change no znode. They run on the event loop's thread and request its status as four-letter
 //! commands do. Their connections are limited in number and duration, and a failure to bind their
 //! ports does not affect clients.
 //!
@@ -9,18 +9,22 @@
 mod backup;
 mod browser;
 mod connections;
+mod history;
 mod html;
 mod pages;
 mod rates;
 mod response;
 mod shed;
 mod status_page;
+mod stream;
 mod superuser;
 mod template;
 
-use backup::{AnyResponse, Backups};
+use backup::Backups;
 use config::{HttpAddress, Monitoring};
 use connections::{Connections, Lease};
+use history::History;
+pub use history::PurgeHistory;
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, HeaderValue};
@@ -37,6 +41,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use stream::AnyResponse;
 use superuser::Requester;
 use tls::{ReloadingAcceptor, TlsError};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -50,8 +55,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 struct Site {
     port: Arc<ClientPort>,
     pages: Pages,
-    /// The backup endpoint, which only the AdminServer has.
-    backups: Option<Backups>,
+    /// The endpoints that read the data directory, which only the AdminServer has.
+    files: Option<(Backups, History)>,
     /// The TLS acceptor, if TLS is configured.
     tls: Option<Arc<ReloadingAcceptor>>,
 }
@@ -71,6 +76,7 @@ pub async fn open(
     port: Arc<ClientPort>,
     monitoring: Monitoring,
     tls: Option<Arc<ReloadingAcceptor>>,
+    purge: PurgeHistory,
 ) {
     if let Some(admin) = monitoring.admin {
         tls.iter().for_each(ReloadingAcceptor::watch_files);
@@ -78,11 +84,12 @@ pub async fn open(
         let protocol = admin.protocol();
         let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
         let port = Arc::clone(&port);
-        let backups = Some(Backups::new(Arc::clone(&port)));
+        let history = History::new(Arc::clone(&port), purge);
+        let files = Some((Backups::new(Arc::clone(&port)), history));
         let site = Site {
             port,
             pages,
-            backups,
+            files,
             tls,
         };
         site.start("AdminServer", protocol, &address).await;
@@ -94,7 +101,7 @@ pub async fn open(
         let site = Site {
             port,
             pages,
-            backups: None,
+            files: None,
             tls,
         };
         site.start("Prometheus", "HTTP", &address).await;
@@ -109,6 +116,10 @@ impl Site {
         match listen(*port, address.host.as_deref()).await {
             Ok(listener) => {
                 let port = listener.local_addr().map_or(*port, |bound| bound.port());
+                if self.files.is_some() {
+                    let scheme = if self.tls.is_some() { "https" } else { "http" };
+                    self.port.admin.get_or_init(|| (scheme, port));
+                }
                 tracing::info!(%server, ?protocol, port, "started HTTP server");
                 tokio::task::spawn_local(Rc::new(self).accept(listener));
             }
@@ -197,11 +208,14 @@ impl Site {
                 .map(Either::Left);
         }
         lease.on_request();
-        match &self.backups {
-            Some(backups)
+        match &self.files {
+            Some((_, history)) if request.uri().path().starts_with(history::PREFIX) => {
+                history.respond(&request, requester, lease).await
+            }
+            Some((backups, _))
                 if request.method() == Method::GET && request.uri().path() == backup::PATH =>
             {
-                backups.get(request.headers(), requester, lease).await
+                backups.get(&request, requester, lease).await
             }
             _ => self
                 .respond(request, requester.address)

@@ -1,4 +1,4 @@
-//! Authenticates the superuser for backups and for commands that change the server.
+//! Authenticates the superuser for backups, for the history, and for commands that change the server.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -6,9 +6,13 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{HeaderMap, StatusCode};
 use port::ClientPort;
+use std::cell::Cell;
 use std::net::IpAddr;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 use znode::AuthId;
+
+/// The shortest interval between two warnings about rejected requests.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The status and the reason with which a request is rejected.
 pub(super) type Rejection = (StatusCode, String);
@@ -79,4 +83,18 @@ fn check_token(port: &ClientPort, base64: &[u8]) -> Result<String, Rejection> {
 fn suffices(port: &ClientPort, scheme: &str) -> bool {
     let enforced = &port.config().security.enforced;
     enforced.is_empty() || enforced.contains(scheme) || enforced.contains("ip")
+}
+
+/// Returns whether a rejection may be logged, given the time of the `last` warning.
+pub(super) fn may_warn(last: &Cell<Option<Instant>>) -> bool {
+    has_passed(last, WARNING_INTERVAL)
+}
+
+/// Returns whether `interval` has passed since `last`. If so, sets `last` to the current time.
+pub(super) fn has_passed(last: &Cell<Option<Instant>>, interval: Duration) -> bool {
+    let has_passed = last.get().is_none_or(|last| last.elapsed() >= interval);
+    if has_passed {
+        last.set(Some(Instant::now()));
+    }
+    has_passed
 }

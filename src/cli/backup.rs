@@ -55,6 +55,9 @@ pub struct BackupOptions {
     /// The dataLogDir, if the transaction log is in a separate directory.
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
+    /// Copy only the newest snapshot and its logs, without the retained history.
+    #[arg(long)]
+    no_history: bool,
     /// With a URL: a file with the superuser's credentials, such as `digest super:secret`. Use -
     /// for standard input.
     #[arg(long, value_name = "FILE", conflicts_with = "kerberos")]
@@ -110,9 +113,13 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
                     options.source.display()
                 );
             }
+            let source = backup::Source {
+                layout: &layout,
+                has_history: !options.no_history,
+            };
             match &mut stream {
-                Some(out) => backup::backup_to_stream(&layout, out)?,
-                None => backup::backup(&layout, file)?,
+                Some(out) => backup::backup_to_stream(source, out)?,
+                None => backup::backup(source, file)?,
             }
         }
     };
@@ -154,7 +161,8 @@ fn download(
     let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
     let timeout = Duration::from_secs(options.timeout.into());
     let credentials = download::credentials(url, auth, options.kerberos.initiator()?)?;
-    let mut archive = download::request(url, "/backup", None, credentials, &options.tls, timeout)?;
+    let path = format!("/backup?history={}", !options.no_history);
+    let mut archive = download::request(url, &path, None, credentials, &options.tls, timeout)?;
     let received = backup::receive(&mut archive, Path::new(url), scratch.path())?;
     match stream {
         Some(out) => received.write(out)?,

@@ -2,7 +2,7 @@
 
 use kerberos::{Initiator, InitiatorError};
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct KerberosOptions {
     /// Log in with the Kerberos tickets that kinit has stored in a file.
     #[arg(long)]

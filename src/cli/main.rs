@@ -9,11 +9,13 @@ mod data_dir;
 mod docs;
 mod download;
 mod force_new_cluster;
+mod history;
 mod kerberos_options;
 mod keygen;
 mod log;
 mod migrate;
 mod move_leader;
+mod past;
 mod preflight;
 mod ready;
 mod serve;
@@ -120,6 +122,9 @@ enum Command {
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
+    /// List the changes to a znode or a subtree, or follow them as a feed.
+    #[command(after_help = history::HELP)]
+    History(history::Options),
     /// Copy a server's data to one file, from its directory or over the network.
     #[command(after_help = backup::BACKUP_HELP)]
     Backup(backup::BackupOptions),
@@ -129,6 +134,9 @@ enum Command {
     /// Print the newest snapshot and the transaction log of a data directory.
     #[command(after_help = data_dir::DUMP_HELP)]
     Dump(data_dir::DumpOptions),
+    /// Delete the retained history of all servers, for example because it contains a secret.
+    #[command(after_help = history::PURGE_HELP)]
+    PurgeHistory(history::Source),
     /// Print a tab-completion script for a shell.
     #[command(
         after_help = "Example:\n  keepright completions bash > /etc/bash_completion.d/keepright"
@@ -210,6 +218,8 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::ResetData(directory) => data_dir::reset_data(directory)?,
         Command::ForceNewCluster(options) => force_new_cluster::run(options)?,
         Command::Keygen { file } => keygen::run(file.as_deref())?,
+        Command::History(options) => history::run(options)?,
+        Command::PurgeHistory(source) => history::purge(source)?,
         Command::Backup(options) => backup::backup(options)?,
         Command::Restore(options) => backup::restore(options)?,
         Command::Completions { shell } => docs::print_completions(Arguments::command(), *shell),

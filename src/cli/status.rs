@@ -16,7 +16,8 @@ also works with Apache ZooKeeper.
 
 LAG is the number of transactions by which a server is behind the leader. LATENCY is the average and
 the maximum request latency since the server started. Each server's links follow the table. A
-non-member follows the leader without a vote, because no reconfiguration has added it.
+non-member follows the leader without a vote, because no reconfiguration has added it. HISTORY
+SINCE is the earliest time that `keepright history` can read on that server.
 
 Exit codes:
   0  there is a leader, and all servers are healthy
@@ -103,6 +104,7 @@ fn table(servers: &[ServerStatus]) -> String {
         "LAG",
         "CONNECTIONS",
         "LATENCY",
+        "HISTORY SINCE",
     ];
     let rows = servers.iter().map(|server| {
         let latency = server.avg_latency_ms.zip(server.max_latency_ms);
@@ -116,6 +118,7 @@ fn table(servers: &[ServerStatus]) -> String {
             cell(server.lag),
             cell(server.connections),
             cell(latency.map(|(average, max)| format!("{average}/{max} ms"))),
+            cell(server.history_since.as_ref()),
         ]
     });
     format_table(header, rows)

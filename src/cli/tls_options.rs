@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tls::{Store, store};
 use ureq::tls::{Certificate, ClientCert, PrivateKey, RootCerts, TlsConfig};
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct TlsOptions {
     /// Connect with TLS, and trust the certificate authorities in this PEM, JKS or PKCS #12
     /// file. Each server's certificate must match its host name.

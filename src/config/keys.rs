@@ -81,6 +81,12 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The interval between purges in hours; 0 for never.
         "autopurge.purgeInterval": Clamped(0, 1_000_000) => config.purge,
             default "after each snapshot", zookeeper "file (default: never)";
+        /// The time for which a purge keeps the [history](../operators/history.md); 0 keeps none.
+        "history.retentionHours": Number(0, 1_000_000) => config.history.hours,
+            default "24 hours, or 0 if an `autopurge` key is set", zookeeper "no";
+        /// The share of a volume's space above which the oldest history is purged; at most 50.
+        "history.diskPercent": Number(1, 50) => config.history.disk_percent,
+            default "25 %", zookeeper "no";
         /// The most space for snapshots and logs on each volume. It determines the [limit on
         /// data](../operators/overload.md#the-limit-on-data); 0 ignores the disk.
         "admission.diskBytes": LONG => config.disk_bytes,

@@ -42,7 +42,7 @@ pub use security::{ClientAuth, Security, Tls, TlsProtocols};
 pub use stores::{Store, Trust};
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
-pub use types::storage::{Compression, Purge};
+pub use types::storage::{Compression, Purge, Retention};
 
 use jute::Dialect;
 use members::Members;
@@ -112,6 +112,8 @@ pub struct Config {
     pub service: service::Config,
     /// The schedule for removing old snapshots and logs (`autopurge.purgeInterval`).
     pub purge: Purge,
+    /// The older files that a purge also keeps (`history.*`).
+    pub history: Retention,
     /// The rate of the scrubber, or 0 to disable it (`scrub.bytesPerSecond`).
     pub scrub_bytes_per_second: u64,
     /// The pause before each pass of the scrubber (`scrub.intervalMs`).
@@ -165,6 +167,10 @@ impl Config {
             snap_retain_count: 3,
             service: service::Config::new(my_id, 0, tick_time),
             purge: Purge::WithSnapshots,
+            history: Retention {
+                hours: 24,
+                disk_percent: 25,
+            },
             scrub_bytes_per_second: 2 << 20,
             scrub_interval: None,
             disk_bytes: None,
@@ -216,6 +222,7 @@ impl From<&Config> for types::storage::Settings {
             log_dir: config.data_log_dir.clone(),
             retain: config.snap_retain_count as usize,
             purge: config.purge,
+            history: config.history,
             compression: config.snapshot_compression,
         }
     }

@@ -26,6 +26,7 @@ use simd_adler32::Adler32;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use thiserror::Error;
 use types::Zxid;
 use znode::{AclList, BuildError, DataRef, Metadata, Node, Tree, TreeBuilder, acl, digest};
@@ -37,6 +38,8 @@ const OWN_DATABASE: i64 = 0;
 /// The ACL number of `OPEN_ACL_UNSAFE`, which does not appear in the list of ACLs.
 const OPEN_ACL: i64 = -1;
 
+/// The size of the header.
+pub const HEADER_BYTES: usize = 16;
 /// The size of a trailer: a checksum and the end marker.
 const END_BYTES: usize = 13;
 /// The maximum size of the appendix: a zxid, version and digest with a trailer (3.8), and a zxid
@@ -217,7 +220,7 @@ pub fn read_snapshot_by(
         tree,
         appendix,
         is_own,
-    } = read_records(input, zxid, distribute)?;
+    } = read_records(input, zxid, &|_, _| true, distribute)?;
     let mut tree = tree.finish()?;
     if let Some((at, expected)) = digest_in(&appendix)
         && is_own
@@ -235,13 +238,47 @@ pub fn read_snapshot_by(
     Ok(tree)
 }
 
+/// Selects znodes. It must also select the parent of each.
+pub type Filter<'a> = &'a (dyn Fn(&str, &Node<'_>) -> bool + Sync);
+
+/// Reads only the znodes that `keep` selects. Also returns the last zxid of which the snapshot shows
+/// a trace. If that is later than `zxid`, the snapshot is fuzzy.
+///
+/// # Errors
+/// Fails like [`read_snapshot`], but does not check the digest.
+pub fn read_part(
+    input: impl Read,
+    zxid: Zxid,
+    keep: Filter<'_>,
+) -> Result<(Tree, Zxid), SnapshotError> {
+    let last = AtomicU64::new(zxid.0);
+    let visit = |path: &str, node: &Node<'_>| {
+        last.fetch_max(node.mzxid.max(node.pzxid).0, Relaxed);
+        keep(path, node)
+    };
+    let records = read_records(input, zxid, &visit, |parts, read| parts.map(read).collect())?;
+    let recorded = digest_in(&records.appendix).map(|(zxid, _)| zxid);
+    let recorded = recorded.max(last_in(&records.appendix, records.is_own));
+    let mut tree = records.tree.finish()?;
+    tree.add_config();
+    if !records.is_own {
+        tree.recount_quotas();
+    }
+    Ok((tree, Zxid(last.into_inner()).max(recorded.unwrap_or(zxid))))
+}
+
+/// Returns whether a header is that of a snapshot which ZooKeeper has written.
+pub fn is_from_zookeeper(header: &[u8; HEADER_BYTES]) -> bool {
+    header.starts_with(&MAGIC.to_be_bytes()) && header.ends_with(&(-1_i64).to_be_bytes())
+}
+
 /// Checks the structure and the checksums of a snapshot. It keeps no znodes in memory, so it does
 /// not check their digest, or that they form a tree.
 ///
 /// # Errors
 /// Fails if the file cannot be read or is corrupt.
 pub fn verify_snapshot(input: impl Read, zxid: Zxid) -> Result<(), SnapshotError> {
-    let records = read_records(input, zxid, |chunks, _| {
+    let records = read_records(input, zxid, &|_, _| false, |chunks, _| {
         chunks.for_each(drop);
         Vec::new()
     });
@@ -259,6 +296,7 @@ struct Records {
 fn read_records(
     input: impl Read,
     zxid: Zxid,
+    keep: Filter<'_>,
     distribute: impl FnOnce(
         &mut dyn Iterator<Item = SnapshotChunk>,
         &(dyn Fn(SnapshotChunk) -> ChunkResult + Sync),
@@ -289,7 +327,7 @@ fn read_records(
         let part = input.part().transpose()?;
         part.map_err(|error| failure = Some(error)).ok()
     });
-    let read = distribute(&mut parts, &|part| part.read(&acls));
+    let read = distribute(&mut parts, &|part| part.read(&acls, keep));
     if let Some(error) = failure {
         return Err(error);
     }
@@ -486,7 +524,7 @@ pub type ChunkResult = Result<TreeBuilder, SnapshotError>;
 impl SnapshotChunk {
     /// Decodes the chunk. Znodes are borrowed from the buffer, because an allocation for each small
     /// znode would take longer than decoding it.
-    fn read(self, acls: &BTreeMap<i64, AclList>) -> ChunkResult {
+    fn read(self, acls: &BTreeMap<i64, AclList>, keep: Filter<'_>) -> ChunkResult {
         let deny_all = acl::deny_all();
         let mut tree = TreeBuilder::new(Zxid::ZERO);
         tree.reserve(self.count);
@@ -498,7 +536,9 @@ impl SnapshotChunk {
                     source,
                 }
             })?;
-            tree.node(&path, node)?;
+            if keep(&path, &node) {
+                tree.node(&path, node)?;
+            }
         }
         tree.sort();
         Ok(tree)

@@ -66,6 +66,7 @@ impl Options {
         // A node opens neither a client port nor an election port, but the format requires them.
         let fixed = ["clientPort=0", "standaloneEnabled=false", "tickTime=1000"];
         let mut lines = Vec::from(fixed.map(str::to_owned));
+        lines.push("history.retentionHours=0".to_owned()); // A node cannot read its history.
         lines.extend([format!("myid={id}"), format!("dataDir={data_dir}")]);
         for (id, address) in (1..).zip(&self.servers) {
             let port = address

@@ -300,6 +300,22 @@ pub fn on_shed(address: IpAddr, result: Option<(&str, usize)>) {
     }
 }
 
+/// Logs a request from `address` to read or purge the history of `path`. `user` is the superuser,
+/// unless the request was rejected.
+pub fn on_history(address: IpAddr, user: Option<&str>, operation: &str, path: &str) {
+    let request = format!(
+        "ip={address}\toperation={operation}\tznode={}",
+        sanitize(path)
+    );
+    match user.map(sanitize) {
+        Some(user) => write(
+            Outcome::Success,
+            &format!("user={user}\t{request}\tresult=invoked"),
+        ),
+        None => write(Outcome::Failure, &format!("{request}\tresult=failure")),
+    }
+}
+
 /// Returns the operating system user that runs the server.
 fn owner() -> String {
     platform::process::user_name().unwrap_or_else(|| "root".to_owned())

@@ -18,6 +18,7 @@ use config::{LISTING_COMMANDS, all_commands};
 use service::stats::Mode;
 use std::sync::Arc;
 use std::time::Instant;
+use storage::dump::date;
 use znode::CONFIG;
 
 /// The unsupported ZooKeeper commands. They are recognized so that they are not mistaken for a
@@ -80,7 +81,11 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
     Some(match word {
         "conf" => conf(port, &status, port.sizes().await),
         // This command shows the server's view of the quorum. ZooKeeper does not have it.
-        "quor" => quor(&status.quorum, &status.peers) + &status.alarm_lines(),
+        "quor" => {
+            quor(&status.quorum, &status.peers)
+                + &history_lines(port, &status)
+                + &status.alarm_lines()
+        }
         "isro" => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
             Mode::ReadOnly => "ro".to_owned(),
@@ -136,6 +141,18 @@ fn threads() -> String {
     let all = platform::usage::Thread::all().filter_map(|thread| thread.status());
     let stats = Vec::from_iter(all.map(|it| format!("{} {}", it.name, it.state)));
     format!("Threads: {}\n", stats.join(", "))
+}
+
+/// Formats the lines of `quor` that show how far back the history reaches, and where to read it.
+fn history_lines(port: &ClientPort, status: &Status) -> String {
+    let start = status
+        .history
+        .map(|it| format!("Retained since: {}, zxid {:#x}\n", date(it.time), it.zxid.0));
+    let admin = port
+        .admin
+        .get()
+        .map(|(scheme, port)| format!("AdminServer: {scheme} on port {port}\n"));
+    start.into_iter().chain(admin).collect()
 }
 
 /// Formats the connections for `stat`.

@@ -77,7 +77,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, OnceLock, RwLock};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use threads::Dispatcher;
@@ -179,6 +179,8 @@ pub struct ClientPort {
     accept_task: Mutex<Option<JoinHandle<()>>>,
     /// The address of the plaintext port. An empty host means all local addresses.
     endpoint: Mutex<Option<Endpoint>>,
+    /// The URL scheme and the port of the AdminServer, once it listens.
+    pub admin: OnceLock<(&'static str, u16)>,
 }
 
 /// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`). With
@@ -287,6 +289,7 @@ impl ClientPort {
             log_limiter: LogLimiter::default(),
             mask: TraceMask::default(),
             accept_task: Mutex::default(),
+            admin: OnceLock::new(),
             endpoint: Mutex::new(config.client_port.map(|port| Endpoint {
                 host: config.client_address.clone().unwrap_or_default(),
                 port,

@@ -155,6 +155,7 @@ impl ClientPort {
             avg_latency_ms: Some(client::status::round_to_tenths(stats.latency.average())),
             max_latency_ms: Some(stats.latency.max),
             alarms: status.alarms.clone(),
+            history_since: status.history.map(|it| storage::dump::date(it.time)),
             repairs: status.repairs(),
             links: links(&status.peers).collect(),
             lag: matches!(status.stats.mode, Mode::Leader | Mode::Standalone).then_some(0),

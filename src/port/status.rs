@@ -37,6 +37,8 @@ pub struct Status {
     pub snapshot_errors: u64,
     /// The results of the scrubber, if it runs.
     pub scrub: Option<ScrubReport>,
+    /// The start of the retained history, if the server has files.
+    pub history: Option<storage::past::Start>,
     /// The duration of startup.
     pub start: StartupTimes,
     /// The conditions that need an operator, most urgent first.

@@ -238,6 +238,21 @@ fn current_tree(controls: mpsc::UnboundedSender<Control>) -> storage::CurrentTre
     })
 }
 
+/// Returns the function with which the AdminServer purges the history.
+fn purge_history(controls: mpsc::UnboundedSender<Control>) -> admin::PurgeHistory {
+    Box::new(move |through| {
+        let (reply, response) = tokio::sync::oneshot::channel();
+        let _ = controls.send(Control::Call(Box::new(move |server| {
+            let done = Box::new(|result| drop(reply.send(result)));
+            server.app.io.log.purge_history(through, done);
+            server.update_clock();
+            server.step(Input::TakeSnapshot);
+            ControlFlow::Continue(())
+        })));
+        response
+    })
+}
+
 /// Applies `change` to the resources that the actor knows.
 fn update_resources(server: &mut Server, change: impl FnOnce(&mut Resources)) {
     let before = server.state().service().resources();
@@ -297,6 +312,7 @@ pub(crate) async fn start(
     };
     let (status_sender, mut status_requests) = mpsc::unbounded_channel();
     let current_tree = current_tree(queue.clone());
+    let purge_history = purge_history(queue.clone());
     let controls = queue.clone();
     let on_space = move |space| {
         let _ = controls.send(Control::Call(Box::new(move |server| {
@@ -431,6 +447,7 @@ pub(crate) async fn start(
         Arc::clone(&port),
         config.monitoring.clone(),
         admin_tls,
+        purge_history,
     ));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.
@@ -813,6 +830,7 @@ fn status(server: &Server) -> Status {
         flushes: server.app.io.flushes.times.clone(),
         slow_flushes: server.app.io.flushes.slow,
         snapshot_errors: server.app.io.log.snapshot_errors(),
+        history: server.app.io.log.history_start(),
         scrub: server.app.io.log.scrub_report(),
         start: server.app.io.start,
         alarms,

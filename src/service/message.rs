@@ -69,6 +69,8 @@ pub enum Msg {
     Lease(Option<Duration>),
     /// From the runtime: it has output for these sessions, but their leases have ended.
     Renew(Vec<SessionId>),
+    /// From the runtime: an operator needs a snapshot of the current tree.
+    TakeSnapshot,
 }
 
 /// A pattern for each [`Msg`] that the actor receives but never sends. Unlike a wildcard, it keeps
@@ -86,6 +88,7 @@ macro_rules! input_message {
             | $crate::Msg::Summary(..)
             | $crate::Msg::Resources(_)
             | $crate::Msg::Stopping
+            | $crate::Msg::TakeSnapshot
             | $crate::Msg::Renew(_)
             | $crate::Msg::Restrict(_)
             | $crate::Msg::Build(..)

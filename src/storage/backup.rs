@@ -29,7 +29,7 @@ pub use crate::manifest::Manifest;
 use crate::metadata;
 use crate::new_ensemble::{self, MAX_FIRST_EPOCH, Summary, default_epoch};
 use crate::purge_lock::PurgeLock;
-use crate::recovery::{Recovered, examine_complete};
+use crate::recovery::{OnCorruption, Recovered, examine, examine_complete};
 use crate::replacement::pending_replacement;
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
@@ -43,7 +43,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 use types::{Epoch, EpochId, ServerId, Zxid};
-use zab::Storage;
+use zab::{History, Storage};
 
 /// The maximum number of attempts to copy a directory that keeps changing.
 const MAX_ATTEMPTS: u32 = 10;
@@ -148,10 +148,30 @@ pub struct ZxidRange {
     pub is_committed: bool,
 }
 
+/// The files to back up. A [`Layout`] converts to all of its files.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    /// The data directory.
+    pub layout: &'a Layout,
+    /// Whether to include the files that only earlier states need.
+    pub has_history: bool,
+}
+
+impl<'a> From<&'a Layout> for Source<'a> {
+    fn from(layout: &'a Layout) -> Self {
+        Self {
+            layout,
+            has_history: true,
+        }
+    }
+}
+
 /// The verified data that an archive must contain.
 struct Contents<'a> {
     outline: &'a Storage<Outline>,
     manifest: Manifest,
+    /// The zxid before which no snapshot is copied.
+    oldest: Zxid,
     /// The zxid of the newest snapshot to copy. A later one may include changes after the manifest.
     snapshot: Zxid,
 }
@@ -212,6 +232,7 @@ impl Files {
         let Contents {
             outline,
             manifest,
+            oldest,
             snapshot,
         } = *contents;
         // Dropping the archive would complete it. After an error it must stay incomplete, so that
@@ -241,7 +262,11 @@ impl Files {
         let current = Self::of(layout).map_err(io::Error::other)?;
         let base = outline.history.snapshot().zxid;
         let mut has_base = base == Zxid::ZERO;
-        for (zxid, path) in current.snapshots.iter().filter(|it| it.0 <= snapshot) {
+        for (zxid, path) in current
+            .snapshots
+            .iter()
+            .filter(|it| (oldest..=snapshot).contains(&it.0))
+        {
             let mut file = File::open(path)?;
             add(path, file.metadata()?.len(), &mut file)?;
             has_base |= *zxid == base && snapshots::read(&Outline, base, path).is_ok();
@@ -249,7 +274,8 @@ impl Files {
         let mut has_end = manifest.zxid == snapshot;
         let mut missing = outline.history.after(base).peekable();
         let bounds = metadata::log_bounds(layout);
-        for (index, (_, path)) in current.logs.iter().enumerate() {
+        let first = current.logs.iter().rposition(|it| it.0 <= oldest);
+        for (index, (_, path)) in current.logs.iter().enumerate().skip(first.unwrap_or(0)) {
             // Only valid records are copied, because a log may end in an incomplete write.
             let bounds = bounds.of_log(&current.logs, index);
             let mut log = LogReader::open(path, &Outline, bounds).map_err(io::Error::other)?;
@@ -279,10 +305,11 @@ impl Files {
 /// # Errors
 /// Fails if the directory has no data, is corrupt or keeps changing, or if `file` exists or cannot
 /// be written.
-pub fn backup(layout: &Layout, file: &Path) -> Result<ZxidRange, BackupError> {
+pub fn backup<'a>(source: impl Into<Source<'a>>, file: &Path) -> Result<ZxidRange, BackupError> {
+    let source @ Source { layout, .. } = source.into();
     must_be_new(file)?;
     with_retries(layout, |files, outline| {
-        let (range, contents) = verify(layout, outline, &load(layout)?, false)?;
+        let (range, contents) = verify(source, outline, &load(layout)?, false)?;
         write_private(file, |out| files.write(layout, &contents, out)).map(|()| range)
     })
 }
@@ -306,7 +333,10 @@ fn load_archive(copy: &Layout) -> Result<Recovered<ZooKeeper>, BackupError> {
 
 /// Checks that the loaded data is not empty. Returns the zxids that it covers, and what to copy.
 fn verify<'a>(
-    layout: &Layout,
+    Source {
+        layout,
+        has_history,
+    }: Source<'_>,
     outline: &'a Storage<Outline>,
     found: &Recovered<ZooKeeper>,
     is_download: bool,
@@ -314,7 +344,11 @@ fn verify<'a>(
     if new_ensemble::is_empty(&found.storage.history) {
         return Err(BackupError::NoData(layout.data_dir.clone()));
     }
-    let first = oldest_state(layout, outline)?;
+    let first = if has_history {
+        oldest_state(layout, outline)?
+    } else {
+        found.base.min(outline.history.snapshot().zxid)
+    };
     let end = match Manifest::read(&layout.snapshots())?.filter(|_| is_download) {
         Some(sent) => sent,
         None => Manifest::choose(layout, &found.storage.history)?,
@@ -330,6 +364,7 @@ fn verify<'a>(
             is_committed,
             ..Manifest::of(found, last)
         },
+        oldest: if has_history { Zxid::ZERO } else { first },
         snapshot: found.base.max(outline.history.snapshot().zxid),
     };
     Ok((
@@ -374,9 +409,13 @@ fn write_private(
 ///
 /// # Errors
 /// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
-pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRange, BackupError> {
+pub fn backup_to_stream<'a>(
+    source: impl Into<Source<'a>>,
+    out: &mut dyn Write,
+) -> Result<ZxidRange, BackupError> {
+    let source @ Source { layout, .. } = source.into();
     with_retries(layout, |files, outline| {
-        let (range, contents) = verify(layout, outline, &load(layout)?, false)?;
+        let (range, contents) = verify(source, outline, &load(layout)?, false)?;
         files
             .write(layout, &contents, out)
             .map_err(BackupError::Stream)?;
@@ -389,12 +428,18 @@ pub fn backup_to_stream(layout: &Layout, out: &mut dyn Write) -> Result<ZxidRang
 ///
 /// # Errors
 /// Fails if the directory is corrupt or keeps changing, or if `out` cannot be written.
-pub fn send(layout: &Layout, out: &mut dyn Write) -> Result<(), BackupError> {
+pub fn send<'a>(source: impl Into<Source<'a>>, out: &mut dyn Write) -> Result<(), BackupError> {
+    let Source {
+        layout,
+        has_history,
+    } = source.into();
     with_retries(layout, |files, outline| {
+        let snapshot = outline.history.snapshot().zxid;
         let contents = Contents {
             outline,
             manifest: Manifest::choose(layout, &outline.history)?,
-            snapshot: outline.history.snapshot().zxid,
+            oldest: if has_history { Zxid::ZERO } else { snapshot },
+            snapshot,
         };
         files
             .write(layout, &contents, out)
@@ -424,7 +469,8 @@ pub fn receive(
     fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
     unpack(archive, &copy.snapshots()).map_err(file_error(source))?;
     let outline = outline(&copy)?;
-    let (range, contents) = match verify(&copy, &outline, &load_archive(&copy)?, true) {
+    let (range, contents) = match verify(Source::from(&copy), &outline, &load_archive(&copy)?, true)
+    {
         Err(BackupError::NoData(_)) => return Err(BackupError::NoData(source.to_owned())),
         verified => verified?,
     };
@@ -591,15 +637,9 @@ fn restored_state(
         return Err(BackupError::BeforeStart(*first));
     }
     let mut found = load_archive(copy)?.storage;
-    if is_later(&found.history.snapshot().zxid) {
-        drop(found);
-        let later = snapshots.iter().filter(|(zxid, _)| is_later(zxid));
-        for (_, path) in later {
-            fs::remove_file(path).map_err(file_error(path))?;
-        }
-        // The metadata in an archive from another tool would make recovery rebuild them.
-        Disk::default().overwrite_and_flush(&Files::of(copy)?.small, None)?;
-        found = load(copy)?.storage;
+    if let Some(to) = to.filter(|to| found.history.snapshot().zxid > *to) {
+        drop(std::mem::take(&mut found.history));
+        found.history = history_around(copy, to)?;
     }
     if new_ensemble::is_empty(&found.history) {
         return Err(BackupError::NotABackup(file.to_owned()));
@@ -617,4 +657,30 @@ fn restored_state(
         leader: RESTORE_VOTER,
         incarnation: digest ^ old,
     })
+}
+
+/// Loads an unpacked backup from the snapshot before `to` to the one after it, and removes the later
+/// files. The transactions of a whole day would not fit into memory.
+fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupError> {
+    let mut snapshots = copy.list_snapshots()?;
+    snapshots.retain(|(zxid, _)| *zxid > to);
+    // ZooKeeper may name a snapshot after the start of an epoch, which is not a transaction.
+    let next = snapshots.iter().map(|it| it.0).find(|it| it.counter() > 0);
+    let next = next.unwrap_or(Zxid(u64::MAX));
+    // One more log remains, so that recovery notices a gap before it.
+    let logs = copy
+        .list_logs()?
+        .into_iter()
+        .filter(|it| it.0 > next)
+        .skip(1);
+    for (_, path) in snapshots.into_iter().chain(logs) {
+        fs::remove_file(&path).map_err(file_error(&path))?;
+    }
+    // The metadata in an archive from another tool would make recovery rebuild the snapshots.
+    Disk::default().overwrite_and_flush(&Files::of(copy)?.small, None)?;
+    let found = examine(copy, &ZooKeeperCodec::default())?;
+    if found.storage.history.last_zxid() < next {
+        found.check(copy, OnCorruption::Fail)?;
+    }
+    Ok(found.storage.history)
 }

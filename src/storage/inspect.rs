@@ -82,6 +82,7 @@ impl Layout {
             log_dir: above_version(log_dir),
             retain: 3,
             purge: crate::Purge::Never,
+            history: Default::default(),
             compression: crate::Compression::None,
         }
     }

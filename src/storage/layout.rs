@@ -6,7 +6,7 @@ use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use types::Zxid;
-use types::storage::{Compression, Purge, Settings};
+use types::storage::{Compression, Purge, Retention, Settings};
 
 /// The file that a server locks in `dataDir` and in `dataLogDir`.
 const LOCK_FILE: &str = "keepright.lock";
@@ -27,6 +27,8 @@ pub struct Layout {
     pub retain: usize,
     /// The schedule for purging old snapshots and logs.
     pub purge: Purge,
+    /// The older files that a purge also keeps.
+    pub history: Retention,
     /// The compression of new snapshots. Existing snapshots are read in any format.
     pub compression: Compression,
 }
@@ -39,6 +41,7 @@ impl<T: Into<Settings>> From<T> for Layout {
             log_dir: settings.log_dir,
             retain: settings.retain,
             purge: settings.purge,
+            history: settings.history,
             compression: settings.compression,
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! A purge keeps at least the three newest snapshots, and every log that the oldest retained
 //! snapshot needs. It first reads the newest snapshot back, and never removes the last intact one.
+//! It keeps more for the [history](crate::retention).
 //! If the [space](crate::space) is tight, it keeps fewer snapshots.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
@@ -12,16 +13,26 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge_lock::PurgeLock;
 use crate::space::Usage;
-use crate::{metadata, snapshots};
-use types::storage::Purge;
-use zab::Payload;
+use crate::{metadata, retention, snapshots};
+use std::io;
+use types::Zxid;
+use types::storage::{Purge, Retention};
+use zab::{Payload, Snapshot};
 
 /// Purges ahead of the schedule because the disk is full, unless purging is disabled.
 pub(crate) fn free_space<P: Payload>(layout: &Layout, codec: &impl Codec<P>, disk: &Disk) {
     // During a replacement, the snapshots with the highest zxids may belong to the old history.
     let is_settled = metadata::read(layout).is_ok_and(|it| it.is_none_or(|it| !it.is_replacing));
     if layout.purge != Purge::Never && is_settled {
-        purge_or_log(layout, codec, disk);
+        let history = Retention::default();
+        purge_or_log(
+            &Layout {
+                history,
+                ..layout.clone()
+            },
+            codec,
+            disk,
+        );
     }
 }
 
@@ -39,6 +50,7 @@ pub(crate) fn reclaim<P: Payload>(
     }
     let snapshots = layout.list_snapshots().unwrap_or_default();
     let mut retain = layout.retain.min(snapshots.len());
+    let mut history = layout.history;
     while retain > 0 && usage.is_tight() {
         // A purge reads a whole snapshot, so it runs only if it can remove something.
         let logs = layout.list_logs().unwrap_or_default();
@@ -50,6 +62,7 @@ pub(crate) fn reclaim<P: Payload>(
             purge_or_log(
                 &Layout {
                     retain,
+                    history,
                     ..layout.clone()
                 },
                 codec,
@@ -57,7 +70,10 @@ pub(crate) fn reclaim<P: Payload>(
             );
             usage = measure()?;
         }
-        retain = retain * 3 / 4;
+        // The history shrinks to its share first, and is gone before any other snapshot is.
+        if std::mem::take(&mut history).hours == 0 {
+            retain = retain * 3 / 4;
+        }
     }
     Some(usage)
 }
@@ -85,6 +101,7 @@ pub(crate) fn purge<P: Payload>(
     let Some(oldest) = snapshots.len().checked_sub(layout.retain) else {
         return Ok(());
     };
+    let oldest = oldest.min(retention::expendable(layout, disk, &snapshots));
     let intact = snapshots.iter().rposition(|(zxid, path)| {
         snapshots::verify(codec, *zxid, path)
             .inspect_err(|error| tracing::error!(%error, "found corrupt snapshot"))
@@ -107,4 +124,43 @@ pub(crate) fn purge<P: Payload>(
         disk.remove_large(path)?;
     }
     Ok(())
+}
+
+/// Writes `snapshot` if necessary, and removes all files that it makes obsolete. The logs up to the
+/// transaction `end` must be closed. Returns whether no log starts at or before `through` anymore.
+pub(crate) fn purge_all<P: Payload>(
+    layout: &Layout,
+    codec: &impl Codec<P>,
+    disk: &Disk,
+    snapshot: &Snapshot<P::Snapshot>,
+    end: Zxid,
+    through: Zxid,
+) -> Result<bool, StorageError> {
+    let path = layout.snapshot(snapshot.zxid);
+    if snapshots::verify(codec, snapshot.zxid, &path).is_err() {
+        snapshots::write_and_purge(layout, codec, disk, snapshot)?;
+    }
+    let Some(_lock) = PurgeLock::for_purge(layout) else {
+        let problem = io::Error::other("a backup is reading it; try again later");
+        return Err(StorageError::io("purge", &layout.snapshots())(problem));
+    };
+    // This file is about to become the only copy, so it is read from the device.
+    crate::files::evict(&path);
+    snapshots::verify(codec, snapshot.zxid, &path)?;
+    for (zxid, path) in layout.list_snapshots()? {
+        if zxid < snapshot.zxid {
+            disk.remove_large(&path)?;
+        }
+    }
+    let logs = layout.list_logs()?;
+    for (index, (first, path)) in logs.iter().enumerate() {
+        let last = logs
+            .get(index + 1)
+            .map_or(end, |(next, _)| end.min(Zxid(next.0.saturating_sub(1))));
+        if last.max(*first) > snapshot.zxid {
+            return Ok(*first > through);
+        }
+        disk.remove_large(path)?;
+    }
+    Ok(true)
 }

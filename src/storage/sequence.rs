@@ -20,6 +20,10 @@ use zab::{Entry, History, Lineage, Payload, Run, Snapshot};
 /// up without a full snapshot (ZooKeeper's `commitLogCount`).
 const RETAINED_TXNS: usize = 500;
 
+/// The number of earlier logs that are searched for missing transactions. Without a limit, a corrupt
+/// server would read its whole retained history at startup.
+const MAX_OVERLAPPING_LOGS: usize = 32;
+
 /// The possible zxids of the very first transaction: in standalone ZooKeeper, and in an ensemble or
 /// keepright.
 const FIRST_ZXIDS: [Zxid; 2] = [Zxid(1), Zxid::new(Epoch(1), 1)];
@@ -90,8 +94,9 @@ impl<'a, P: Payload> Sequence<'a, P> {
         if found.as_ref().is_ok_and(|it| it.found.runs.is_empty()) {
             return found;
         }
-        let mut skipped = logs.files[..first].iter();
-        if let Some(earlier) = skipped.position(|it| overlap::extends_beyond(&it.1, codec, base))
+        let mut skipped = first.saturating_sub(MAX_OVERLAPPING_LOGS)..first;
+        if let Some(earlier) =
+            skipped.find(|it| overlap::extends_beyond(&logs.files[*it].1, codec, base))
             && let Ok(mut wider) = Self::read_from(codec, snapshot, logs, earlier)
             && wider.found.flaws.is_empty()
         {

@@ -14,6 +14,7 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::pacing::LogProgress;
 use crate::purge::{free_space, purge_or_log, reclaim};
+use crate::retention::Start;
 use crate::space::GuardedFile;
 use crate::worker::Worker;
 use metrics::Distribution;
@@ -166,6 +167,9 @@ pub(crate) struct SnapshotWriter<S> {
     pub(crate) status: Arc<Status>,
 }
 
+/// Receives the result of a purge on demand.
+pub type OnPurged = Box<dyn FnOnce(Result<bool, StorageError>) + Send>;
+
 /// The state that the snapshot thread shares with other threads.
 #[derive(Default)]
 pub(crate) struct Status {
@@ -177,11 +181,20 @@ pub(crate) struct Status {
     pub(crate) last_error: Mutex<Option<String>>,
     /// The first corruption that was found in the state in memory.
     pub(crate) corruption: OnceLock<String>,
+    /// The start of the history after the latest job.
+    pub(crate) start: Mutex<Option<Start>>,
+    /// The purge on demand that the log writer has not taken yet.
+    pub(crate) demand: Mutex<Option<(Zxid, OnPurged)>>,
     /// Whether a [`Job::Reclaim`] is queued.
     is_reclaiming: AtomicBool,
 }
 
 impl Status {
+    pub(crate) fn update_start(&self, layout: &Layout) {
+        let start = layout.list_snapshots().ok().and_then(|all| Start::of(&all));
+        *self.start.lock().unwrap_or_else(PoisonError::into_inner) = start;
+    }
+
     fn record(&self, written: Result<Duration, StorageError>) {
         let error = written.as_ref().err().map(ToString::to_string);
         *self
@@ -301,6 +314,7 @@ fn work<P: Payload, C: Codec<P>>(
     };
     let mut purged = Instant::now();
     loop {
+        status.update_start(layout);
         match jobs.recv_timeout(interval.saturating_sub(purged.elapsed())) {
             Ok(Job::Write) => {
                 let snapshot = pending

@@ -22,9 +22,8 @@ use types::storage::{DiskSpace, Purge};
 const INTERVAL: Duration = Duration::from_secs(1);
 const TIGHT_INTERVAL: Duration = Duration::from_millis(100);
 /// The log writer spends at most one part in this many of its time on periodic measurements, which
-/// are slow if the directories have many files. It still measures at the maximum interval.
-const PAUSE_FACTOR: u32 = 200;
-const MAX_INTERVAL: Duration = Duration::from_secs(5);
+/// are slow if the directories have many files. It still measures as often as an idle one.
+const PAUSE_FACTOR: u32 = 1000;
 /// An idle log writer measures when another program that writes at this rate could have made the
 /// space tight, but at least at this interval.
 const FILL_BYTES_PER_SECOND: u64 = 1 << 30;
@@ -43,6 +42,7 @@ struct Volume {
     /// The free space together with the size of the server's snapshots and logs.
     total: u64,
     free: u64,
+    used: u64,
 }
 
 impl Volume {
@@ -52,6 +52,10 @@ impl Volume {
         (self.total / 8)
             .max(of_small_volume)
             .clamp(1 << 20, 1 << 30)
+    }
+
+    fn is_low(self) -> bool {
+        self.free < self.reserve()
     }
 
     fn is_tight(self) -> bool {
@@ -95,8 +99,7 @@ impl Usage {
             for path in files::list(dir).ok()? {
                 let name = file_name(&path);
                 if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-                    // ZooKeeper's logs are sparse, so their length would be too much.
-                    let bytes = path.symlink_metadata().map_or(0, |it| allocated_bytes(&it));
+                    let bytes = file_bytes(&path);
                     *used += bytes;
                     snapshot_files += usize::from(name.starts_with("snapshot."));
                     log_bytes += if name.starts_with("log.") { bytes } else { 0 };
@@ -113,7 +116,7 @@ impl Usage {
             let free = free_before[index].min(free_bytes(&dirs[index]));
             let total = free.saturating_add(used).min(max_bytes);
             let free = total.saturating_sub(used);
-            Volume { total, free }
+            Volume { total, free, used }
         });
         Some(Self {
             snapshots,
@@ -129,6 +132,18 @@ impl Usage {
         self.snapshots.is_tight() || self.logs.is_tight()
     }
 
+    /// Returns whether the files take at most `percent` of each volume, once so many bytes of
+    /// snapshots and of logs are removed.
+    pub(crate) fn fits_without(&self, snapshot_bytes: u64, log_bytes: u64, percent: u32) -> bool {
+        let fits = |volume: Volume, removed: u64| {
+            volume.used.saturating_sub(removed) <= volume.total / 100 * u64::from(percent)
+        };
+        if self.is_shared {
+            return fits(self.logs, snapshot_bytes + log_bytes);
+        }
+        fits(self.snapshots, snapshot_bytes) && fits(self.logs, log_bytes)
+    }
+
     /// Returns the time until the next measurement if the server writes nothing.
     fn idle_interval(&self) -> Duration {
         let spare = self.snapshots.spare().min(self.logs.spare());
@@ -137,7 +152,7 @@ impl Usage {
 
     /// Returns the facts for the service.
     pub(crate) fn summarize(&self, purge: Purge) -> DiskSpace {
-        let is_log_space_low = self.logs.free < self.logs.reserve();
+        let is_log_space_low = self.logs.is_low();
         // If older snapshots remain, something prevents the purge, and a new one would not help.
         let has_purged = purge != Purge::Never && self.snapshot_files <= 1;
         DiskSpace {
@@ -174,22 +189,33 @@ impl SpaceMonitor {
     }
 
     /// Measures and reports if that is due. `written_bytes` is the total size of all log records.
+    ///
+    /// A report of low log space makes the leader reject writes. If the server has history, `reclaim`
+    /// is called first, and must wait for a purge.
     pub(crate) fn poll(
         &mut self,
         layout: &Layout,
         max_bytes: Option<u64>,
         written_bytes: u64,
+        reclaim: &dyn Fn(),
     ) -> Option<Usage> {
         let start = Instant::now();
         if start < self.due_at && written_bytes < self.due_bytes {
             return None;
         }
-        let usage = Usage::measure(layout, max_bytes);
+        let mut usage = Usage::measure(layout, max_bytes);
+        let pause = start.elapsed() * PAUSE_FACTOR;
+        let was_low = self.reported.is_some_and(|it| it.is_log_space_low);
+        let can_release = |it: Usage| it.logs.is_low() && it.snapshot_files > layout.retain;
+        if layout.history.hours > 0 && !was_low && usage.is_some_and(can_release) {
+            reclaim();
+            usage = Usage::measure(layout, max_bytes);
+        }
         let is_tight = usage.is_some_and(|it| it.is_tight());
         let interval = if is_tight { TIGHT_INTERVAL } else { INTERVAL };
-        self.due_at = start + (start.elapsed() * PAUSE_FACTOR).clamp(interval, MAX_INTERVAL);
-        self.due_bytes = usage.map_or(u64::MAX, |it| written_bytes + it.logs.unmeasured_bytes());
         self.idle_interval = usage.map_or(INTERVAL, |it| it.idle_interval());
+        self.due_at = start + pause.clamp(interval, self.idle_interval);
+        self.due_bytes = usage.map_or(u64::MAX, |it| written_bytes + it.logs.unmeasured_bytes());
         let space = usage?.summarize(layout.purge);
         if self.reported.replace(space) != Some(space) {
             (self.report)(space);
@@ -259,6 +285,11 @@ impl Write for GuardedFile<'_> {
     }
 }
 
+/// Returns the space that a file takes. ZooKeeper's logs are sparse, so they take less than their length.
+pub(crate) fn file_bytes(path: &Path) -> u64 {
+    path.symlink_metadata().map_or(0, |it| allocated_bytes(&it))
+}
+
 /// Returns the free space of a volume, or `u64::MAX` if its file system does not report a size.
 fn free_bytes(dir: &Path) -> u64 {
     platform::fs::free_bytes(dir).unwrap_or(u64::MAX)
@@ -280,6 +311,7 @@ mod tests {
             let [snapshots, logs] = free_gib.map(|free| Volume {
                 total: 100 << 30,
                 free: free << 30,
+                used: (100 - free) << 30,
             });
             let usage = Usage {
                 snapshots,

@@ -8,10 +8,11 @@
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::format::Codec;
-use crate::purge::free_space;
+use crate::purge::{free_space, purge_all};
+use crate::retention::Start;
 use crate::save::Save;
 use crate::scrub::{self, CurrentTree, Repair, Scan, ScrubReport, Scrubber, rewrite_lost_log};
-use crate::snapshots::{SnapshotWriter, Status};
+use crate::snapshots::{OnPurged, SnapshotWriter, Status};
 use crate::space::SpaceMonitor;
 use crate::store::Store;
 use crate::worker::Worker;
@@ -175,6 +176,28 @@ where
         self.committed.store(zxid.0, Ordering::Relaxed);
     }
 
+    /// Returns the start of the retained history, if the server has files.
+    pub fn history_start(&self) -> Option<Start> {
+        *self
+            .snapshots
+            .start
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Removes all files before the last saved snapshot, unless that is older than `through`. `done`
+    /// learns whether all transactions up to that zxid are gone. A later call may cancel this one.
+    pub fn purge_history(&self, through: Zxid, done: OnPurged) {
+        if self.history_start().is_some() {
+            *self
+                .snapshots
+                .demand
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = Some((through, done));
+            self.worker.send(Vec::new());
+        }
+    }
+
     /// Returns the durations of the snapshot writes so far, in milliseconds.
     pub fn snapshot_times(&self) -> Distribution {
         let times = self.snapshots.times.lock();
@@ -248,10 +271,19 @@ fn check_space<P: Payload, C: Codec<P>>(
 ) where
     P::Snapshot: Send,
 {
+    // A corrupt directory must keep all its files until it is repaired.
+    let may_purge = store.saved().corruption.is_none();
+    let reclaim = || {
+        if may_purge {
+            snapshots.reclaim();
+            snapshots.wait();
+        }
+    };
     let Some(usage) = monitor.poll(
         &store.layout,
         store.disk.max_volume_bytes,
         store.written_bytes,
+        &reclaim,
     ) else {
         return;
     };
@@ -262,10 +294,37 @@ fn check_space<P: Payload, C: Codec<P>>(
         space.max_interval_bytes() / 2
     };
     store.affordable_deferred_bytes = usize::try_from(affordable).unwrap_or(usize::MAX);
-    // A corrupt directory must keep all its files until it is repaired.
-    if usage.is_tight() && store.saved().corruption.is_none() {
+    if usage.is_tight() && may_purge {
         snapshots.reclaim();
     }
+}
+
+/// Passes a purge on demand to the snapshot thread, if there is one. Call it after a flush.
+fn start_demanded_purge<P: Payload, C: Codec<P>>(
+    store: &mut Store<P, C>,
+    snapshots: &SnapshotWriter<P::Snapshot>,
+) where
+    P::Snapshot: Send,
+{
+    let demand = snapshots.status.demand.lock();
+    let Some((through, done)) = demand.unwrap_or_else(PoisonError::into_inner).take() else {
+        return;
+    };
+    let snapshot = store.saved().history.snapshot().clone();
+    if snapshot.zxid < through || store.saved().corruption.is_some() {
+        return done(Ok(false));
+    }
+    store.close_log();
+    let end = store.saved().history.last_zxid();
+    let layout = store.layout.clone();
+    let codec = store.codec.clone();
+    let disk = store.disk.clone();
+    let status = Arc::clone(&snapshots.status);
+    snapshots.run(Box::new(move || {
+        let purged = purge_all(&layout, &codec, &disk, &snapshot, end, through);
+        status.update_start(&layout);
+        done(purged);
+    }));
 }
 
 /// Logs a failure to record the durable end. It is not fatal, because the log itself is complete.
@@ -301,13 +360,18 @@ fn write_log<P: Payload, C: Codec<P>>(
         {
             batch.extend(more);
         }
-        // The scrubber wakes this thread with an empty batch.
+        // The scrubber and a purge on demand wake this thread with an empty batch.
         let saved = |count| {
             if count > 0 {
                 report(LogEvent::Saved(count));
             }
         };
-        let due = match write_group(store, batch.into_iter(), scrub, || snapshots.wait(), saved) {
+        let mut has_removed_files = false;
+        let wait = || {
+            has_removed_files = true;
+            snapshots.wait();
+        };
+        let due = match write_group(store, batch.into_iter(), scrub, wait, saved) {
             Ok(due) => due,
             Err(error) => {
                 // The server stops anyway, but the next process should find space for its writes.
@@ -331,6 +395,11 @@ fn write_log<P: Payload, C: Codec<P>>(
         if let Some(snapshot) = due {
             snapshots.write(snapshot);
         }
+        if has_removed_files {
+            // After each job, that thread looks for the start of the history.
+            snapshots.run(Box::new(|| ()));
+        }
+        start_demanded_purge(store, snapshots);
         let suspicions = scrub.suspicions().take();
         if let Some(repair) = suspicions.and_then(|it| Repair::begin(store, it, scrub)) {
             let scrub = Arc::clone(scrub);

@@ -16,8 +16,19 @@ pub struct Settings {
     pub retain: usize,
     /// The schedule for purging old snapshots and logs.
     pub purge: Purge,
+    /// The older files that a purge also keeps.
+    pub history: Retention,
     /// The compression of new snapshots.
     pub compression: Compression,
+}
+
+/// The limits within which a purge keeps old snapshots and logs as history. The default keeps none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// The time for which each state remains readable (`history.retentionHours`).
+    pub hours: u32,
+    /// The share of a volume's space that all snapshots and logs may take (`history.diskPercent`).
+    pub disk_percent: u32,
 }
 
 /// The compression of snapshot files (`snapshot.compression.method`).

@@ -374,6 +374,8 @@ impl Machine {
             config::escape_path(&dir),
             self.members
         );
+        // Retention depends on the real clock and the real disk.
+        text += "history.retentionHours=0\n";
         if self.settings.logs_apart {
             text += &format!("dataLogDir={}\n", config::escape_path(&dir.join("logs")));
         }

@@ -47,6 +47,8 @@ pub enum Benchmark {
     Stalls(Forwarded),
     /// Measure the time until a test ensemble is ready.
     Startup(Forwarded),
+    /// Measure the cost of retaining the history, as a share of the write rate.
+    Retention(Forwarded),
     /// Measure the cost of verification and scrubbing for the write rate. Builds a second server.
     Verification(Forwarded),
     /// Compare the instruction count of 5,000 writes with benches/instructions.txt.
@@ -82,6 +84,7 @@ pub fn run(sh: &Shell, benchmark: Benchmark) -> Result<()> {
         Benchmark::Failover(rest) => script(sh, "failover/failover", rest),
         Benchmark::Stalls(rest) => script(sh, "stalls/stalls", rest),
         Benchmark::Startup(rest) => script(sh, "startup", rest),
+        Benchmark::Retention(rest) => script(sh, "retention", rest),
         Benchmark::Verification(rest) => script(sh, "verification", rest),
         Benchmark::Instructions { record } => instructions(sh, record),
         Benchmark::Checker(rest) => script(sh, "checker", rest),

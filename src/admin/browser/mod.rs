@@ -80,7 +80,7 @@ fn respond(result: Result<Value, Rejection>) -> Response {
 }
 
 /// Returns the decoded value of a parameter in a query string.
-fn parameter(query: &str, name: &str) -> Option<String> {
+pub(super) fn parameter(query: &str, name: &str) -> Option<String> {
     let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
     let (_, value) = pairs.find(|(key, _)| *key == name)?;
     // Forms encode a space as a plus sign.

@@ -1,6 +1,6 @@
 //! The commands with which an operator finds a client that causes too much load, and stops it.
 
-mod credentials;
+pub mod credentials;
 pub mod end_session;
 pub mod limit;
 pub mod shed;

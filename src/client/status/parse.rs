@@ -82,6 +82,20 @@ pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
     epoch?.split(',').next()?.parse().ok()
 }
 
+/// Fills in the start of the history and the AdminServer from the response to `quor`.
+pub(super) fn parse_history(server: &mut ServerStatus, quor: &str) {
+    let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
+    let since = field("Retained since: ").and_then(|it| it.split_once(','));
+    server.history_since = since.map(|(time, _)| time.replace(char::is_control, ""));
+    // The response cannot choose the host, because that host will receive a password.
+    if let Some((scheme @ ("http" | "https"), port)) =
+        field("AdminServer: ").and_then(|it| it.split_once(" on port "))
+        && let (Some(address), Ok(port)) = (server.address.clone(), port.parse())
+    {
+        server.admin_url = Some(format!("{scheme}://{}", Endpoint { port, ..address }));
+    }
+}
+
 /// Returns the server id from a response to `conf`.
 pub(super) fn parse_server_id(conf: &str) -> Option<u64> {
     let id = conf.lines().find_map(|line| line.strip_prefix("serverId="));

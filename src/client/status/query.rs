@@ -2,7 +2,7 @@
 
 use super::alarm::Alarm;
 use super::link::Link;
-use super::parse::{Member, parse_epoch, parse_server_id, parse_srvr};
+use super::parse::{Member, parse_epoch, parse_history, parse_server_id, parse_srvr};
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
 use crate::wire::{Credentials, read_short_frame, send, with_timeout};
@@ -91,6 +91,7 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
                     .find_map(|line| line.strip_prefix("Repaired files: "));
                 server.repairs = repairs.map(str::to_owned);
                 server.epoch = parse_epoch(&quor).or(server.epoch);
+                parse_history(&mut server, &quor);
                 server.links = quor.lines().filter_map(Link::parse).collect();
             }
         }

@@ -41,6 +41,11 @@ pub struct ServerStatus {
     /// A description of the corrupt files that the server has repaired since it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repairs: Option<String>,
+    /// The time at which the server's retained history starts, in RFC 3339 format and UTC.
+    pub history_since: Option<String>,
+    /// The URL of the server's AdminServer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admin_url: Option<String>,
     /// The server's links to its peers. ZooKeeper does not report them.
     pub links: Vec<Link>,
 }

@@ -365,6 +365,14 @@ fn snapshot_and_purge_keys_match_zookeeper() {
     assert_eq!(defaults.service.snap_size, 4 << 30);
     assert_eq!(defaults.snapshot_compression, Compression::None);
     assert_eq!(defaults.purge, Purge::WithSnapshots);
+    for (lines, hours) in [
+        ("snapCount=10", 24),
+        ("autopurge.snapRetainCount=3", 0),
+        ("autopurge.purgeInterval=1", 0),
+        ("autopurge.purgeInterval=1\nhistory.retentionHours=2", 2),
+    ] {
+        assert_eq!(with(lines).unwrap().history.hours, hours, "{lines}");
+    }
     let config = with(
         "snapSizeLimitInKb=100\nzookeeper.snapshot.compression.method=snappy\n\
          autopurge.purgeInterval=24\nautopurge.snapRetainCount=9\n",

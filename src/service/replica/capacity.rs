@@ -26,8 +26,15 @@ impl ActorStep<'_> {
         self.report_capacity();
         // Rejected writes add little to the log, so the next regular snapshot may be far away.
         let disk = self.service.resources().disk;
+        if disk.is_some_and(|it| it.needs_snapshot) {
+            self.take_snapshot();
+        }
+    }
+
+    /// Takes a snapshot at the end of this step, unless the last one is current.
+    pub(super) fn take_snapshot(&mut self) {
         let snapshot = self.replication.state.storage().history.snapshot().zxid;
-        if disk.is_some_and(|it| it.needs_snapshot) && snapshot < self.service.applied() {
+        if snapshot < self.service.applied() {
             *self.since_snapshot = self.env.config.snap_count;
         }
     }

@@ -59,6 +59,8 @@ pub enum Input {
     Members(Box<members::ZooKeeperLists>),
     /// A new measurement of the memory and the disk space.
     Resources(Resources),
+    /// An operator needs a snapshot of the current tree.
+    TakeSnapshot,
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -131,6 +133,7 @@ impl Input {
             Self::Renew(sessions) => (id, Msg::Renew(sessions)),
             Self::Build(peer, build) => (id, Msg::Build(peer, build)),
             Self::Resources(resources) => (id, Msg::Resources(resources)),
+            Self::TakeSnapshot => (id, Msg::TakeSnapshot),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -179,6 +182,7 @@ impl Input {
                 "server {server} can hold {} bytes",
                 it.capacity().data_bytes
             ),
+            Self::TakeSnapshot => format!("server {server} takes a snapshot"),
             Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {

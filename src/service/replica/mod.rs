@@ -329,6 +329,7 @@ impl Replica {
                 step.service.zookeeper_lists = Some(lists);
             }
             Msg::Resources(resources) => step.on_resources(resources),
+            Msg::TakeSnapshot => step.take_snapshot(),
             Msg::Stopping => step.on_stopping(),
             Msg::Renew(sessions) => {
                 sessions.iter().for_each(|it| step.renewals.forget(*it));

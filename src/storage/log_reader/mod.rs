@@ -128,6 +128,15 @@ impl<'a, T> LogReader<'a, T> {
         }
     }
 
+    /// Continues at `offset` if the record there has this zxid.
+    pub(crate) fn skip_to(&mut self, offset: usize, zxid: Zxid) {
+        if let Some(body) = self.file.record_at(offset)
+            && (self.decode)(self.file.get(body)).is_ok_and(|entry| entry.zxid == zxid)
+        {
+            self.offset = Some(offset);
+        }
+    }
+
     /// Returns the bytes of the record that was returned last.
     pub(crate) fn bytes(&mut self, record: Range<usize>) -> &[u8] {
         self.file.get(record)

@@ -75,7 +75,7 @@ impl Findings {
     }
 }
 
-/// Checks all files.
+/// Checks all files except the retained history, which would make a pass take hours.
 pub(crate) fn scan<P: Payload>(
     layout: &Layout,
     codec: &impl Codec<P>,
@@ -83,9 +83,11 @@ pub(crate) fn scan<P: Payload>(
 ) -> Result<Findings, StorageError> {
     let metadata = crate::metadata::read(layout)?.unwrap_or_default();
     let has_corrupt_metadata = !metadata_problems(layout, &metadata)?.is_empty();
+    let history = crate::retention::history_files(layout)?;
+    let also = |path: &Path| !history.contains(path);
     Ok(Findings {
         has_corrupt_metadata,
-        ..scan_history(layout, codec, &metadata, None, &|_| true, pace)?
+        ..scan_history(layout, codec, &metadata, None, &also, pace)?
     })
 }
 

@@ -16,6 +16,7 @@ fn layout(dir: &Path) -> Layout {
         log_dir: dir.to_owned(),
         retain: 3,
         purge: Purge::Never,
+        history: Default::default(),
         compression: Compression::None,
     }
 }

@@ -113,6 +113,7 @@ pub(crate) fn layout(dir: &TempDir) -> Layout {
         log_dir: dir.path().join("logs"),
         retain: 3,
         purge: Purge::WithSnapshots,
+        history: Default::default(),
         compression: Compression::None,
     }
 }

@@ -35,6 +35,7 @@ SKIPPED = {
     r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
     r"^keepright end-session\b": "needs the id of a session; see servers/test_tenants.py",
+    r"^keepright history .*--follow": "never ends; see tests/server/history.rs",
     r"^docker\b": "needs Docker; see deploy/test_release.py",
     r"^(helm|kubectl|set_keys)\b": "needs a cluster; see deploy/test_kubernetes.py",
 }

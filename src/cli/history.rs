@@ -1,0 +1,133 @@
+//! `keepright history` and `keepright purge-history`.
+
+use crate::past::{self, Archive, Depth, Point};
+use crate::tenants::credentials::Credentials;
+use anyhow::{Result, bail};
+use client::ConnectString;
+use client::status::discover;
+use console::{errln, outln};
+use serde_json::Value;
+
+pub const HELP: &str = "\
+The command needs the credentials of a superuser. It prints the time, zxid, session, operation and
+path of each change. If a part of the requested history has been purged, it fails.
+
+A JSON line has one transaction, including its data and ACLs. To resume a feed on any server, pass
+the zxid of the last line to --from. A line without changes only advances that zxid.
+
+Examples:
+  keepright history /app --server one --from 10m --auth super.txt
+  keepright history /app --server one,two --follow --from 0x100000002 --auth super.txt";
+
+pub const PURGE_HELP: &str = "\
+Each server writes a snapshot and deletes its older snapshots and logs. Earlier changes can then not
+be listed or undone. The command needs the credentials of a superuser. It finds all members of the
+ensemble, and fails if one of them keeps its history. With --admin, it purges only that server.
+
+Example:
+  keepright purge-history --server one.example.org --auth super.txt";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// The znode at the top of the subtree. It does not have to exist.
+    path: String,
+    /// List the changes after this zxid, RFC 3339 time, or age such as 10m [default: all that are
+    /// retained].
+    #[arg(long, value_name = "POINT")]
+    from: Option<Point>,
+    /// Omit the changes of descendants.
+    #[arg(long)]
+    no_descendants: bool,
+    /// Keep printing new changes, as JSON lines.
+    #[arg(long)]
+    follow: bool,
+    /// Print JSON lines.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    source: Source,
+}
+
+#[derive(clap::Args)]
+pub struct Source {
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    #[arg(long, value_name = "HOSTS", default_value_t)]
+    server: ConnectString,
+    /// The AdminServer to use instead, such as `http://HOST:8080`.
+    #[arg(long, value_name = "URL")]
+    admin: Option<String>,
+    #[command(flatten)]
+    credentials: Credentials,
+}
+
+/// Prints the changes.
+pub fn run(options: &Options) -> Result<()> {
+    let Source {
+        server,
+        admin,
+        credentials,
+    } = &options.source;
+    if !server.chroot.is_empty() {
+        bail!(
+            "the history has absolute paths; move {} from --server to the path",
+            server.chroot
+        );
+    }
+    let url = match admin {
+        Some(url) => url.clone(),
+        None => past::admin_url(&server.servers, &credentials.tls.connector()?)?,
+    };
+    let archive = Archive::new(
+        &url,
+        credentials.auth()?,
+        &credentials.kerberos,
+        &credentials.tls,
+    )?;
+    let depth = if options.no_descendants {
+        Depth::Znode
+    } else {
+        Depth::All
+    };
+    let mut print = |txn: &Value| {
+        if options.json || options.follow {
+            return outln!("{txn}");
+        }
+        let text = |it: &Value| it.as_str().unwrap_or("-").replace(char::is_control, " ");
+        let [time, zxid, session] = ["time", "zxid", "session"].map(|name| text(&txn[name]));
+        for change in txn["changes"].as_array().into_iter().flatten() {
+            let [operation, path] = ["operation", "path"].map(|name| text(&change[name]));
+            outln!("{time}  {zxid}  session {session:18}  {operation:7}  {path}");
+        }
+    };
+    archive.changes(
+        &options.path,
+        depth,
+        options.from,
+        options.follow,
+        &mut print,
+    )
+}
+
+/// Purges the history of each server, and continues after a failure.
+pub fn purge(source: &Source) -> Result<()> {
+    let Credentials { kerberos, tls, .. } = &source.credentials;
+    let auth = source.credentials.auth()?;
+    let urls = match &source.admin {
+        Some(url) => vec![Ok(url.clone())],
+        None => {
+            let connector = tls.connector()?.with_kerberos(kerberos.initiator()?);
+            let ensemble = discover(&source.server.servers, &past::query_options(&connector))?;
+            ensemble.servers.iter().map(past::url_of).collect()
+        }
+    };
+    let purge = |url: String| -> Result<()> {
+        let zxid = Archive::new(&url, auth.clone(), kerberos, tls)?.purge()?;
+        outln!("{url}: purged the history up to zxid {zxid}");
+        Ok(())
+    };
+    let errors = urls.into_iter().filter_map(|url| url.and_then(purge).err());
+    match errors.inspect(|error| errln!("{error}")).count() {
+        0 => Ok(()),
+        count => bail!("servers that still have their history: {count}"),
+    }
+}
