@@ -147,7 +147,7 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
                 version: if path == CONFIG {
                     -1
                 } else {
-                    node.version.wrapping_add(1)
+                    znode::version_after(node.version)
                 },
             };
             // The result must not depend on a clock, so that servers can restore independently.

@@ -14,11 +14,20 @@ pub const COUNTER_MARGIN: u32 = i32::MAX as u32 / 10;
 pub enum Counter {
     /// The number of the next sequential child. It stops at `i32::MAX`.
     Sequence,
-    /// The version of the data. It becomes negative after `i32::MAX`, and then approaches -1, which
-    /// in a request means "any version".
+    /// The version of the data. It becomes negative after `i32::MAX`, and repeats its values
+    /// after -2.
     Version,
     /// The version of the ACL, which behaves like that of the data.
     AclVersion,
+}
+
+/// Returns the version of a znode's data or ACL after one more change. It skips -1, which in a
+/// request means "any version" (ZOOKEEPER-4743).
+pub fn version_after(version: i32) -> i32 {
+    match version.wrapping_add(1) {
+        -1 => 0,
+        next => next,
+    }
 }
 
 impl Metadata {

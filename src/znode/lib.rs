@@ -35,7 +35,7 @@ pub mod txn;
 
 pub use acl::{Acl, AclList, AuthId, Perms};
 pub use apply::{Applied, Outcome, TreeEvent, TreeEventKind};
-pub use counters::{COUNTER_MARGIN, Counter};
+pub use counters::{COUNTER_MARGIN, Counter, version_after};
 pub use data::{Data, DataRef};
 pub use digest::CorruptZnode;
 pub use error::ErrorCode;

@@ -298,7 +298,7 @@ pub(crate) fn permit(node: &Node<'_>, perms: Perms, requester: Requester) -> Res
 /// Returns the version after `current`, or `BadVersion` if the client expects a different one.
 fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
     if expected == ANY_VERSION || expected == current {
-        Ok(current.wrapping_add(1))
+        Ok(znode::version_after(current))
     } else {
         Err(ErrorCode::BadVersion)
     }
@@ -439,6 +439,30 @@ mod tests {
                 Err(code),
                 "{context}"
             );
+        }
+    }
+
+    #[test]
+    fn no_version_becomes_the_one_that_matches_all() {
+        for (old, new) in [(-3, -2), (-2, 0), (-1, 0), (i32::MAX, i32::MIN)] {
+            let mut node = Node::initial();
+            (node.version, node.aversion) = (old, old);
+            let mut builder = znode::TreeBuilder::new(Zxid(1));
+            builder.node("/", node).unwrap();
+            let tree = builder.finish().unwrap();
+            let set_acl = Operation::SetAcl {
+                path: "/".into(),
+                acl: acl::open_unsafe().to_vec(),
+                version: old,
+            };
+            for requested in [set_of("/", old), set_acl] {
+                match operation(&tree, requester(), requested) {
+                    Ok(TxnBody::SetData { version, .. } | TxnBody::SetAcl { version, .. }) => {
+                        assert_eq!(version, new);
+                    }
+                    other => panic!("{other:?}"),
+                }
+            }
         }
     }
 

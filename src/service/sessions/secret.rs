@@ -135,7 +135,7 @@ pub(crate) fn write_private(tree: &Tree, path: &str, data: Vec<u8>) -> Option<Tx
             lifetime: Lifetime::Persistent,
         });
     };
-    let version = node.version.wrapping_add(1);
+    let version = znode::version_after(node.version);
     let set_data = TxnBody::SetData {
         path: path.clone(),
         data,
@@ -145,7 +145,7 @@ pub(crate) fn write_private(tree: &Tree, path: &str, data: Vec<u8>) -> Option<Tx
         return Some(set_data);
     }
     // A client created a znode at this path, so its ACL must be replaced too.
-    let version = node.aversion.wrapping_add(1);
+    let version = znode::version_after(node.aversion);
     let set_acl = TxnBody::SetAcl { path, acl, version };
     Some(TxnBody::Multi(vec![set_data, set_acl]))
 }

@@ -314,7 +314,7 @@ impl ReferenceTree {
                 }
                 self.check_quota(caller, path, 0, data.len() as i32 - old.data_length)?;
                 expect(*version, old.version)?;
-                MultiResult::SetData(self.set_data(path, data, old.version + 1))
+                MultiResult::SetData(self.set_data(path, data, successor(old.version)))
             }
             Request::SetAcl { path, acl, version } => {
                 validate(path)?;
@@ -325,7 +325,7 @@ impl ReferenceTree {
                 )?;
                 let znode = self.edit(path);
                 znode.acl = acl;
-                znode.stat.aversion += 1;
+                znode.stat.aversion = successor(znode.stat.aversion);
                 MultiResult::SetData(znode.stat)
             }
             Request::Check { path, version } => {
@@ -699,4 +699,9 @@ fn parent(path: &str) -> Option<&str> {
 
 fn is_below(path: &str, top: &str) -> bool {
     std::iter::successors(parent(path), |path| parent(path)).any(|above| above == top)
+}
+
+/// Returns the next version, which is never -1.
+fn successor(version: i32) -> i32 {
+    version.wrapping_add(1 + i32::from(version == -2))
 }
