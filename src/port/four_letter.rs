@@ -242,8 +242,8 @@ fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> 
         for (id, server) in servers {
             text += &format!("server.{id}={server}\n");
         }
-        if let Some(node) = status.tree.node(CONFIG) {
-            let shown = String::from_utf8_lossy(&node.data);
+        if let Some(list) = service::reconfig::published(&status.tree) {
+            let shown = String::from_utf8_lossy(list);
             let version = shown.lines().rfind(|line| line.starts_with("version="));
             text += version.unwrap_or_default();
         }

@@ -105,7 +105,7 @@ impl Status {
     /// The list comes from `/zookeeper/config`. Until the first reconfiguration, [`Self::servers`]
     /// comes from the configuration file, in which a joining server also lists itself.
     pub(super) fn is_non_member(&self, server: ServerId) -> bool {
-        let config = self.tree.node(znode::CONFIG).map(|node| node.data.bytes());
+        let config = service::reconfig::published(&self.tree);
         let config = String::from_utf8_lossy(config.unwrap_or_default());
         let has_line = |start: &str| config.lines().any(|line| line.starts_with(start));
         self.quorum.has_quorum() && has_line("server.") && !has_line(&format!("server.{server}="))

@@ -87,8 +87,8 @@ impl Service {
 
     /// Returns the peer address of `server` in `/zookeeper/config`.
     fn shown_address(&self, server: ServerId) -> Option<Address> {
-        let node = self.tree.node(CONFIG)?;
-        let shown = Members::parse(std::str::from_utf8(&node.data).ok()?).ok()?;
+        let text = reconfig::published(&self.tree)?;
+        let shown = Members::parse(std::str::from_utf8(text).ok()?).ok()?;
         peer_address(&shown, server)
     }
 }

@@ -71,7 +71,14 @@ pub(crate) fn new_txn(session: SessionId, cxid: i32, time: i64, body: TxnBody) -
 /// Returns the membership that a reconfiguration has stored in the tree, or `None` if the
 /// configured membership still applies.
 pub fn agreed(tree: &Tree) -> Option<Members> {
-    read(&tree.node(CONFIG)?.data)
+    read(published(tree)?)
+}
+
+/// Returns the data of `/zookeeper/config` if a server has written it. A server gives that znode
+/// the version -1, which never results from the write of a client.
+pub fn published(tree: &Tree) -> Option<&[u8]> {
+    let node = tree.node(CONFIG).filter(|node| node.version == -1)?;
+    Some(node.data.bytes())
 }
 
 /// Returns the membership change that a transaction makes, if any.

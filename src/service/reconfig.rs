@@ -7,7 +7,7 @@
 //! `spec/deviations.toml`.
 
 use crate::payload::{ZooKeeper, listed};
-pub use crate::payload::{agreed, change};
+pub use crate::payload::{agreed, change, published};
 use crate::requests::prepare::{self, Requester};
 use crate::{Config, Env};
 use jute::Reconfiguration;

@@ -132,7 +132,7 @@ impl LeaderState {
             Data::from(text.into_bytes())
         };
         let shown = self.tree.node(CONFIG)?;
-        (shown.data != (&text(shown.mzxid)).into()).then(|| TxnBody::SetData {
+        (reconfig::published(&self.tree) != Some(&text(shown.mzxid))).then(|| TxnBody::SetData {
             path: CONFIG.to_owned(),
             data: text(zxid),
             // ZooKeeper gives this znode the version -1.

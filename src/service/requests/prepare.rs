@@ -10,7 +10,7 @@
 use crate::Config;
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::MayOwnEphemerals;
-use crate::payload::new_txn;
+use crate::payload::{agreed, new_txn};
 use crate::requests::classify::Operation;
 use crate::requests::keeper;
 use crate::requests::{visible, work};
@@ -68,8 +68,8 @@ pub fn operation(
         } => {
             let node = valid_node(tree, &path)?;
             permit(&node, Perms::WRITE, requester)?;
-            if path == CONFIG {
-                return Err(ErrorCode::BadArguments); // Only reconfig may change the membership.
+            if path == CONFIG && (requester.config.is_migrating || agreed(tree).is_some()) {
+                return Err(ErrorCode::BadArguments); // The znode defines the membership (D65).
             }
             protect_limits(tree, requester, &path, &data)?;
             let bytes = data.len() as i64 - node.data.len() as i64;

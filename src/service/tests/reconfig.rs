@@ -398,3 +398,39 @@ fn history_provides_addresses_of_active_and_proposed_members() {
     assert_eq!(with(&[fourth.clone(), activation(3)]), [2, 3, 4]);
     assert_eq!(with(&[fourth, activation(3), fifth]), [2, 3, 4, 5]);
 }
+
+/// A list in the form that a reconfiguration stores.
+const FORGED: &str = "server.7=z:1:2;9\nversion=0000000100000002";
+
+#[test]
+fn superuser_of_a_standalone_server_can_write_the_config_znode() {
+    let mut harness = Harness::new(1);
+    let watcher = harness.connect(1, 1);
+    assert!(harness.call(&watcher, 1, get(CONFIG, true)).is_ok());
+    let denied = harness.call(&watcher, 2, set(CONFIG, FORGED, -1));
+    assert_eq!(denied, Err(ErrorCode::NoAuth));
+    let client = superuser(&mut harness, 1, 2);
+    assert!(harness.call(&client, 1, set(CONFIG, FORGED, 0)).is_ok());
+    let changed = event(EventType::DataChanged, CONFIG, harness.log.len() as u32);
+    assert_eq!(harness.receive(watcher.id), [changed]);
+    assert_eq!(shown(&harness, 1), FORGED);
+    assert_eq!(agreed(harness.service(1).tree()), None);
+}
+
+#[test]
+fn set_data_never_changes_the_membership() {
+    let (mut harness, client) = harness();
+    assert!(harness.call(&client, 1, set(CONFIG, FORGED, -1)).is_ok());
+    assert_eq!(shown(&harness, 2), FORGED);
+    lead(&mut harness);
+    assert!(shown(&harness, 2).starts_with("server.1=a:"));
+
+    let client = superuser(&mut harness, 1, 2);
+    assert!(harness.call(&client, 1, set(CONFIG, FORGED, -1)).is_ok());
+    let removal = Request::Reconfig(leaving("3"));
+    assert!(harness.call(&client, 2, removal).is_ok());
+    let rejected = harness.call(&client, 3, set(CONFIG, FORGED, -1));
+    assert_eq!(rejected, Err(ErrorCode::BadArguments));
+    let stored = agreed(harness.service(1).tree()).unwrap();
+    assert_eq!(stored.membership().voters, ids(&[1, 2]));
+}

@@ -92,21 +92,6 @@ fn invalid_requests_get_zookeepers_error_codes() {
 }
 
 #[test]
-fn set_data_cannot_change_the_membership() {
-    let mut harness = Harness::new(1);
-    let client = harness.connect(1, 1);
-    let before = harness.call(&client, 1, get("/zookeeper/config", false));
-    harness.send_auth_result(client.id, vec![AuthId::superuser()], Ok(Response::Empty));
-    harness.receive(client.id);
-    let rejected = harness.call(&client, 2, set("/zookeeper/config", "garbage", -1));
-    assert_eq!(rejected, Err(ErrorCode::BadArguments));
-    assert_eq!(
-        harness.call(&client, 3, get("/zookeeper/config", false)),
-        before
-    );
-}
-
-#[test]
 fn null_data_is_read_as_null_and_empty_data_as_empty_on_every_server() {
     let mut harness = Harness::new(2);
     let clients = [harness.connect(1, 1), harness.connect(2, 2)];

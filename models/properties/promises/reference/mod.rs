@@ -309,7 +309,7 @@ impl ReferenceTree {
             } => {
                 validate(path)?;
                 let old = self.access(caller, path, Perms::WRITE)?.stat;
-                if path == CONFIG {
+                if path == CONFIG && self.is_reconfigured() {
                     return Err(BadArguments);
                 }
                 self.check_quota(caller, path, 0, data.len() as i32 - old.data_length)?;
@@ -335,6 +335,13 @@ impl ReferenceTree {
             Request::KeeperWrite(write) => self.keeper(caller, write)?,
             _ => return Err(ErrorCode::Unimplemented),
         })
+    }
+
+    /// Returns whether a reconfiguration has stored the member list, whose version then has 16 digits.
+    fn is_reconfigured(&self) -> bool {
+        let znode = &self.znodes[CONFIG];
+        let digits = znode.data.iter().rev().position(|byte| *byte == b'=');
+        znode.stat.version == -1 && digits == Some(16)
     }
 
     fn keeper(&mut self, caller: Caller, write: &KeeperWrite) -> Result<MultiResult, ErrorCode> {
