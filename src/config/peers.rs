@@ -9,7 +9,6 @@ use crate::error::ConfigError;
 use crate::parser::{Parser, items};
 use crate::stores::{Store, Trust};
 use members::Members;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -96,7 +95,7 @@ impl Parser {
         self.replace_sasl(credentials.as_ref(), allow_unauthenticated)?;
         let listen_on_all_ips = self.flag("quorumListenOnAllIPs")?;
         let has_remote =
-            servers().any(|(_, at)| listen_on_all_ips || !is_loopback(&at.peer().host));
+            servers().any(|(_, at)| listen_on_all_ips || !at.peer().is_loopback());
         let is_exposed = has_remote && (credentials.is_none() || allow_unauthenticated);
         if is_exposed {
             self.warnings.push(match credentials {
@@ -201,9 +200,4 @@ impl Parser {
             verify_hostnames: [initiators, responders],
         }))))
     }
-}
-
-fn is_loopback(host: &str) -> bool {
-    let ip: Option<IpAddr> = host.parse().ok();
-    ip.map_or(host == "localhost", |ip| ip.to_canonical().is_loopback())
 }

@@ -48,6 +48,12 @@ impl Endpoint {
         let ip = self.host.parse::<IpAddr>();
         self.host.is_empty() || ip.is_ok_and(|ip| ip.to_canonical().is_unspecified())
     }
+
+    /// Returns whether the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        let ip = self.host.parse::<IpAddr>();
+        self.host == "localhost" || ip.is_ok_and(|ip| ip.to_canonical().is_loopback())
+    }
 }
 
 impl PeerAddress {

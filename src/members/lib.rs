@@ -21,7 +21,7 @@ pub use moves::{Address, Move, Moves};
 pub use zookeeper::{VersionedList, ZooKeeperLists};
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use types::quorum::{Membership, Weight};
 use types::{ServerId, Zxid};
@@ -231,16 +231,28 @@ impl Members {
     /// Checks that the list is valid for every server, so that a reconfiguration may store it.
     ///
     /// # Errors
-    /// Fails if a peer address is a wildcard such as `0.0.0.0`.
-    pub fn ensure_no_wildcard(&self) -> Result<(), MembersError> {
-        for (id, line) in &self.servers {
-            if let Some(address) = line.addresses.iter().find(|one| one.peer.is_wildcard()) {
-                let problem = format!("server.{id} has the wildcard address {}", address.peer);
+    /// Fails if a peer address is a wildcard such as `0.0.0.0`, unless all servers are on one
+    /// machine. That requires loopback or wildcard hosts, and a port that no other server has.
+    pub fn ensure_reachable(&self) -> Result<(), MembersError> {
+        let is_local = self.peers().all(|(_, it)| it.is_loopback() || it.is_wildcard());
+        let mut users = BTreeMap::<u16, BTreeSet<ServerId>>::new();
+        for (id, peer) in self.peers() {
+            users.entry(peer.port).or_default().insert(id);
+        }
+        for (id, peer) in self.peers().filter(|(_, peer)| peer.is_wildcard()) {
+            if !is_local || users[&peer.port].len() > 1 {
+                let problem = format!("server.{id} has the wildcard address {peer}");
                 let hint = "add its line to the request, with an address that its peers can reach";
                 return Err(MembersError::new(problem, hint));
             }
         }
         Ok(())
+    }
+
+    /// Iterates over the peer addresses of all servers.
+    pub fn peers(&self) -> impl Iterator<Item = (ServerId, &Endpoint)> {
+        let servers = self.servers.iter();
+        servers.flat_map(|(id, line)| line.addresses.iter().map(|it| (*id, &it.peer)))
     }
 
     /// Formats the list of a configuration file as the content of `/zookeeper/config`.

@@ -59,6 +59,21 @@ fn addresses_that_stand_for_all_are_not_shared() {
 }
 
 #[test]
+fn wildcard_is_reachable_only_on_one_machine() {
+    for (other, is_valid) in [
+        ("localhost:3:4", true),
+        ("127.0.0.2:3:4|[::1]:3:4", true),
+        ("[::]:3:4", true),
+        ("0.0.0.0:1:2", false),
+        ("127.0.0.1:3:4|10.0.0.1:3:4", false),
+        ("a:3:4:observer", false),
+    ] {
+        let list = Members::parse(&format!("server.1=0.0.0.0:1:2,server.2={other}")).unwrap();
+        assert_eq!(list.ensure_reachable().is_ok(), is_valid, "{other}");
+    }
+}
+
+#[test]
 fn a_list_with_weights_is_replaced_whole() {
     let weighted = Members::parse(&format!("{THREE}group.1=1:2\nweight.1=3")).unwrap();
     let error = weighted.change(&["2"], &[]).unwrap_err().to_string();

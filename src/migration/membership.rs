@@ -164,7 +164,7 @@ impl Lists {
         } else {
             self.is_enabled
                 && list.version > Zxid::ZERO
-                && list.members.ensure_no_wildcard().is_ok()
+                && !list.members.peers().any(|(_, peer)| peer.is_wildcard())
         }
     }
 }

@@ -121,7 +121,7 @@ pub(crate) fn validate(
         let hint = "keep two participants, or set standaloneEnabled=false";
         return Err(invalid(MembersError::new(problem, hint)));
     }
-    next.ensure_no_wildcard().map_err(invalid)?;
+    next.ensure_reachable().map_err(invalid)?;
     Ok(next)
 }
 

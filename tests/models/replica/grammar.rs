@@ -55,7 +55,8 @@ pub struct Line {
     endpoints: BTreeSet<(&'static str, usize)>,
     has_client: bool,
     pub is_observer: bool,
-    pub has_wildcard: bool,
+    /// The hosts and ports for peers.
+    peers: Vec<(&'static str, usize)>,
 }
 
 /// The meaning of a member list.
@@ -78,7 +79,7 @@ pub fn line(random: &mut Random) -> (String, Line) {
         let hosts = random.mostly(HOSTS, 40, &[WILDCARDS]);
         let host = random.pick(hosts);
         let ports = [port(random), port(random)];
-        line.has_wildcard |= hosts == WILDCARDS;
+        line.peers.push((host, ports[0]));
         line.endpoints.extend(ports.map(|port| (host, port)));
         let address = format!("{host}:{}:{}", ports[0], ports[1]);
         written.extend(vec![address.clone(); random.mostly(1, 10, &[2])]);
@@ -231,6 +232,17 @@ impl List {
 
     pub fn addresses(&self) -> impl Iterator<Item = (ServerId, String)> {
         self.servers.iter().map(|(id, it)| (*id, it.text.clone()))
+    }
+
+    /// Returns whether a peer address is a wildcard, although the servers need several machines.
+    pub fn has_ambiguous_wildcard(&self) -> bool {
+        let servers = self.servers.iter();
+        let peers = servers.flat_map(|(id, line)| line.peers.iter().map(move |it| (id, it.0, it.1)));
+        let is_remote = |host| HOSTS.contains(&host) && !matches!(host, "127.0.0.1" | "[::1]");
+        let mut wildcards = peers.clone().filter(|(_, host, _)| WILDCARDS.contains(host));
+        wildcards.any(|(own, _, taken)| {
+            peers.clone().any(|(id, host, port)| is_remote(host) || id != own && port == taken)
+        })
     }
 
     pub fn voters(&self) -> ServerSet {

@@ -133,7 +133,7 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
         (next.flaw.is_some(), BadArguments),
         (config.standalone && next.voters().len() < 2, BadArguments),
         (
-            next.servers.values().any(|it| it.has_wildcard),
+            next.has_ambiguous_wildcard(),
             BadArguments,
         ),
     ]);

@@ -69,7 +69,7 @@ def test_kazoo(replace_java, tmp_path, options):
         "ZOOKEEPER_CLASSPATH": "none",
         "SUITE_LOGS": tmp_path,
     }
-    arguments = ["-p", "kazoo_deviations", "-ra", "--timeout=180", "--timeout-method=thread"]
+    arguments = ["-ra", "--timeout=180", "--timeout-method=thread"]
     arguments += ["-k", options.suite_filter, packages.site_packages("kazoo-suite") / "kazoo/tests"]
     run(packages.python("kazoo-suite") / "python", *PYTEST, *arguments, env=variables)
 
