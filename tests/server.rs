@@ -30,6 +30,8 @@ mod ensemble;
 mod failover;
 #[path = "server/history.rs"]
 mod history;
+#[path = "server/handshakes.rs"]
+mod handshakes;
 #[path = "server/http.rs"]
 mod http;
 #[path = "server/identities.rs"]

@@ -1,8 +1,8 @@
 //! Encodes and decodes the messages that a server sends to a client.
 //!
 //! The encoders add the length prefix. The decoders, which clients and tests use, take a message
-//! without it. An error reply has no body, because clients expect the next reply directly after its
-//! header.
+//! without it. Except for SASL, an error reply has no body, because clients expect the next reply
+//! directly after its header.
 //!
 //! Spec: `spec/service/service.md`.
 
@@ -67,6 +67,14 @@ pub fn append_reply(bytes: &mut Vec<u8>, reply: &Reply) {
             Ok(response) => encode_response(response, writer.error(None)),
             Err(error) => writer.error(Some(*error)),
         };
+    });
+}
+
+/// Appends the reply to a failed SASL request. This is the only error with a body: the Java client
+/// reads a token before it checks the header, and reports a lost connection if there is none.
+pub fn append_sasl_failure(bytes: &mut Vec<u8>, xid: i32, error: ErrorCode) {
+    Writer::append_message(bytes, |writer| {
+        writer.i32(xid).zxid(Zxid::ZERO).error(Some(error)).null();
     });
 }
 

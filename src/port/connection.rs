@@ -31,6 +31,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -447,6 +448,7 @@ impl Connection<'_> {
     fn admit(&self, authenticator: &mut Authenticator, message: &[u8]) -> io::Result<ClientInput> {
         let (xid, request) = jute::decode_request_in(self.port.config.dialect(), message)
             .map_err(|error| invalid(format!("malformed request: {error}")))?;
+        let is_sasl = matches!(request, Request::Sasl { .. });
         let (auth_ids, result) = match authenticator.admit(request) {
             Admission::Request(request) => return Ok(ClientInput::Request { xid, request }),
             Admission::Authentication { auth_ids, result } => (auth_ids, result),
@@ -459,6 +461,9 @@ impl Connection<'_> {
                 (Vec::new(), Ok(Response::Empty))
             }
         };
+        if is_sasl && result.is_err() {
+            self.handle.has_failed_sasl.store(true, Relaxed);
+        }
         Ok(ClientInput::Auth {
             xid,
             auth_ids,

@@ -18,6 +18,9 @@ use super::{ClientPort, ConnectionId};
 use service::requests::view::{self, View};
 use service::{ClientInput, ClientOutput};
 use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use znode::ErrorCode::{AuthFailed, SessionClosedRequireSaslAuth};
 use znode::SessionId;
 
 /// The lifetime of a view if connections have their own threads.
@@ -184,11 +187,30 @@ impl ClientPort {
     /// sends it at once and withdraws the view for the rest of the iteration.
     pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
         let list = self.push_short_list(&mut buffer.messages, &output);
-        buffer.size += size_of_val(&output) + list.unwrap_or_else(|| buffer.messages.push(output));
+        let special = list.or_else(|| self.push_sasl_failure(&mut buffer.messages, to, &output));
+        buffer.size += size_of_val(&output) + special.unwrap_or_else(|| buffer.messages.push(output));
         buffer.recipients.push(to);
         if buffer.size > MAX_BUFFERED_BYTES {
             self.end_iteration(buffer, || None);
         }
+    }
+
+    /// If `output` is the reply to a failed SASL request, appends it and returns its size in bytes.
+    fn push_sasl_failure(&self, messages: &mut Outgoing, to: ConnectionId, output: &ClientOutput) -> Option<usize> {
+        let ClientOutput::Reply { reply, .. } = output else {
+            return None;
+        };
+        let Err(error @ (AuthFailed | SessionClosedRequireSaslAuth)) = reply.result else {
+            return None;
+        };
+        let handle = Arc::clone(self.connections.lock().get(&to)?);
+        handle.has_failed_sasl.load(Relaxed).then(|| {
+            let start = messages.bytes.len();
+            jute::reply::append_sasl_failure(&mut messages.bytes, reply.xid, error);
+            let end = messages.bytes.len();
+            messages.outputs.push((output.clone(), start..end));
+            end - start
+        })
     }
 
     /// If `output` is a list that is too short to be deferred, appends it as an ordinary reply and
@@ -285,7 +307,6 @@ mod tests {
     use config::Config;
     use jute::{ConnectRequest, Request};
     use service::{Env, Service};
-    use std::sync::Arc;
     use types::{Epoch, ServerId, Zxid};
     use znode::Tree;
 

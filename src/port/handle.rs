@@ -20,6 +20,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::task::Poll;
 use std::time::{Instant, UNIX_EPOCH};
 use tokio::io::AsyncWrite;
@@ -61,6 +62,8 @@ pub(super) struct Handle {
     pub(super) stats: Mutex<ConnectionStats>,
     /// The identities with which the client has authenticated.
     pub(super) identities: Mutex<znode::Identities>,
+    /// Whether a SASL request has failed. It is then the last request of the connection.
+    pub(super) has_failed_sasl: AtomicBool,
     outbox: Mutex<Outbox>,
     /// Notified when the queued events have been discarded.
     pub(super) flooded: Notify,
@@ -112,6 +115,7 @@ impl Handle {
             established: UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
             stats: Mutex::default(),
             identities: Mutex::default(),
+            has_failed_sasl: AtomicBool::new(false),
             outbox: Mutex::new(Outbox {
                 events: EventQueue::new(event_memory),
                 ..Outbox::default()

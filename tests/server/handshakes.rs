@@ -1,0 +1,25 @@
+//! Tests the responses to handshakes and logins that the server rejects.
+
+use super::*;
+
+#[test]
+fn only_a_failed_sasl_request_has_a_null_token_after_its_error() {
+    let jaas = tempfile::NamedTempFile::new().unwrap();
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
+    fs::write(&jaas, format!("Server {{ {module} required user_ann=\"a\"; }};")).unwrap();
+    let file = format!("java.security.auth.login.config={}", jaas.path().display());
+    let sasl = |token: &'static str| Request::Sasl { token: token.into() };
+    for (is_required, request, expected) in [
+        (true, sasl("username=\"ann\""), &[-124, -1][..]),
+        (false, sasl("username=\"ann\""), &[-115, -1]),
+        (true, get("/"), &[-124]),
+    ] {
+        let keys = format!("{file}\nsessionRequireClientSASLAuth={is_required}\ntickTime=9000\n");
+        let (mut client, _server) = Server::start(&keys).client_and_server();
+        assert!(client.ask(&sasl("")).result.is_ok());
+        client.send(&request);
+        let expected = Vec::from_iter(expected.iter().copied().flat_map(i32::to_be_bytes));
+        assert_eq!(read_message(&mut client.stream).unwrap()[12..], expected);
+        assert!(read_message(&mut client.stream).is_err());
+    }
+}
