@@ -147,6 +147,10 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// Enables the operations of [ClickHouse Keeper](../operators/zookeeper.md#clickhouse).
         "keeper.operations": Switch => config.service.keeper_operations,
             default "`false`", zookeeper "no";
+        /// With `keeper.operations`, makes ClickHouse read many znodes in one request. A query
+        /// fails if that request exceeds `jute.maxbuffer`, or if its response exceeds 64 MB.
+        "keeper.batchReads": Switch => config.service.keeper_batch_reads,
+            default "`false`", zookeeper "no";
         /// Makes every read linearizable, at the cost of a round trip to a quorum.
         "readsThroughQuorum": Switch => config.service.reads_through_quorum,
             default "`false`", zookeeper "no";

@@ -20,7 +20,7 @@ use super::scheduler::{MAX_TOTAL_UNREAD_BYTES, Scheduler};
 use super::stats::{LENGTH_PREFIX_BYTES, PING};
 use super::throttle::SessionKind;
 use super::tls_records::RecordPerMessage;
-use super::wrong_protocol::WrongProtocol;
+use super::wrong_protocol::{KeeperHandshake, WrongProtocol};
 use super::{ClientPort, ConnectionId, Port};
 use crate::audit::AuditTrail;
 use bytes::Buf;
@@ -182,12 +182,12 @@ async fn serve_stream(
         }
         return respond_and_close(
             &mut write,
-            &Box::pin(four_letter::run(port, id, word)).await,
+            Box::pin(four_letter::run(port, id, word)).await.as_bytes(),
         )
         .await;
     } else if let Some(wrong) = WrongProtocol::of(first, secure_port) {
         warn_limited!(port, from, wrong.kind => problem = %wrong.problem, "closing connection: not a ZooKeeper client");
-        return respond_and_close(&mut write, &wrong.response).await;
+        return respond_and_close(&mut write, wrong.response.as_bytes()).await;
     }
     let is_secure = auth_ids.is_some();
     let auth_ids = auth_ids.unwrap_or_default();
@@ -218,14 +218,19 @@ async fn serve_stream(
     } else {
         end
     };
-    let mut server = port.stats.lock();
-    handle.stats.lock().on_closed(&mut server);
-    drop(server);
+    {
+        let mut server = port.stats.lock();
+        handle.stats.lock().on_closed(&mut server);
+    }
     if let Some(trail) = &handle.trail {
         trail.lock().close();
     }
     match end {
         Ok(()) => tracing::debug!(client = %from, "connection closed"),
+        Err(error) if error.get_ref().is_some_and(|it| it.is::<KeeperHandshake>()) => {
+            warn_limited!(port, from, "handshake" => %error, "rejected handshake");
+            Box::pin(respond_and_close(&mut write, &KeeperHandshake::response())).await;
+        }
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             warn_limited!(port, from, "request" => %error, "closing connection");
         }
@@ -233,11 +238,11 @@ async fn serve_stream(
     }
 }
 
-async fn respond_and_close(write: &mut (impl AsyncWrite + Unpin), response: &str) {
+async fn respond_and_close(write: &mut (impl AsyncWrite + Unpin), response: &[u8]) {
     /// The size of the parts of a long response, between which other tasks run.
     const PART_BYTES: usize = 1 << 20;
     let write_parts = async {
-        for part in response.as_bytes().chunks(PART_BYTES) {
+        for part in response.chunks(PART_BYTES) {
             write.write_all(part).await?;
             if part.len() == PART_BYTES {
                 tokio::task::yield_now().await;
@@ -281,6 +286,9 @@ impl Connection<'_> {
             return Err(invalid(format!("not a ZooKeeper client: {problem}")));
         };
         let message = with_sessionless_timeout(self.port, frames.take(length)).await?;
+        if let Some(unsupported) = KeeperHandshake::of(&message) {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, unsupported));
+        }
         let request = jute::decode_connect(&message)
             .map_err(|error| invalid(format!("malformed connect request: {error}")))?;
         let size = LENGTH_PREFIX_BYTES + message.len();

@@ -1,4 +1,5 @@
-//! Recognizes other protocols on the client port: HTTP, TLS, or a misspelled four-letter command.
+//! Recognizes other protocols on the client port: HTTP, TLS, a misspelled four-letter command, or
+//! an extension of ClickHouse Keeper.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -62,6 +63,41 @@ impl WrongProtocol {
             kind,
             problem,
             response,
+        })
+    }
+}
+
+/// A connect request for one of ClickHouse Keeper's extensions, which change all later messages.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "ClickHouse Keeper's protocol with {feature} is not supported; remove {setting} from the \
+     <zookeeper> section of the client's configuration"
+)]
+pub(super) struct KeeperHandshake {
+    feature: &'static str,
+    setting: &'static str,
+}
+
+impl KeeperHandshake {
+    /// Classifies a connect request by its protocol version. The remaining fields may differ from
+    /// ZooKeeper's.
+    pub(super) fn of(message: &[u8]) -> Option<Self> {
+        let (feature, setting) = match i32::from_be_bytes(*message.first_chunk()?) {
+            10 => ("compression", "use_compression"),
+            11 => ("64-bit xids", "use_xid_64"),
+            12 => ("tracing", "pass_opentelemetry_tracing_context"),
+            _ => return None,
+        };
+        Some(Self { feature, setting })
+    }
+
+    /// Returns a response without a session. ClickHouse reports that its protocol version differs.
+    pub(super) fn response() -> Vec<u8> {
+        jute::encode_connect_response(&jute::ConnectResponse {
+            timeout_ms: 0,
+            session: znode::SessionId::default(),
+            password: vec![0; 16].into(),
+            read_only: None,
         })
     }
 }

@@ -101,6 +101,8 @@ pub struct Config {
     pub snap_size: u64,
     /// Whether ClickHouse Keeper's extra operations are enabled (`keeper.operations`).
     pub keeper_operations: bool,
+    /// Whether the server advertises reads of many znodes to ClickHouse (`keeper.batchReads`).
+    pub keeper_batch_reads: bool,
     /// A response above this size in bytes is not kept in memory if its read had to wait for an
     /// earlier request. The runtime builds it again when the client is ready to receive it.
     pub max_queued_response_bytes: usize,
@@ -138,7 +140,7 @@ impl Config {
     /// Returns the advertised features of Keeper, or `None` if its operations are disabled.
     pub(crate) fn features(&self) -> Option<Features> {
         self.keeper_operations
-            .then(|| Features::new(self.extended_types))
+            .then(|| Features::new(self.extended_types, self.keeper_batch_reads))
     }
 
     /// Clamps a client's requested session timeout to the configured range.
@@ -190,6 +192,7 @@ impl Config {
             digests: true,
             snap_size: 4 << 30,
             keeper_operations: false,
+            keeper_batch_reads: false,
             max_queued_response_bytes: MAX_RESPONSE_BYTES,
             share_interval: 1024,
             job_budget: 2000,

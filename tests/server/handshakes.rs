@@ -23,3 +23,21 @@ fn only_a_failed_sasl_request_has_a_null_token_after_its_error() {
         assert!(read_message(&mut client.stream).is_err());
     }
 }
+
+#[test]
+fn keeper_handshake_gets_no_session_and_the_log_names_its_setting() {
+    for (version, setting) in [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry")] {
+        let server = Server::start("keeper.operations=true\n");
+        let mut request = encode_connect(&ConnectRequest {
+            protocol_version: version,
+            ..new_session()
+        });
+        // Flags follow the later versions, and the length prefix does not count them.
+        request.splice(8..8, vec![0; version as usize - 10]);
+        let mut stream = server.connect().unwrap();
+        stream.write_all(&request).unwrap();
+        let response = decode_connect_response(&read_message(&mut stream).unwrap()).unwrap();
+        assert_eq!(response.session, SessionId(0));
+        assert!(server.log().contains(setting), "{}", server.log());
+    }
+}

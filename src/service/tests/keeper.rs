@@ -405,15 +405,20 @@ fn listing_sets_a_watch_only_if_requested_and_successful() {
 fn feature_znodes_exist_only_if_keeper_operations_are_enabled() {
     let mut harness = keeper();
     let client = harness.connect(1, 1);
-    let version = harness.call(&client, 1, get("/keeper/api_version", false));
-    assert!(matches!(version, Ok(Response::Data(data, _)) if *data == *b"3"));
-    for (extended_types, flags) in [(false, 0b1111_0100), (true, 0b1111_1100)] {
-        harness.servers.get_mut(&1).unwrap().0.extended_types = extended_types;
-        let actual = harness.call(&client, 2, get("/keeper/feature_flags", false));
-        assert!(
-            matches!(&actual, Ok(Response::Data(data, _)) if **data == [0b1111_1111, flags]),
-            "{actual:?}"
-        );
+    for (extended_types, batch_reads, version, flags) in [
+        (false, false, b"1", [0b1011_1111, 0b1101_0100]),
+        (false, true, b"3", [0b1111_1111, 0b1111_0100]),
+        (true, true, b"3", [0b1111_1111, 0b1111_1100]),
+    ] {
+        let config = &mut harness.servers.get_mut(&1).unwrap().0;
+        (config.extended_types, config.keeper_batch_reads) = (extended_types, batch_reads);
+        for (name, expected) in [("api_version", &version[..]), ("feature_flags", &flags)] {
+            let actual = harness.call(&client, 2, get(&format!("/keeper/{name}"), false));
+            assert!(
+                matches!(&actual, Ok(Response::Data(data, _)) if **data == *expected),
+                "{actual:?}"
+            );
+        }
     }
     let names = || vec!["api_version".to_owned(), "feature_flags".to_owned()];
     let above = Stat {

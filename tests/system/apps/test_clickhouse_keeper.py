@@ -108,6 +108,10 @@ def test_tables(servers):
         found = ask("SELECT count(), sum(key), countIf(value = 'changed') FROM map")
         assert found == "50,1225,10", found
         assert ask("SELECT value FROM map WHERE key = 20") == '"row 20"'
+        # One multiRead of these rows would exceed jute.maxbuffer.
+        for first in range(100, 30_100, 3000):
+            ask(f"INSERT INTO map SELECT number, 'x' FROM numbers({first}, 3000)")
+        assert ask("SELECT count() FROM map SETTINGS keeper_max_retries = 2") == "30050"
         ask(
             "CREATE TABLE parts (key UInt32) ENGINE = ReplicatedMergeTree('/parts', 'one') ORDER BY key"
         )
