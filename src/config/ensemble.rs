@@ -4,8 +4,8 @@
 
 use crate::error::{ConfigError, Origin};
 use crate::parser::Parser;
-use crate::values::is_same_host;
-use members::{Endpoint, Members};
+use crate::values::{self, is_same_host};
+use members::{Endpoint, Members, PortKind};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -52,8 +52,10 @@ impl Parser {
                 "peerType and the line of server.{my_id} disagree; using the server line"
             ));
         }
-        if let Some(client) = own.client {
-            self.use_client_address(my_id, client)?;
+        for kind in PortKind::ALL {
+            if let Some(client) = kind.in_line(&own) {
+                self.use_client_address(my_id, kind, client.clone())?;
+            }
         }
         if alone {
             let warning = "there is only one server line, so this server runs standalone";
@@ -62,23 +64,23 @@ impl Parser {
         Ok((my_id, (!alone).then_some(members)))
     }
 
-    /// Sets `clientPort` and `clientPortAddress` from this server's line, unless they disagree with
-    /// it.
-    fn use_client_address(&mut self, my_id: u64, client: Endpoint) -> Result<(), ConfigError> {
-        let host = self.get_or("clientPortAddress", String::new());
+    /// Sets the keys of a client port from this server's line, unless they disagree with it.
+    fn use_client_address(&mut self, my_id: u64, kind: PortKind, client: Endpoint) -> Result<(), ConfigError> {
+        let (port_key, host_key) = kind.keys();
+ let host = self.text(host_key).map_or(String::new(), |it| values::host(&it));
         let has_host = is_same_host(&host, "") || is_same_host(&host, &client.host);
-        if let Some(port) = self.get::<u16>("clientPort")
-            && (port != client.port || !has_host)
+        if let Some(port) = self.text(port_key)
+            && (port.parse() != Ok(client.port) || !has_host)
         {
             let problem = format!(
-                "clientPort and clientPortAddress disagree with the line of server.{my_id}"
+                "{port_key} and {host_key} disagree with the line of server.{my_id}"
             );
             let hint = "remove these two keys, or end the server line with the same ;ADDRESS:PORT";
             return Err(self.error(&problem, hint));
         }
-        self.set("clientPort", client.port.to_string());
+        self.set(port_key, client.port.to_string());
         if !client.host.is_empty() {
-            self.set("clientPortAddress", client.host);
+            self.set(host_key, client.host);
         }
         Ok(())
     }

@@ -339,7 +339,8 @@ pub(crate) const KEYS: &[Row] = rows! {
     }
 
     "TLS" {
-        /// The TLS port for clients; 0 picks a free port.
+        /// The TLS port for clients; 0 picks a free port. The server's [own
+        /// line](../operators/reconfiguration.md#client-ports) can also set it.
         "secureClientPort": Text => Parser::security,
             default "none", zookeeper "file";
         /// The address for `secureClientPort`.

@@ -45,7 +45,7 @@ pub use throttling::{ConnectionThrottle, Throttling, Weights};
 pub use types::storage::{Compression, Purge, Retention};
 
 use jute::Dialect;
-use members::Members;
+use members::{Endpoint, Members, PortKind};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -190,6 +190,25 @@ impl Config {
             members: None,
             warnings: Vec::new(),
         }
+    }
+
+    /// Returns the host on which a client port listens. It is empty for all addresses.
+    pub fn client_host(&self, kind: PortKind) -> String {
+        let host = match kind {
+            PortKind::Plain => &self.client_address,
+            PortKind::Secure => &self.security.secure_address,
+        };
+        host.clone().unwrap_or_default()
+    }
+
+    /// Returns the address of a client port, if the server starts with that port.
+    pub fn client_endpoint(&self, kind: PortKind) -> Option<Endpoint> {
+        let port = match kind {
+            PortKind::Plain => self.client_port?,
+            PortKind::Secure => self.security.secure_port?,
+        };
+        let host = self.client_host(kind);
+        Some(Endpoint { host, port })
     }
 
     /// Returns the set of opcodes that clients may use.

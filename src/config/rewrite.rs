@@ -9,7 +9,7 @@
 
 use crate::keys::{self, DYNAMIC_FILE};
 use crate::properties;
-use members::{Draft, Endpoint, Members, VersionedList, ZooKeeperLists};
+use members::{ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind, VersionedList, ZooKeeperLists};
 use std::fs::{self, File, Permissions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -26,6 +26,8 @@ pub struct ConfigFile {
     /// The reason why the file must not be rewritten, such as a command-line key that would
     /// conflict with it at the next start.
     conflict: Option<String>,
+    /// Whether the command line sets the TLS port, which the files must then not contradict.
+    sets_secure_port: bool,
     /// Whether a rewritten file needs `quorumListenOnAllIPs`.
     listens_on_all_ips: bool,
 }
@@ -35,10 +37,12 @@ impl ConfigFile {
     pub fn new(path: &Path, options: &[String]) -> Self {
         let names = options.iter().filter_map(|option| option.split('=').next());
         let mut names = names.map(keys::canonical);
+        let sets_secure_port = names.clone().any(|key| key.starts_with("secureClientPort"));
         let conflict = names.find(|key| Draft::knows(key) || key.starts_with("clientPort"));
         Self {
             path: path.to_owned(),
             conflict: conflict.map(|key| format!("the command line sets {key}")),
+            sets_secure_port,
             listens_on_all_ips: false,
         }
     }
@@ -96,8 +100,8 @@ impl ConfigFile {
     }
 
     /// Makes the files name `members`, unless they already do. The list must contain the server
-    /// `me`. `client` is the address at which that server accepts plaintext clients. Without one,
-    /// that server's line gets no client address.
+    /// `me`. `ports` has the addresses at which that server accepts clients. Its line gets no port
+    /// that is closed.
     ///
     /// The first rewrite copies the static file to `zoo.cfg.bak`.
     ///
@@ -108,7 +112,7 @@ impl ConfigFile {
         &self,
         members: &Members,
         me: ServerId,
-        client: Option<&Endpoint>,
+        ports: &ClientPorts,
     ) -> io::Result<()> {
         if let Some(conflict) = &self.conflict {
             return Err(io::Error::other(conflict.clone()));
@@ -121,21 +125,21 @@ impl ConfigFile {
         let version = members.version().unwrap_or_default().0;
         let dynamic = with_suffix(&self.path, &format!(".dynamic.{version:x}"));
         let dynamic = std::path::absolute(dynamic)?;
-        let list = members.lines();
-        let own = format!("server.{me}=");
-        let without_client = |line| match str::split_once(line, ';') {
-            Some((peer, _)) if client.is_none() && peer.starts_with(&own) => peer,
-            Some(_) | None => line,
-        };
-        let mut lines: Vec<&str> = list.lines().map(without_client).collect();
+        let mut ports = ports.clone();
+        if self.sets_secure_port {
+            ports.disable(PortKind::Secure);
+        }
+        let own = members.servers().get(&me).cloned();
+        let mut own = own.ok_or_else(|| io::Error::other("the list lacks this server"))?;
+        let stored = format!("server.{me}={own}\n");
+        own.client.take_if(|_| ports.get(PortKind::Plain).is_none());
+        own.secure_client.take_if(|_| ports.get(PortKind::Secure).is_none());
+        let list = members.lines().replace(&stored, &format!("server.{me}={own}\n"));
+        let mut lines: Vec<&str> = list.lines().collect();
         lines.sort_unstable();
 
         let old = fs::read_to_string(&self.path)?;
-        let listed = members
-            .servers()
-            .get(&me)
-            .and_then(|own| own.client.as_ref());
-        let mut new = static_text(&old, &dynamic, listed, client);
+        let mut new = static_text(&old, &dynamic, &own, &ports);
         let has = |key| {
             properties::parse(&old)
                 .iter()
@@ -153,24 +157,38 @@ impl ConfigFile {
     }
 }
 
-/// Returns the static file `old` without the keys that the file `dynamic` replaces. `listed` is the
-/// client address in this server's line, and `client` is the one that it uses.
+/// Returns the static file `old` without the keys that the file `dynamic` replaces. `own` is this
+/// server's line, and `ports` has the client addresses that it uses.
 fn static_text(
     old: &str,
     dynamic: &Path,
-    listed: Option<&Endpoint>,
-    client: Option<&Endpoint>,
+    own: &PeerAddress,
+    ports: &ClientPorts,
 ) -> String {
     let old = old.trim_start_matches('\u{feff}');
     let old = old.replace("\r\n", "\n").replace('\r', "\n");
     let found = properties::parse(&old);
-    let is_replaced = |key: &str| match key {
-        DYNAMIC_FILE | "peerType" => true,
-        "clientPort" => listed.is_some(),
-        // Without this key, a line that names no host would open the port on all addresses.
-        "clientPortAddress" => listed.is_some_and(|listed| !listed.host.is_empty()),
-        _ => Draft::knows(key),
-    };
+    let has = |key| found.iter().any(|found| keys::canonical(&found.key) == key);
+    let mut replaced = vec![DYNAMIC_FILE, "peerType"];
+    let mut added = String::new();
+    for kind in PortKind::ALL {
+        let (port_key, host_key) = kind.keys();
+        match (kind.in_line(own), ports.get(kind)) {
+            // Without the host key, a line that names no host would open the port on all addresses.
+            (Some(listed), _) if listed.host.is_empty() => replaced.push(port_key),
+            (Some(_), _) => replaced.extend([port_key, host_key]),
+            // The address has come from this server's earlier line.
+            (None, Some(Endpoint { host, port })) if !has(port_key) => {
+                added += &format!("{port_key}={port}\n");
+                if !host.is_empty() && !has(host_key) {
+                    added += &format!("{host_key}={host}\n");
+                }
+            }
+            (None, None) if ports.was_closed(kind) => replaced.extend([port_key, host_key]),
+            (None, _) => {}
+        }
+    }
+    let is_replaced = |key: &str| replaced.contains(&key) || Draft::knows(key);
     let mut text = String::new();
     let mut is_kept = true;
     let mut continues = false;
@@ -187,17 +205,8 @@ fn static_text(
     if continues && is_kept {
         text.push('\n'); // The last value must not continue into the lines below.
     }
-    // The client address may have come from this server's earlier line.
-    let has = |key| found.iter().any(|found| keys::canonical(&found.key) == key);
-    if let Some(Endpoint { host, port }) = client.filter(|_| listed.is_none() && !has("clientPort"))
-    {
-        text += &format!("clientPort={port}\n");
-        if !host.is_empty() && !has("clientPortAddress") {
-            text += &format!("clientPortAddress={host}\n");
-        }
-    }
     let dynamic = crate::escape_path(dynamic);
-    format!("{text}{DYNAMIC_FILE}={dynamic}\n")
+    format!("{text}{added}{DYNAMIC_FILE}={dynamic}\n")
 }
 
 /// Replaces a file atomically and durably, unless it already contains `text`.
@@ -258,9 +267,10 @@ mod tests {
         let load = || Config::load_with(&path, &["myid=1".to_owned()]).unwrap();
         let file = ConfigFile::new(&path, &[]);
         let host = "a".to_owned();
-        let client = Endpoint { host, port: 6 };
+        let mut ports = ClientPorts::default();
+ports.configure(PortKind::Plain, Some(Endpoint { host, port: 6 }));
 
-        file.write_members(&list(";a:6", 0x1_0000_000a), ME, Some(&client))
+        file.write_members(&list(";a:6", 0x1_0000_000a), ME, &ports)
             .unwrap();
         let pointer = format!("dynamicConfigFile={shown}/zoo.cfg.dynamic.10000000a\n");
         assert_eq!(read("zoo.cfg"), kept + &pointer);
@@ -272,7 +282,7 @@ mod tests {
         assert_eq!(load().client_port, Some(6));
 
         // The next list has no client port for this server, so the static file needs one again.
-        file.write_members(&list("", 0x2_0000_0001), ME, Some(&client))
+        file.write_members(&list("", 0x2_0000_0001), ME, &ports)
             .unwrap();
         let config = load();
         assert_eq!(
@@ -306,7 +316,7 @@ mod tests {
         let mut file = ConfigFile::new(&path, &[]);
         file.keep_listening_on_all_ips();
         for version in [1, 2] {
-            file.write_members(&list(";6", version), ME, None).unwrap();
+            file.write_members(&list(";6", version), ME, &ClientPorts::default()).unwrap();
         }
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(text.matches("quorumListenOnAllIPs=true\n").count(), 1);
@@ -318,13 +328,12 @@ mod tests {
     }
     #[test]
     fn client_host_stays_if_the_line_names_none() {
-        let host = String::new();
         let old = "clientPort=5\nclientPortAddress=a\\";
         let text = static_text(
             old,
             Path::new("/d"),
-            Some(&Endpoint { host, port: 6 }),
-            None,
+            &"a:1:2;6".parse().unwrap(),
+ &ClientPorts::default(),
         );
         assert_eq!(text, "clientPortAddress=a\\\n\ndynamicConfigFile=/d\n");
     }
@@ -335,7 +344,7 @@ mod tests {
         let path = dir.path().join("zoo.cfg");
         fs::write(&path, "").unwrap();
         let write = |options: &[String]| {
-            let written = ConfigFile::new(&path, options).write_members(&list("", 1), ME, None);
+            let written = ConfigFile::new(&path, options).write_members(&list("", 1), ME, &ClientPorts::default());
             assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
             written.unwrap_err().to_string()
         };

@@ -43,7 +43,7 @@ pub struct Security {
     pub secure_address: Option<String>,
     /// Whether `clientPort` accepts TLS as well as plaintext (`client.portUnification`).
     pub port_unification: bool,
-    /// The TLS settings, if a client port accepts TLS.
+    /// The TLS settings, if a client port accepts TLS or a reconfiguration can add such a port.
     pub tls: Option<Tls>,
 }
 
@@ -227,13 +227,20 @@ impl Parser {
     }
 
     fn tls(&self) -> Result<Option<Tls>, ConfigError> {
-        let enabled_by = if self.secure_port()?.is_some() {
-            SECURE_PORT
+        if self.secure_port()?.is_some() {
+            self.tls_for(SECURE_PORT).map(Some)
         } else if self.flag(PORT_UNIFICATION)? {
-            PORT_UNIFICATION
+            self.tls_for(PORT_UNIFICATION).map(Some)
+        } else if self.get_or("reconfigEnabled", false) {
+            // If the settings are complete, a reconfiguration can add a TLS port.
+            Ok(self.tls_for(SECURE_PORT).ok())
         } else {
-            return Ok(None);
-        };
+            Ok(None)
+        }
+    }
+
+    /// Returns the TLS settings that the key `enabled_by` needs.
+    fn tls_for(&self, enabled_by: &str) -> Result<Tls, ConfigError> {
         let Some(key_store) = self.key_store("ssl")? else {
             let hint = "set ssl.keyStore.location to a file with the key and its certificates";
             return Err(self.key_error(enabled_by, "no private key is configured", hint));
@@ -254,12 +261,12 @@ impl Parser {
             let hint = "set ssl.trustStore.location, or set ssl.clientAuth=none";
             return Err(self.key_error(enabled_by, problem, hint));
         }
-        Ok(Some(Tls {
+        Ok(Tls {
             key_store,
             trust,
             client_auth,
             offered: self.offered("ssl"),
-        }))
+        })
     }
 
     /// Reads the enabled versions and cipher suites from the keys with this prefix. In Java, `TLS`
@@ -282,7 +289,8 @@ impl Parser {
 impl Security {
     /// Returns whether TLS connections request client certificates.
     pub fn asks_certificates(&self) -> bool {
-        let tls = self.tls.as_ref();
+        let has_port = self.secure_port.is_some() || self.port_unification;
+        let tls = self.tls.as_ref().filter(|_| has_port);
         tls.is_some_and(|tls| tls.client_auth != ClientAuth::None)
     }
 }

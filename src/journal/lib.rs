@@ -31,7 +31,7 @@ use zab::{Difference, Message, Storage, Zab};
 /// The first bytes of every journal file.
 pub const MAGIC: [u8; 8] = *b"KRJOURNL";
 /// The format version, which follows [`MAGIC`].
-pub const VERSION: u32 = 21;
+pub const VERSION: u32 = 22;
 /// Size of the length, its complement and the checksum that precede a frame's content.
 pub const FRAME_HEADER_BYTES: usize = 20;
 /// Size of the time and digests that precede the input in a record.

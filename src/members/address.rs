@@ -40,6 +40,8 @@ pub struct PeerAddress {
     pub observer: bool,
     /// The client address, if the line has one. An empty host means all addresses.
     pub client: Option<Endpoint>,
+    /// The address for TLS clients, which follows a second semicolon (ZOOKEEPER-4276).
+    pub secure_client: Option<Endpoint>,
 }
 
 impl Endpoint {
@@ -84,6 +86,7 @@ impl PeerAddress {
             endpoints.extend([peer.clone(), Endpoint { host, port }]);
         }
         endpoints.extend(self.client.clone());
+        endpoints.extend(self.secure_client.clone());
         endpoints.retain(|endpoint| !endpoint.is_wildcard());
         endpoints
     }
@@ -110,11 +113,17 @@ impl fmt::Display for PeerAddress {
         } else {
             ":participant"
         })?;
-        match &self.client {
-            None => Ok(()),
-            Some(client) if client.host.is_empty() => write!(f, ";{ALL}:{}", client.port),
-            Some(client) => write!(f, ";{client}"),
+        if self.client.is_none() && self.secure_client.is_some() {
+            f.write_str(";")?;
         }
+        for client in self.client.iter().chain(&self.secure_client) {
+            if client.host.is_empty() {
+                write!(f, ";{ALL}:{}", client.port)?;
+            } else {
+                write!(f, ";{client}")?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -127,6 +136,9 @@ pub enum AddressError {
     /// There is more text after the role.
     #[error("`{0}` is unexpected after the role")]
     Trailing(String),
+    /// There is more text after the TLS port.
+    #[error("`{0}` is unexpected after the TLS port")]
+    ThirdClientPort(String),
     /// An IPv6 address lacks its closing bracket.
     #[error("`{0}` has no `]:` after the address")]
     Bracket(String),
@@ -154,12 +166,15 @@ impl FromStr for PeerAddress {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
-        // ZooKeeper ignores a trailing semicolon.
-        let text = text.trim().trim_end_matches(';');
-        let (servers, client) = match text.split_once(';') {
-            Some((servers, client)) => (servers.trim(), Some(parse_client(client.trim())?)),
-            None => (text.trim(), None),
-        };
+        let mut parts = text.split(';').map(str::trim);
+        let servers = parts.next().unwrap_or_default();
+        let mut next_client = || parts.next().filter(|it| !it.is_empty()).map(parse_client);
+        let client = next_client().transpose()?;
+        let secure_client = next_client().transpose()?;
+        // ZooKeeper ignores trailing semicolons.
+        if let Some(more) = parts.find(|part| !part.is_empty()) {
+            return Err(AddressError::ThirdClientPort(more.to_owned()));
+        }
         let mut addresses = Vec::new();
         let mut observer = false;
         for part in servers.split('|') {
@@ -177,6 +192,7 @@ impl FromStr for PeerAddress {
             addresses,
             observer,
             client,
+            secure_client,
         })
     }
 }

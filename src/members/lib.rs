@@ -13,11 +13,13 @@
 mod address;
 mod groups;
 mod moves;
+mod ports;
 mod zookeeper;
 
 pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
 pub use moves::{Address, Move, Moves};
+pub use ports::{ClientPorts, PortKind};
 pub use zookeeper::{VersionedList, ZooKeeperLists};
 
 use serde::{Deserialize, Serialize};
@@ -144,7 +146,8 @@ impl Draft {
         id: &str,
         value: &str,
     ) -> Result<(ServerId, PeerAddress), MembersError> {
-        let form = "write server.N=host:port:port[:participant|observer][;[address:]clientPort]";
+        let form = "write server.N=host:port:port[:participant|observer][;[address:]clientPort]\
+                    [;[address:]secureClientPort]";
         let malformed =
             |problem: AddressError| MembersError::new(format!("{key}: {problem}"), form);
         Ok((server_id(key, id)?, value.parse().map_err(malformed)?))
@@ -211,7 +214,7 @@ impl Members {
                 return Err(MembersError::new(problem, form));
             };
             let (id, address) = Draft::server_line(key.trim(), id, value.trim())?;
-            if address.client.is_none() {
+            if address.client.is_none() && address.secure_client.is_none() {
                 let problem = format!("server.{id} has no port for clients");
                 return Err(MembersError::new(problem, "add ;port to its line"));
             }

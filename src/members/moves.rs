@@ -11,13 +11,15 @@ use crate::{Endpoint, Members, PeerAddress, QuorumAddress};
 use serde::{Deserialize, Serialize};
 use types::ServerId;
 
-/// One of the two parts of a `server.N` line that can change independently.
+/// One of the parts of a `server.N` line that can change independently.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Address {
     /// The addresses at which the other servers reach the server.
     Peers(Vec<QuorumAddress>),
     /// The address at which the server accepts clients.
     Clients(Endpoint),
+    /// The address at which the server accepts TLS clients.
+    SecureClients(Endpoint),
 }
 
 impl Address {
@@ -27,9 +29,10 @@ impl Address {
         [Self::Peers(line.addresses.clone())]
             .into_iter()
             .chain(clients)
+.chain(line.secure_client.clone().map(Self::SecureClients))
     }
 
-    /// Returns whether both addresses are for peers, or both are for clients.
+    /// Returns whether both addresses are the same part of a line.
     pub fn is_same_kind(&self, other: &Self) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
@@ -54,7 +57,10 @@ pub struct Move {
 impl Move {
     fn applies_to(&self, members: &Members) -> bool {
         let line = members.servers.get(&self.server);
-        line.is_some_and(|line| Address::all_of(line).any(|address| self.from.contains(&address)))
+        line.is_some_and(|line| match (&self.to, &line.secure_client) {
+            (Address::SecureClients(_), None) => true, // An edit can also add a TLS port.
+            _ => Address::all_of(line).any(|address| self.from.contains(&address)),
+        })
     }
 }
 
@@ -102,6 +108,7 @@ fn apply<'a>(moves: impl Iterator<Item = &'a Move>, members: &Members) -> Member
         line.and_modify(|line| match &one.to {
             Address::Peers(addresses) => line.addresses.clone_from(addresses),
             Address::Clients(endpoint) => line.client = Some(endpoint.clone()),
+            Address::SecureClients(endpoint) => line.secure_client = Some(endpoint.clone()),
         });
     }
     moved

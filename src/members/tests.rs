@@ -112,12 +112,31 @@ fn a_list_may_stand_in_one_line_and_holds_nothing_else() {
     assert!(problem("").contains("every server is an observer"));
 }
 
+#[test]
+fn line_closes_only_a_port_that_an_earlier_line_has_opened() {
+    let follow = |ports: &mut ClientPorts, end: &str| {
+        ports.follow(&format!("a:1:2{end}").parse().unwrap());
+        PortKind::ALL.map(|kind| ports.get(kind).map(|it| it.port))
+    };
+    let ports = &mut ClientPorts::default();
+    let host = String::new();
+    ports.configure(PortKind::Secure, Some(Endpoint { host, port: 9 }));
+    assert_eq!(follow(ports, ";5"), [Some(5), Some(9)]);
+    assert_eq!(follow(ports, ";;6"), [None, Some(6)]);
+    assert_eq!(follow(ports, ";5"), [Some(5), None]);
+    assert_eq!(follow(ports, ""), [Some(5), None]);
+    ports.disable(PortKind::Plain);
+    assert_eq!(follow(ports, ";5;6"), [None, Some(6)]);
+    assert_eq!(follow(ports, ";5"), [None, Some(6)]);
+}
+
 proptest! {
     #[test]
     fn an_address_is_read_back_as_it_is_shown(
         addresses in prop::collection::vec(("[a-z][a-z0-9.-]{0,10}|::1|10\\.0\\.0\\.1", 1..=u16::MAX, 1..=u16::MAX), 1..4),
         observer: bool,
         client in prop::option::of(("|[a-z]{1,5}|::", 1..=u16::MAX)),
+        secure in prop::option::of(("|[a-z]{1,5}|::", 1..=u16::MAX)),
     ) {
         let mut addresses: Vec<_> = addresses
             .into_iter()
@@ -128,6 +147,7 @@ proptest! {
             addresses,
             observer,
             client: client.map(|(host, port)| Endpoint { host, port }),
+            secure_client: secure.map(|(host, port)| Endpoint { host, port }),
         };
         prop_assert_eq!(address.to_string().parse::<PeerAddress>(), Ok(address));
     }

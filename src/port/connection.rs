@@ -21,7 +21,7 @@ use super::stats::{LENGTH_PREFIX_BYTES, PING};
 use super::throttle::SessionKind;
 use super::tls_records::RecordPerMessage;
 use super::wrong_protocol::{KeeperHandshake, WrongProtocol};
-use super::{ClientPort, ConnectionId, Port};
+use super::{ClientPort, ConnectionId, PortKind};
 use crate::audit::AuditTrail;
 use bytes::Buf;
 use jute::{ConnectRequest, Request, Response};
@@ -77,12 +77,12 @@ pub(super) async fn serve(
     id: ConnectionId,
     stream: TcpStream,
     from: SocketAddr,
-    kind: Port,
+    kind: PortKind,
 ) {
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(client = %from, %error, "cannot set TCP_NODELAY");
     }
-    let mut uses_tls = kind == Port::Secure;
+    let mut uses_tls = kind == PortKind::Secure;
     if !uses_tls && port.config.security.port_unification {
         let mut first = [0];
         let Ok(1) = with_sessionless_timeout(port, stream.peek(&mut first)).await else {

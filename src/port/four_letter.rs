@@ -210,13 +210,13 @@ fn sessionless(port: &ClientPort, requester: ConnectionId) -> String {
 fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> String {
     let config = &port.config;
     let servers = &status.servers;
-    let shown = |port: Option<u16>| port.map_or(-1, i32::from);
+    let shown = |kind| port.binding(kind).endpoint.as_ref().map_or(-1, |it| i32::from(it.port));
     let mut text = format!(
         "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={data_size}\n\
          dataLogDir={}\ndataLogSize={log_size}\ntickTime={}\nmaxClientCnxns={}\n\
          minSessionTimeout={}\nmaxSessionTimeout={}\nclientPortListenBacklog={}\nserverId={}\n",
-        shown(config.client_port),
-        shown(config.security.secure_port),
+        shown(members::PortKind::Plain),
+        shown(members::PortKind::Secure),
         config.data_dir.join("version-2").display(),
         config.data_log_dir.join("version-2").display(),
         config.tick_time.as_millis(),

@@ -67,8 +67,8 @@ use config::Config;
 use exchange::Published;
 use handle::Handle;
 use log_limiter::LogLimiter;
-use members::Endpoint;
-use parking_lot::Mutex;
+use members::{Endpoint, PortKind};
+use parking_lot::{Mutex, MutexGuard};
 use scheduler::Scheduler;
 use service::stats::Mode;
 use stateright::actor::Id;
@@ -145,7 +145,7 @@ pub struct ClientPort {
     /// The connections that have not requested a session, such as four-letter commands.
     sessionless: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
     /// The number of open sockets for each port and client address.
-    sockets: Mutex<HashMap<(Port, IpAddr), u32>>,
+    sockets: Mutex<HashMap<(PortKind, IpAddr), u32>>,
     /// The total number of open sockets.
     socket_count: AtomicU64,
     /// The number of sockets that the file descriptor limit allows.
@@ -175,25 +175,23 @@ pub struct ClientPort {
     sampler: usage::Sampler,
     log_limiter: LogLimiter,
     mask: TraceMask,
-    /// The accept task of the plaintext port.
-    accept_task: Mutex<Option<JoinHandle<()>>>,
-    /// The address of the plaintext port. An empty host means all local addresses.
-    endpoint: Mutex<Option<Endpoint>>,
+    /// The plaintext port and the TLS port.
+    bindings: [Mutex<Binding>; 2],
     /// The URL scheme and the port of the AdminServer, once it listens.
     pub admin: OnceLock<(&'static str, u16)>,
 }
 
-/// The plaintext port (`clientPort`) or the TLS port (`secureClientPort`). With
-/// `client.portUnification`, the plaintext port also accepts TLS.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Port {
-    Plain,
-    Secure,
+/// The state of one of the two client ports.
+#[derive(Default)]
+struct Binding {
+    /// The address, unless the port is closed. An empty host means all local addresses.
+    endpoint: Option<Endpoint>,
+    accept_task: Option<JoinHandle<()>>,
 }
 
 /// A bound client port that does not accept connections until [`ClientPort::open`].
 pub struct Listener {
-    port: Port,
+    port: PortKind,
     listener: TcpListener,
     /// The bound address. The operating system may have chosen the port number.
     address: SocketAddr,
@@ -207,7 +205,7 @@ impl Listener {
     pub fn plaintext(listener: std::net::TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         Ok(Self {
-            port: Port::Plain,
+            port: PortKind::Plain,
             address: listener.local_addr()?,
             listener: TcpListener::from_std(listener)?,
         })
@@ -236,8 +234,8 @@ impl Listener {
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
-            Port::Plain => write!(f, "port {}", self.address.port()),
-            Port::Secure => write!(f, "port {} with TLS", self.address.port()),
+            PortKind::Plain => write!(f, "port {}", self.address.port()),
+            PortKind::Secure => write!(f, "port {} with TLS", self.address.port()),
         }
     }
 }
@@ -287,13 +285,9 @@ impl ClientPort {
             rate_limits: rate_limit::RateLimits::new(),
             sampler: usage::Sampler::default(),
             log_limiter: LogLimiter::default(),
-            mask: TraceMask::default(),
-            accept_task: Mutex::default(),
             admin: OnceLock::new(),
-            endpoint: Mutex::new(config.client_port.map(|port| Endpoint {
-                host: config.client_address.clone().unwrap_or_default(),
-                port,
-            })),
+            mask: TraceMask::default(),
+bindings: PortKind::ALL.map(|kind| Mutex::new(Binding { endpoint: config.client_endpoint(kind), accept_task: None })),
             config,
         }))
     }
@@ -305,11 +299,11 @@ impl ClientPort {
     pub async fn bind(&self, plaintext: Option<Listener>) -> Result<Vec<Listener>, BindError> {
         let mut listeners = Vec::from_iter(plaintext);
         if let Some(port) = self.config.client_port.filter(|_| listeners.is_empty()) {
-            listeners.push(bind(Port::Plain, port, self.config.client_address.as_deref()).await?);
+            listeners.push(bind(PortKind::Plain, port, self.config.client_address.as_deref()).await?);
         }
         let security = &self.config.security;
         if let Some(port) = security.secure_port {
-            listeners.push(bind(Port::Secure, port, security.secure_address.as_deref()).await?);
+            listeners.push(bind(PortKind::Secure, port, security.secure_address.as_deref()).await?);
         }
         for listener in &listeners {
             listener.set_backlog(self.config.listen_backlog);
@@ -329,21 +323,42 @@ impl ClientPort {
 
     /// Starts accepting connections. Must be called within a `LocalSet`.
     pub fn open(self: &Arc<Self>, bound: Listener) {
-        let is_plain = bound.port == Port::Plain;
+        let mut binding = self.binding(bound.port);
         let accept_task = tokio::task::spawn_local(Arc::clone(self).listen(bound));
-        if is_plain && let Some(former) = self.accept_task.lock().replace(accept_task) {
+        if let Some(former) = binding.accept_task.replace(accept_task) {
             former.abort();
         }
     }
 
-    /// Moves the plaintext port to a new address in the background. Existing connections stay open.
-    /// If the address cannot be bound, the old one stays in use. Must be called within a
-    /// `LocalSet`.
-    pub fn move_to(self: &Arc<Self>, mut endpoint: Endpoint) {
-        if endpoint.host.is_empty() {
-            endpoint.host = self.config.client_address.clone().unwrap_or_default();
+    fn binding(&self, kind: PortKind) -> MutexGuard<'_, Binding> {
+        self.bindings[kind as usize].lock()
+    }
+
+    /// Closes a port, and the connections of its kind.
+    pub fn close(&self, kind: PortKind) {
+        let Some(accept_task) = std::mem::take(&mut *self.binding(kind)).accept_task else {
+            return;
+        };
+        accept_task.abort();
+        for handle in self.connections.lock().values() {
+            if handle.is_secure == (kind == PortKind::Secure) {
+                handle.close();
+            }
         }
-        let former = self.endpoint.lock().replace(endpoint.clone());
+        tracing::info!(key = kind.keys().0, "closed the client port");
+    }
+
+    /// Opens a port or moves it to a new address, in the background. Existing connections stay open.
+    /// If the address cannot be bound, the old one stays in use. Without TLS settings, the TLS port
+    /// stays closed. Must be called within a `LocalSet`.
+    pub fn move_to(self: &Arc<Self>, kind: PortKind, mut endpoint: Endpoint) {
+        if kind == PortKind::Secure && self.tls.is_none() {
+            return;
+        }
+        if endpoint.host.is_empty() {
+            endpoint.host = self.config.client_host(kind);
+        }
+        let former = self.binding(kind).endpoint.replace(endpoint.clone());
         if former.as_ref() == Some(&endpoint) {
             return;
         }
@@ -352,18 +367,18 @@ impl ClientPort {
             // If the port number is unchanged, close the old listener first: a wildcard address and
             // a specific address cannot be bound to the same port.
             let kept = former.filter(|former| former.port == endpoint.port);
-            let accept_task = own.accept_task.lock().take_if(|_| kept.is_some());
+            let accept_task = own.binding(kind).accept_task.take_if(|_| kept.is_some());
             if let Some(accept_task) = accept_task {
                 accept_task.abort();
                 // Wait until the task has closed its socket.
                 let _ = accept_task.await;
             }
-            let error = match own.serve_at(&endpoint).await {
+            let error = match own.serve_at(kind, &endpoint).await {
                 Ok(address) => return tracing::info!(%address, "moved the client port"),
                 Err(error) => error,
             };
             if let Some(former) = kept
-                && let Err(restore_error) = own.serve_at(&former).await
+                && let Err(restore_error) = own.serve_at(kind, &former).await
             {
                 tracing::error!(%error, %restore_error, "cannot move or restore the client port; clients cannot connect");
             } else {
@@ -372,13 +387,16 @@ impl ClientPort {
         });
     }
 
-    /// Binds the plaintext port at `endpoint`, and replaces the previous accept task.
-    async fn serve_at(self: &Arc<Self>, endpoint: &Endpoint) -> Result<SocketAddr, BindError> {
+    /// Binds a port at `endpoint`, and replaces the previous accept task.
+    async fn serve_at(self: &Arc<Self>, kind: PortKind, endpoint: &Endpoint) -> Result<SocketAddr, BindError> {
         let host = Some(endpoint.host.as_str()).filter(|host| !host.is_empty());
-        let listener = bind(Port::Plain, endpoint.port, host).await?;
+        let listener = bind(kind, endpoint.port, host).await?;
         listener.set_backlog(self.config.listen_backlog);
         let address = listener.address;
-        self.open(listener);
+        // The port may have been closed while its host was resolved.
+        if self.binding(kind).endpoint.is_some() {
+ self.open(listener);
+}
         Ok(address)
     }
 
@@ -395,7 +413,7 @@ impl ClientPort {
         }
     }
 
-    fn accept(self: &Arc<Self>, port: Port, stream: TcpStream, from: SocketAddr) {
+    fn accept(self: &Arc<Self>, port: PortKind, stream: TcpStream, from: SocketAddr) {
         // A dual-stack socket reports IPv4 clients as mapped IPv6 addresses. Convert them back.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         let source = (port, from.ip());
@@ -416,7 +434,7 @@ impl ClientPort {
     }
 
     /// Counts a new socket against the connection limits.
-    fn count_socket(&self, source: (Port, IpAddr)) -> Result<(), ConnectionLimit> {
+    fn count_socket(&self, source: (PortKind, IpAddr)) -> Result<(), ConnectionLimit> {
         let limit = self.config.max_client_cnxns;
         let max = self.config.max_cnxns;
         let count = self.socket_count.load(Relaxed);
@@ -436,7 +454,7 @@ impl ClientPort {
         Ok(())
     }
 
-    fn forget(&self, id: ConnectionId, source: (Port, IpAddr)) {
+    fn forget(&self, id: ConnectionId, source: (PortKind, IpAddr)) {
         if let Entry::Occupied(mut count) = self.sockets.lock().entry(source) {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
@@ -618,13 +636,10 @@ impl BindError {
 }
 
 /// Binds a client port, on all addresses if `host` is `None`.
-async fn bind(port: Port, number: u16, host: Option<&str>) -> Result<Listener, BindError> {
+async fn bind(port: PortKind, number: u16, host: Option<&str>) -> Result<Listener, BindError> {
     let fail = |source| BindError {
         address: host.map_or(format!("port {number}"), |host| format!("{host}:{number}")),
-        key: match port {
-            Port::Plain => "clientPort",
-            Port::Secure => "secureClientPort",
-        },
+        key: port.keys().0,
         source,
     };
     let listener = listen(number, host).await.map_err(fail)?;
@@ -671,7 +686,7 @@ mod tests {
             Dispatcher::default(),
         )
         .unwrap();
-        let [one, other] = [1, 2].map(|last| (Port::Plain, IpAddr::from([10, 0, 0, last])));
+        let [one, other] = [1, 2].map(|last| (PortKind::Plain, IpAddr::from([10, 0, 0, last])));
         for _ in 0..3 {
             let count_socket =
                 [one, one, one, other, other].map(|source| port.count_socket(source).is_ok());

@@ -126,7 +126,11 @@ impl ClientPort {
         let mut others = status.servers.clone();
         others.remove(&status.quorum.sid);
         let others = others.into_iter().map(|(id, line)| (id.0, line));
-        let usual_port = self.endpoint.lock().as_ref().map_or(2181, |own| own.port);
+        let usual_port = self
+            .binding(members::PortKind::Plain)
+            .endpoint
+            .as_ref()
+            .map_or(2181, |own| own.port);
         Some(Overview {
             own: self.own(&status),
             others: client::status::locate_members(others, usual_port),
@@ -172,7 +176,7 @@ impl ClientPort {
 
     /// Returns the address at which clients reach this server.
     fn client_address(&self, status: &Status) -> Option<Endpoint> {
-        let mut endpoint = self.endpoint.lock().clone()?;
+        let mut endpoint = self.binding(members::PortKind::Plain).endpoint.clone()?;
         if ["", "0.0.0.0", "::"].contains(&endpoint.host.as_str()) {
             endpoint.host = match status.servers.get(&status.quorum.sid) {
                 Some(own) => own.peer().host.clone(),

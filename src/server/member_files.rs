@@ -11,7 +11,7 @@
 //! `spec/deviations.toml`.
 
 use config::{Config, ConfigFile, replace_file};
-use members::{Address, Endpoint, Members, Move, Moves, PeerAddress, ZooKeeperLists};
+use members::{Address, ClientPorts, PortKind, Endpoint, Members, Move, Moves, PeerAddress, ZooKeeperLists};
 use serde::{Deserialize, Serialize};
 use service::replica::State;
 use service::{ZooKeeper, reconfig};
@@ -82,7 +82,8 @@ impl Record {
             if current.as_ref() != Some(&to) {
                 let earlier = self.known.extract_if(.., |entry| is_comparable(entry));
                 let from: Vec<_> = earlier.map(|(_, address)| address).chain(current).collect();
-                if !from.is_empty() {
+                let can_add = matches!(to, Address::SecureClients(_)) && used.contains_key(&server);
+if !from.is_empty() || can_add {
                     let to = to.clone();
                     self.moves.insert(Move { server, from, to });
                 }
@@ -121,10 +122,8 @@ pub(crate) struct MemberFiles {
     rewrites: bool,
     /// The lists of ZooKeeper that the files contain, during a migration.
     lists: Option<ZooKeeperLists>,
-    /// The address at which this server accepts plaintext clients.
-    client: Option<Endpoint>,
-    /// Whether the files disable the plaintext client port that the history lists for this server.
-    is_plaintext_disabled: bool,
+    /// The addresses at which this server accepts clients.
+    ports: ClientPorts,
     /// The member list that was last handed to a writer.
     written: Option<Members>,
     /// The snapshot, the last membership change and the number of moves at the last check.
@@ -147,7 +146,12 @@ impl MemberFiles {
         let mut record = Record::read(&record_path);
         let mut configured = listed.clone();
         let own = configured.get_mut(&config.my_id)?;
-        own.client = own.client.take().or(client_address(config));
+        let mut ports = ClientPorts::default();
+        for kind in PortKind::ALL {
+            ports.configure(kind, client_address(config, kind));
+        }
+        ports.follow(own);
+        own.client = ports.get(PortKind::Plain).cloned();
 
         let stored = |moves: &Moves| reconfig::servers(None, history, moves);
         record.on_files_read(config.my_id, &configured, &stored(&record.moves));
@@ -165,11 +169,16 @@ impl MemberFiles {
                 !used.get(&me).unwrap_or(&listed[&me]).peer().is_wildcard();
             file.keep_listening_on_all_ips();
         }
-        // An operator who allows only TLS must never get a plaintext port back.
-        let own = used.get(&me).filter(|own| own.client.is_some());
-        let is_plaintext_disabled = own.is_some() && config.client_port.is_none();
-        if let Some(own) = own.filter(|_| !is_plaintext_disabled) {
-            listen_at(config, own, &listed[&me]);
+        if config.security.tls.is_none() {
+            ports.disable(PortKind::Secure);
+        }
+        if let Some(own) = used.get(&me) {
+            // An operator who allows only TLS must never get a plaintext port back.
+            if own.client.is_some() && config.client_port.is_none() {
+                ports.disable(PortKind::Plain);
+            }
+            ports.follow(own);
+            listen_at(config, &ports, &listed[&me]);
         }
         let lists = config.members.as_ref().map(|it| file.zookeeper_lists(it));
         config.service.lists_in_files.clone_from(&lists);
@@ -180,8 +189,7 @@ impl MemberFiles {
             file,
             rewrites: config.service.reconfig,
             lists,
-            client: client_address(config),
-            is_plaintext_disabled,
+            ports,
             written: None,
             checked: None,
             writer: None,
@@ -194,6 +202,11 @@ impl MemberFiles {
         if self.rewrites || !reconfig::servers(None, history, self.moves()).is_empty() {
             self.record.write(&self.record_path);
         }
+    }
+
+    /// Returns the addresses at which this server accepts clients.
+    pub(crate) fn ports(&self) -> &ClientPorts {
+        &self.ports
     }
 
     /// Returns the edits that the history does not contain yet.
@@ -268,10 +281,9 @@ impl MemberFiles {
             self.record.remember(server, address);
         }
         let own = members.servers().get(&self.me);
-        if !self.is_plaintext_disabled {
-            let listed = own.and_then(|own| own.client.clone());
-            self.client = listed.or(self.client.take());
-        }
+        if let Some(own) = own {
+ self.ports.follow(own);
+}
         self.written = Some(members.clone());
         // A server cannot start from a list that lacks its own line.
         self.write(own.is_some().then(|| members.clone()));
@@ -282,7 +294,7 @@ impl MemberFiles {
         let record = self.record.clone();
         let path = self.record_path.clone();
         let me = self.me;
-        let client = self.client.clone();
+        let ports = self.ports.clone();
         let previous = self.writer.take();
         let job = self.rewrites.then(|| self.file.clone()).zip(members);
         let write = move || {
@@ -291,7 +303,7 @@ impl MemberFiles {
             let Some((file, members)) = job else {
                 return has_warned;
             };
-            let result = file.write_members(&members, me, client.as_ref());
+            let result = file.write_members(&members, me, &ports);
             if let Some(error) = result.as_ref().err().filter(|_| !has_warned) {
                 tracing::warn!(
                     file = %file.path().display(),
@@ -336,24 +348,28 @@ fn log_outdated(listed: &Servers, used: &Servers, path: &Path) {
     }
 }
 
-/// Makes `config` accept clients at the address in the line `own`, which replaces `configured`.
-fn listen_at(config: &mut Config, own: &PeerAddress, configured: &PeerAddress) {
-    if let Some(Endpoint { host, port }) = &own.client {
-        config.client_port = Some(*port);
-        let had_host = configured
-            .client
-            .as_ref()
-            .is_some_and(|client| !client.host.is_empty());
-        if had_host || !host.is_empty() {
-            config.client_address = Some(host.clone()).filter(|host| !host.is_empty());
+/// Makes `config` accept clients at `ports`, which replace the ports of the line `configured`.
+fn listen_at(config: &mut Config, ports: &ClientPorts, configured: &PeerAddress) {
+    let security = &mut config.security;
+    for (kind, number, address) in [
+        (PortKind::Plain, &mut config.client_port, &mut config.client_address),
+        (PortKind::Secure, &mut security.secure_port, &mut security.secure_address),
+    ] {
+        if let Some(Endpoint { host, port }) = ports.get(kind) {
+            *number = Some(*port);
+            let had_host = kind.in_line(configured).is_some_and(|it| !it.host.is_empty());
+            if had_host || !host.is_empty() {
+                *address = Some(host.clone()).filter(|host| !host.is_empty());
+            }
+        } else if ports.was_closed(kind) {
+            *number = None;
         }
     }
 }
 
-/// Returns the address of the plaintext client port, unless the operating system chooses the port.
-fn client_address(config: &Config) -> Option<Endpoint> {
-    let port = config.client_port.filter(|port| *port > 0)?;
-    let host = config.client_address.clone().unwrap_or_default();
+/// Returns the address of a client port, unless the operating system chooses the port.
+fn client_address(config: &Config, kind: PortKind) -> Option<Endpoint> {
+    let Endpoint { host, port } = config.client_endpoint(kind).filter(|it| it.port > 0)?;
     let host = Some(Endpoint { host, port }).filter(|endpoint| !endpoint.is_wildcard());
     Some(host.unwrap_or(Endpoint {
         host: String::new(),
@@ -402,6 +418,14 @@ mod tests {
             assert_eq!(start(record, file, history), expected, "{why}");
         }
         assert_eq!(start(&mut Record::default(), "a", "b"), "a", "no record");
+    }
+
+    #[test]
+    fn edit_adds_a_tls_port_to_a_stored_line() {
+        let edited = Members::parse("server.1=a:1:2;3;4\nserver.2=other:1:2;3").unwrap();
+        let mut record = Record::default();
+        record.on_files_read(ME, edited.servers(), list("a").servers());
+        assert_eq!(record.moves.apply(&list("a")), edited);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::recovery::{Examined, Recovered, examine};
 use crate::systemd;
 use crate::zookeeper::{Action, ports::Ports};
 use config::{Config, ConfigFile};
-use members::PeerAddress;
+use members::{ClientPorts, PeerAddress, PortKind};
 use metrics::ProtocolTracker;
 use peer::identity::IdentityError;
 use peer::link_layer::LinkLayer;
@@ -411,6 +411,7 @@ pub(crate) async fn start(
     let machine = Machine {
         network,
         zookeeper,
+        client_ports: files.as_ref().map(MemberFiles::ports).cloned().unwrap_or_default(),
         files,
         port: Arc::clone(&port),
         on_client_port,
@@ -533,6 +534,7 @@ pub(crate) struct Machine {
     /// The connections to ZooKeeper servers, during a migration.
     pub(crate) zookeeper: Option<Ports>,
     files: Option<MemberFiles>,
+    client_ports: ClientPorts,
     port: Arc<ClientPort>,
     /// See [`Sockets::on_client_port`].
     on_client_port: Option<Box<dyn Fn(u16) + Send>>,
@@ -650,11 +652,28 @@ impl Io for Machine {
         if let Some(ports) = &mut self.zookeeper {
             ports.set_members(servers);
         }
-        let own = servers.get(&me);
-        if let Some(address) = own.and_then(|own| own.client.clone()) {
-            match &self.on_client_port {
-                Some(notify) => notify(address.port),
-                None => self.port.move_to(address),
+        let Some(own) = servers.get(&me) else { return };
+        if own.secure_client.is_some() && self.port.config().security.tls.is_none() {
+            tracing::error!(
+                hint = "set secureClientPort and the ssl keys, and restart this server",
+                "cannot open the TLS port in the member list: TLS is not configured"
+            );
+        }
+        let ports = &mut self.client_ports;
+        ports.follow(own);
+        let proxy = |kind| self.on_client_port.as_ref().filter(|_| kind == PortKind::Plain);
+        // Closing comes first, because the other port may take the same number.
+        for kind in PortKind::ALL.into_iter().filter(|it| ports.was_closed(*it)) {
+            if proxy(kind).is_none() {
+                self.port.close(kind);
+            }
+        }
+        for kind in PortKind::ALL {
+            if let Some(address) = kind.in_line(own).and(ports.get(kind)) {
+                match proxy(kind) {
+                    Some(notify) => notify(address.port),
+                    None => self.port.move_to(kind, address.clone()),
+                }
             }
         }
     }

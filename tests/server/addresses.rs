@@ -4,7 +4,7 @@
 
 use super::client::Client;
 use super::ensemble::Ensemble;
-use super::{PROGRAM, Server, create, spawn};
+use super::{PROGRAM, Server, create, secure_port, spawn};
 use jute::{Reconfiguration, Request, Response};
 use nix::sys::signal::Signal;
 use std::fs;
@@ -219,6 +219,50 @@ fn reconfigured_ensemble_moves_to_the_addresses_in_its_files() {
     }
 }
 
+#[test]
+fn reconfig_opens_the_tls_port_and_closes_the_plaintext_port() {
+    let [peer, first, second] = [(); 3].map(|()| free_port());
+    let line = |ports: String| format!("server.1=127.0.0.1:{peer}:{peer}:participant;{ports}");
+    let stores = secure_port::stores(&secure_port::file("server.pem"));
+    let keys = format!("{RECONFIGURABLE}{stores}standaloneEnabled=false\n{}", line(String::new()));
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("myid"), "1").unwrap();
+    let mut ensemble = Ensemble {
+        servers: vec![Server::start_in(dir, &keys)],
+        lines: String::new(),
+    };
+    let plain = ensemble.servers[0].port;
+    let is_open = |port| TcpStream::connect(("127.0.0.1", port)).is_ok();
+    let expect_tls = |server: &mut Server, port, ports: String| {
+        server.port = port;
+        server.wait_until(|server| is_open(port) && dynamic_file(server) == line(ports.clone()));
+        assert_eq!(secure_port::ruok(server).unwrap(), "imok");
+    };
+    let both = format!("0.0.0.0:{plain};127.0.0.1:{first}");
+    reconfigure(&mut ensemble, line(both.clone()));
+    let server = &mut ensemble.servers[0];
+    expect_tls(server, first, both);
+    server.port = plain;
+    let mut client = server.client();
+    let file = server.dir.path().join("zoo.cfg");
+    let outdated = fs::read(&file).unwrap();
+
+    // The change closes this connection, so it may have no response.
+    let only_tls = format!(";127.0.0.1:{second}");
+    let [auth, request] = reconfig_requests(line(only_tls.clone()));
+    client.ask(&auth);
+    client.send(&request);
+    expect_tls(server, second, only_tls.clone());
+    server.wait_until(|_| !is_open(plain) && !is_open(first));
+    for text in [fs::read(&file).unwrap(), outdated] {
+        stop(server);
+        fs::write(&file, text).unwrap();
+        server.process = spawn(Command::new(PROGRAM), &server.dir);
+        expect_tls(server, second, only_tls.clone());
+        assert!(!is_open(plain) && !is_open(first));
+    }
+}
+
 /// Returns the dynamic configuration file that the server's `zoo.cfg` names, or an empty string.
 fn dynamic_file(server: &Server) -> String {
     let text = fs::read_to_string(server.dir.path().join("zoo.cfg")).unwrap();
@@ -245,6 +289,11 @@ fn ensemble_to_reconfigure() -> Ensemble {
 
 /// Replaces a member's `server.N` line with a `reconfig` request to the first server.
 fn reconfigure(ensemble: &mut Ensemble, joining: String) {
+    assert_done(&mut ensemble.servers[0], &reconfig_requests(joining).each_ref());
+}
+
+/// Returns the requests with which the superuser replaces a member's `server.N` line.
+fn reconfig_requests(joining: String) -> [Request; 2] {
     let scheme = "digest".to_owned();
     let auth = b"super:test"[..].into();
     let auth = Request::Auth { scheme, auth };
@@ -253,7 +302,7 @@ fn reconfigure(ensemble: &mut Ensemble, joining: String) {
         version: -1,
         ..Reconfiguration::default()
     });
-    assert_done(&mut ensemble.servers[0], &[&auth, &request]);
+    [auth, request]
 }
 
 /// Retries the requests until all succeed, because the server may be in an election.

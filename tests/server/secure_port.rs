@@ -4,7 +4,7 @@ use super::*;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tls::{Store, store};
 
-fn file(name: &str) -> PathBuf {
+pub fn file(name: &str) -> PathBuf {
     support::root().join("tests/tls").join(name)
 }
 
@@ -29,16 +29,21 @@ fn connect(server: &Server) -> StreamOwned<ClientConnection, TcpStream> {
     StreamOwned::new(connection.unwrap(), server.connect().unwrap())
 }
 
-fn ruok(server: &Server) -> io::Result<String> {
+pub fn ruok(server: &Server) -> io::Result<String> {
     let mut stream = connect(server);
     let mut response = String::new();
     stream.write_all(b"ruok")?;
     stream.read_to_string(&mut response).map(|_| response)
 }
 
+/// Returns the lines that configure `key_store` and trust the test client.
+pub fn stores(key_store: &std::path::Path) -> String {
+    lines("ssl.keyStore", key_store) + &lines("ssl.trustStore", &file("trust.jks"))
+}
+
 /// Starts a server whose client port also accepts TLS.
 fn start(key_store: &std::path::Path, more: &str) -> Server {
-    let keys = lines("ssl.keyStore", key_store) + &lines("ssl.trustStore", &file("trust.jks"));
+    let keys = stores(key_store);
     let mut server = Server::start(&format!("client.portUnification=true\n{keys}{more}"));
     drop(server.client());
     server

@@ -7,7 +7,7 @@ use crate::Session;
 use crate::requests::get_data;
 use futures_util::future::join_all;
 use jute::Response;
-use members::Endpoint;
+use members::{Endpoint, PortKind};
 use std::collections::BTreeSet;
 use std::io;
 use tokio::runtime::Runtime;
@@ -98,7 +98,7 @@ impl Seed {
     /// Returns the id of the server whose session ids start with `byte`, unless that is ambiguous.
     /// ZooKeeper always uses the lowest byte of the id, even if two servers share it.
     fn id_from_byte(&self, byte: u8) -> Option<u64> {
-        let members = parse_members(self.config.as_deref()?, self.address.port);
+        let members = parse_members(self.config.as_deref()?, PortKind::Plain, self.address.port);
         let all = ServerSet::from_iter(members.iter().map(|member| ServerId(member.id)));
         let fits = |id: &u64| *id as u8 == byte || all.session_prefix(ServerId(*id)) == byte;
         match Vec::from_iter(members.iter().map(|member| member.id).filter(fits))[..] {
@@ -109,12 +109,16 @@ impl Seed {
     }
 
     fn members(&self, options: &QueryOptions) -> Vec<Member> {
-        let mut members = parse_members(self.config.as_deref().unwrap_or(""), self.address.port);
-        // The configuration lists only plaintext ports. Assume that all servers share a TLS port.
+        let text = self.config.as_deref().unwrap_or("");
+        let mut members = parse_members(text, PortKind::Plain, self.address.port);
         if options.connector.uses_tls() {
-            for member in &mut members {
-                member.address.port = self.address.port;
-                member.is_guessed = true;
+            let listed = parse_members(text, PortKind::Secure, self.address.port);
+            for (member, mut secure) in members.iter_mut().zip(listed) {
+                // If the line has no TLS port, assume the seed's port on the host for plaintext clients.
+                if secure.is_guessed {
+                    secure.address.host.clone_from(&member.address.host);
+                }
+                *member = secure;
             }
         }
         members

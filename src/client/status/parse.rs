@@ -4,7 +4,7 @@
 //! ZooKeeper.
 
 use super::report::{Role, ServerStatus};
-use members::{Endpoint, PeerAddress};
+use members::{Endpoint, PeerAddress, PortKind};
 use types::Zxid;
 
 /// The hosts with which a server listens on all addresses.
@@ -102,11 +102,14 @@ pub(super) fn parse_server_id(conf: &str) -> Option<u64> {
     id?.trim().parse().ok()
 }
 
-/// Parses the `server.N` lines of a response to `conf` or of `/zookeeper/config`.
-pub(super) fn parse_members(text: &str, default_port: u16) -> Vec<Member> {
+/// Parses the `server.N` lines of a response to `conf` or of `/zookeeper/config`, and locates the
+/// client ports of one kind.
+pub(super) fn parse_members(text: &str, kind: PortKind, default_port: u16) -> Vec<Member> {
     let lines = text.lines().filter_map(|line| {
         let (id, address) = line.trim().strip_prefix("server.")?.split_once('=')?;
-        Some((id.parse().ok()?, address.parse().ok()?))
+        let mut line: PeerAddress = address.parse().ok()?;
+        line.client = kind.in_line(&line).cloned();
+        Some((id.parse().ok()?, line))
     });
     locate_members(lines, default_port)
 }
@@ -188,7 +191,7 @@ mod tests {
     fn uses_the_configured_client_address_or_guesses_the_port() {
         let conf = "serverId=3\nserver.1=one:2888:3888:participant;0.0.0.0:2182\nserver.2=two:2888:3888:observer\n\
                     server.3=three:2888:3888;[::1]:2183\nversion=0\n";
-        let members = parse_members(conf, 2181);
+        let members = parse_members(conf, PortKind::Plain, 2181);
         let shown = members.iter();
         let shown = shown.map(|member| (member.id, member.address.to_string(), member.is_guessed));
         let address = |address: &str| address.to_owned();

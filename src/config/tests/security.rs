@@ -178,3 +178,17 @@ fn unsupported_peer_protection_is_an_error() {
         assert!(error.contains(problem), "{lines}: {error}");
     }
 }
+
+#[test]
+fn own_server_line_sets_the_tls_port() {
+    let lines = "dataDir=DIR\nserver.1=a:1:2;;[::1]:2281\nserver.2=b:1:2;2181\nssl.clientAuth=none\n";
+    let with = |more: &str| load(&format!("{lines}{more}"), Some("1"));
+    let config = with("ssl.keyStore.location=/k.pem").unwrap();
+    let ports = PortKind::ALL.map(|kind| config.client_endpoint(kind).map(|it| it.to_string()));
+    assert_eq!(ports, [None, Some("[::1]:2281".to_owned())]);
+    for (more, expected) in [("", "no private key"), ("secureClientPort=9", "disagree")] {
+        let error = with(more).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+    assert!(load(lines, Some("2")).is_ok());
+}

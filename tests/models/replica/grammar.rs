@@ -35,7 +35,7 @@ const MALFORMED: &[&str] = &[
     "z:1:2|;9",
     "z:1:2;z",
     "z:1:2;:9",
-    "z:1:2;8;9",
+    "z:1:2;7;8;9",
 ];
 
 /// The reason why a list is invalid.
@@ -95,14 +95,15 @@ pub fn line(random: &mut Random) -> (String, Line) {
     written[position] += random.pick(&roles);
     let mut text = written.join(random.pick(&["|", " | "]));
     line.text = unique.join("|") + roles[0];
-    line.has_client = !random.one_in(10);
-    if line.has_client {
+    let separators: &[&str] = random.mostly(&[";"][..], 4, &[&[], &[";", ";"], &[";;"]]);
+    line.has_client = !separators.is_empty();
+    for separator in separators {
         let hosts = random.pick(&[HOSTS, WILDCARDS, &WILDCARDS[..1]]);
         let host = random.pick(hosts);
         let port = port(random);
         line.endpoints.insert((host, port));
-        line.text += &format!(";{host}:{port}");
-        text += random.pick(&[";", " ; "]);
+        line.text += &format!("{separator}{host}:{port}");
+        text += &separator.replace(';', random.pick(&[";", " ; "]));
         text += &format!("{host}:{port}").replacen("0.0.0.0:", "", random.below(2));
     }
     line.endpoints.retain(|(host, _)| HOSTS.contains(host));
