@@ -61,25 +61,39 @@ struct Site {
     tls: Option<Arc<ReloadingAcceptor>>,
 }
 
-/// Loads the key stores of the AdminServer. Returns `None` if it does not use TLS.
-///
-/// # Errors
-/// Fails if a file cannot be used.
-pub fn acceptor(monitoring: &Monitoring) -> Result<Option<Arc<ReloadingAcceptor>>, TlsError> {
-    let tls = monitoring.admin.as_ref().and_then(|it| it.tls.as_ref());
-    tls.map(ReloadingAcceptor::new).transpose()
+/// The TLS acceptors of the HTTP servers that use TLS.
+#[derive(Clone)]
+pub struct Acceptors {
+    admin: Option<Arc<ReloadingAcceptor>>,
+    metrics: Option<Arc<ReloadingAcceptor>>,
 }
 
-/// Starts the configured HTTP servers. `tls` is the result of [`acceptor`]. A server that cannot
-/// bind its port is logged and skipped. Must be called within a `LocalSet`.
-pub async fn open(
-    port: Arc<ClientPort>,
-    monitoring: Monitoring,
-    tls: Option<Arc<ReloadingAcceptor>>,
-    purge: PurgeHistory,
-) {
+impl Acceptors {
+    /// Loads the key stores.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be used.
+    pub fn load(monitoring: &Monitoring) -> Result<Self, TlsError> {
+        let admin = monitoring.admin.as_ref().and_then(|it| it.tls.as_ref());
+        let metrics = monitoring.metrics.iter().find_map(|it| it.tls.as_ref());
+        Ok(Self {
+            admin: admin.map(ReloadingAcceptor::new).transpose()?,
+            metrics: metrics.map(ReloadingAcceptor::new).transpose()?,
+        })
+    }
+
+    /// Iterates over the acceptors.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<ReloadingAcceptor>> {
+        self.admin.iter().chain(&self.metrics)
+    }
+}
+
+/// Starts the configured HTTP servers. A server that cannot bind its port is logged and skipped.
+/// Must be called within a `LocalSet`.
+pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring, acceptors: Acceptors, purge: PurgeHistory) {
+    acceptors.iter().for_each(ReloadingAcceptor::watch_files);
     if let Some(admin) = monitoring.admin {
-        tls.iter().for_each(ReloadingAcceptor::watch_files);
+let tls = acceptors.admin;
         let address = admin.address.clone();
         let protocol = admin.protocol();
         let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
@@ -94,17 +108,19 @@ pub async fn open(
         };
         site.start("AdminServer", protocol, &address).await;
     }
-    if let Some(metrics) = monitoring.metrics {
+    for metrics in monitoring.metrics {
         let address = metrics.address.clone();
-        let pages = Pages::Metrics(metrics);
-        let tls = None;
+        let protocol = metrics.protocol();
+        let tls = acceptors.metrics.clone().filter(|_| metrics.tls.is_some());
+        let pages = Pages::Metrics(Box::new(metrics));
+        let port = Arc::clone(&port);
         let site = Site {
             port,
             pages,
             files: None,
             tls,
         };
-        site.start("Prometheus", "HTTP", &address).await;
+        site.start("Prometheus", protocol, &address).await;
     }
 }
 
@@ -168,6 +184,9 @@ impl Site {
             },
             Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
                 self.port.on_plaintext_admin();
+                self.serve(stream, requester(false), lease).await;
+            }
+            Ok(1) if matches!(&self.pages, Pages::Metrics(metrics) if metrics.allow_plaintext) => {
                 self.serve(stream, requester(false), lease).await;
             }
             _ => {}

@@ -20,7 +20,7 @@ const NOT_READY: &str = "this server does not serve clients, or its disk is stal
 /// The set of pages that a port serves.
 pub(super) enum Pages {
     Admin(Box<AdminServer>, Rc<StatusPage>),
-    Metrics(MetricsServer),
+    Metrics(Box<MetricsServer>),
 }
 
 impl Pages {

@@ -78,8 +78,9 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The number of snapshots to keep, with their logs; at least 3.
         "autopurge.snapRetainCount": Clamped(0, 1_000_000) => config.snap_retain_count,
             default "3 snapshots", zookeeper "file";
-        /// The interval between purges in hours; 0 for never.
-        "autopurge.purgeInterval": Clamped(0, 1_000_000) => config.purge,
+        /// The interval between purges; 0 for never. The number is in hours, unless it ends with
+        /// `ms`, `s`, `m`, `h` or `d`.
+        "autopurge.purgeInterval": Other(values::hours_or_unit) => config.purge,
             default "after each snapshot", zookeeper "file (default: never)";
         /// The time for which a purge keeps the [history](../operators/history.md); 0 keeps none.
         "history.retentionHours": Number(0, 1_000_000) => config.history.hours,
@@ -496,9 +497,30 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The address of the Prometheus endpoint.
         "metricsProvider.httpHost": Host => Parser::monitoring,
             default "all", zookeeper "file";
-        /// The port of the Prometheus endpoint.
-        "metricsProvider.httpPort": PORT => Parser::monitoring,
-            default "7000", zookeeper "file";
+        /// The plaintext port of the Prometheus endpoint.
+        "metricsProvider.httpPort": Other(values::optional_port) => Parser::monitoring,
+            default "7000; none with `httpsPort`", zookeeper "file";
+        /// The HTTPS port of the Prometheus endpoint. It may equal `httpPort`.
+        "metricsProvider.httpsPort": Other(values::optional_port) => Parser::monitoring,
+            default "none", zookeeper "file (3.10)";
+        /// The [store](../operators/security.md#key-stores) with the private key for that port.
+        "metricsProvider.ssl.keyStore.location" | "metricsProvider.ssl.keyStore.type"
+            | "metricsProvider.ssl.keyStore.password"
+            | "metricsProvider.ssl.keyStore.passwordPath": Text => Parser::store,
+            default "required with `httpsPort`", zookeeper "file (3.10)";
+        /// The store with the CA certificates of its clients.
+        "metricsProvider.ssl.trustStore.location" | "metricsProvider.ssl.trustStore.type"
+            | "metricsProvider.ssl.trustStore.password"
+            | "metricsProvider.ssl.trustStore.passwordPath": Text => Parser::store,
+            default "required with `need.client.auth`", zookeeper "file (3.10)";
+        /// Whether that port requires a client certificate, and otherwise whether it requests one.
+        "metricsProvider.ssl.need.client.auth" | "metricsProvider.ssl.want.client.auth": Switch
+            => Parser::monitoring,
+            default "`true`", zookeeper "file (3.10)";
+        /// The TLS versions and the cipher suites of that port, separated by commas.
+        "metricsProvider.ssl.enabledProtocols" | "metricsProvider.ssl.ciphersuites": Text
+            => Parser::monitoring,
+            default "all supported", zookeeper "file (3.10)";
         /// Includes the `process_*` metrics.
         "metricsProvider.exportJvmInfo": Switch => Parser::monitoring,
             default "`true`", zookeeper "file";

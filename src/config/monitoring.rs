@@ -8,17 +8,23 @@
 use crate::error::ConfigError;
 use crate::parser::Parser;
 use crate::peers::{KEY_STORE, TRUST_STORE};
-use crate::security::{ClientAuth, Tls};
+use crate::security::{ClientAuth, Tls, TlsProtocols};
+use crate::stores::Trust;
 use crate::values::{PROMETHEUS, is_same_host};
 use std::time::Duration;
+
+const HTTP_PORT: &str = "metricsProvider.httpPort";
+const HTTPS_PORT: &str = "metricsProvider.httpsPort";
+/// The prefix of the TLS keys of the Prometheus endpoint.
+const METRICS_TLS: &str = "metricsProvider.ssl";
 
 /// The HTTP endpoints and the log level.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Monitoring {
     /// The AdminServer, unless it is disabled.
     pub admin: Option<AdminServer>,
-    /// The Prometheus endpoint, if it is enabled.
-    pub metrics: Option<MetricsServer>,
+    /// The Prometheus endpoints: at most one for HTTP, and one for HTTPS.
+    pub metrics: Vec<MetricsServer>,
     /// The shortest interval between two backups over HTTP (`admin.rateLimiterIntervalInMS`).
     /// `None` if they are disabled (`admin.snapshot.enabled`).
     pub backup_interval: Option<Duration>,
@@ -55,11 +61,15 @@ pub enum BrowserAccess {
 impl AdminServer {
     /// Returns the accepted protocols, for display.
     pub fn protocol(&self) -> &'static str {
-        match (&self.tls, self.allow_plaintext) {
-            (None, _) => "HTTP",
-            (Some(_), true) => "HTTP and HTTPS",
-            (Some(_), false) => "HTTPS",
-        }
+        protocol(self.tls.as_ref(), self.allow_plaintext)
+    }
+}
+
+fn protocol(tls: Option<&Tls>, allow_plaintext: bool) -> &'static str {
+    match (tls, allow_plaintext) {
+        (None, _) => "HTTP",
+        (Some(_), true) => "HTTP and HTTPS",
+        (Some(_), false) => "HTTPS",
     }
 }
 
@@ -70,6 +80,17 @@ pub struct MetricsServer {
     pub address: HttpAddress,
     /// Whether process metrics are exported too (`metricsProvider.exportJvmInfo`).
     pub process: bool,
+    /// The TLS settings, if this is the HTTPS port.
+    pub tls: Option<Tls>,
+    /// Whether the port accepts plaintext HTTP even if TLS is enabled.
+    pub allow_plaintext: bool,
+}
+
+impl MetricsServer {
+    /// Returns the accepted protocols, for display.
+    pub fn protocol(&self) -> &'static str {
+        protocol(self.tls.as_ref(), self.allow_plaintext)
+    }
 }
 
 /// The listen address of an HTTP server.
@@ -87,20 +108,69 @@ pub struct HttpAddress {
 }
 
 impl Parser {
-    /// Builds the monitoring settings. Fails if the AdminServer's TLS keys are inconsistent.
+    /// Builds the monitoring settings. Fails if their TLS keys are inconsistent.
     pub(crate) fn monitoring(&self) -> Result<Monitoring, ConfigError> {
         let has_admin = self.get_or("admin.enableServer", true);
-        let provider = self.text("metricsProvider.className");
-        let metrics = || MetricsServer {
-            address: self.address("metricsProvider.httpHost", "metricsProvider.httpPort", 7000),
-            process: self.get_or("metricsProvider.exportJvmInfo", true),
-        };
         Ok(Monitoring {
             admin: has_admin.then(|| self.admin_server()).transpose()?,
-            metrics: (provider.as_deref() == Some(PROMETHEUS)).then(metrics),
+            metrics: self.metrics_servers()?,
             backup_interval: (self.get_or("admin.snapshot.enabled", true))
                 .then(|| Duration::from_millis(self.get_or("admin.rateLimiterIntervalInMS", 0))),
             log_level: self.get("logLevel"),
+        })
+    }
+
+    /// Returns the Prometheus endpoints. With TLS, there is a plaintext port only on request.
+    fn metrics_servers(&self) -> Result<Vec<MetricsServer>, ConfigError> {
+        let mut servers = Vec::new();
+        if self.text("metricsProvider.className").as_deref() != Some(PROMETHEUS) {
+            return Ok(servers);
+        }
+        let http = self.get::<u16>(HTTP_PORT);
+        let https = self.get::<u16>(HTTPS_PORT);
+        let server = |port_key, tls| MetricsServer {
+            address: self.address("metricsProvider.httpHost", port_key, 7000),
+            process: self.get_or("metricsProvider.exportJvmInfo", true),
+            tls,
+ allow_plaintext: http == https,
+        };
+        if https.is_some() {
+            servers.push(server(HTTPS_PORT, Some(self.metrics_tls()?)));
+        } else if let Some(key) = self.values.keys().find(|key| key.starts_with(METRICS_TLS)) {
+            let hint = format!("set {HTTPS_PORT}, or remove the line");
+            return Err(self.key_error(key, "the metrics have no HTTPS port", &hint));
+        }
+        if servers.is_empty() || http.is_some() && http != https {
+            servers.push(server(HTTP_PORT, None));
+        }
+        Ok(servers)
+    }
+
+    fn metrics_tls(&self) -> Result<Tls, ConfigError> {
+        let Some(key_store) = self.key_store(METRICS_TLS)? else {
+            let hint = format!("set {METRICS_TLS}.keyStore.location");
+            return Err(self.key_error(HTTPS_PORT, "no private key is configured", &hint));
+        };
+        let is_set = |word| self.get_or(&format!("{METRICS_TLS}.{word}.client.auth"), true);
+        let client_auth = match (is_set("need"), is_set("want")) {
+            (true, _) => ClientAuth::Need,
+            (false, true) => ClientAuth::Want,
+            (false, false) => ClientAuth::None,
+        };
+        let trusted = self.store(&format!("{METRICS_TLS}.trustStore"))?;
+        if trusted.is_none() && client_auth == ClientAuth::Need {
+            let problem = "no trust store is configured for verifying client certificates";
+            let hint = format!("set {METRICS_TLS}.trustStore.location, or {METRICS_TLS}.need.client.auth=false");
+            return Err(self.key_error(HTTPS_PORT, problem, &hint));
+        }
+        Ok(Tls {
+            key_store,
+            trust: trusted.map(|store| Trust { store, revocation_lists: None }),
+            client_auth,
+            offered: TlsProtocols {
+                versions: self.list(&format!("{METRICS_TLS}.enabledProtocols")),
+                suites: self.list(&format!("{METRICS_TLS}.ciphersuites")),
+            },
         })
     }
 
@@ -192,13 +262,13 @@ mod tests {
         let Monitoring { admin, metrics, .. } = load("").unwrap();
         let admin = admin.unwrap();
         assert_eq!((admin.address.port, admin.address.host), (8080, None));
-        assert_eq!((admin.commands.as_str(), metrics), ("/commands", None));
+        assert_eq!((admin.commands.as_str(), metrics), ("/commands", vec![]));
         let text = format!(
             "admin.enableServer=false\nmetricsProvider.className={PROMETHEUS}\n\
              metricsProvider.httpHost=::1\n"
         );
         let Monitoring { admin, metrics, .. } = load(&text).unwrap();
-        let address = metrics.unwrap().address;
+        let address = metrics[0].address.clone();
         assert_eq!(
             (admin, address.port, address.host),
             (None, 7000, Some("::1".to_owned()))
@@ -234,6 +304,27 @@ mod tests {
         assert_eq!(off.admin, None);
         assert!(load("admin.serverPort=http\n").is_err());
         assert!(load("admin.commandURL=commands\n").is_err());
+    }
+
+    #[test]
+    fn metrics_with_tls_have_a_plaintext_port_only_on_request() {
+        let ports = |keys: &str| {
+            let keys = format!(" className={PROMETHEUS} {keys}").replace(' ', "\nmetricsProvider.");
+            let port = |it: MetricsServer| (it.address.port, it.tls.map(|tls| tls.client_auth));
+            load(&keys).map(|found| Vec::from_iter(found.metrics.into_iter().map(port)))
+        };
+        let https = "httpsPort=9 ssl.keyStore.location=k";
+        let strict = ports(&format!("{https} ssl.trustStore.location=t httpPort=-1"));
+        assert_eq!(strict, Ok(vec![(9, Some(ClientAuth::Need))]));
+        let both = ports(&format!("{https} ssl.need.client.auth=false httpPort=8"));
+        assert_eq!(both, Ok(vec![(9, Some(ClientAuth::Want)), (8, None)]));
+        for (keys, expected) in [
+            ("httpsPort=9", "no private key"),
+            (https, "no trust store"),
+            ("ssl.keyStore.location=k", "no HTTPS port"),
+        ] {
+            assert!(ports(keys).unwrap_err().contains(expected), "{keys}");
+        }
     }
 
     #[test]

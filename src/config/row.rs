@@ -125,14 +125,14 @@ impl Field for Duration {
     }
 }
 
-/// The value is in hours.
+/// The value is in milliseconds.
 impl Field for Purge {
-    const HOLDS: Option<Kind> = u32::HOLDS;
+    const HOLDS: Option<Kind> = u64::HOLDS;
 
     fn from_valid(text: &str) -> Self {
         match u64::from_valid(text) {
             0 => Self::Never,
-            hours => Self::Every(Duration::from_secs(hours * 3600)),
+            ms => Self::Every(Duration::from_millis(ms)),
         }
     }
 }

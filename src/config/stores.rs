@@ -96,7 +96,8 @@ impl Parser {
         }
     }
 
-    fn store(&self, name: &str) -> Result<Option<Store>, ConfigError> {
+    /// Returns the store whose keys start with `name`, if it has a location.
+    pub(crate) fn store(&self, name: &str) -> Result<Option<Store>, ConfigError> {
         let key = |suffix| format!("{name}.{suffix}");
         let Some(path) = self.text(&key("location")) else {
             return Ok(None);

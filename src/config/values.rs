@@ -150,6 +150,30 @@ pub(crate) fn session_timeout(parser: &mut Parser, key: &str, value: &str) -> Va
     parser.validate(NOT_NEGATIVE, key, value)
 }
 
+/// Accepts a port, or -1, which is the same as omitting the key.
+pub(crate) fn optional_port(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    match value {
+        "-1" => Ok(None),
+        _ => parser.validate(PORT, key, value),
+    }
+}
+
+/// Accepts a number of hours, or a number with a unit as in ZooKeeper 3.10. Returns milliseconds.
+pub(crate) fn hours_or_unit(parser: &mut Parser, key: &str, value: &str) -> Validated {
+    const HOUR_MS: u64 = 3_600_000;
+    let number = value.trim_end_matches(char::is_alphabetic);
+    let unit_ms = match &*value[number.len()..].to_ascii_lowercase() {
+        "ms" => 1,
+        "s" => 1000,
+        "m" => 60_000,
+        "h" | "" => HOUR_MS,
+        "d" => 24 * HOUR_MS,
+        _ => return parser.unknown(key, value, "write a number, followed by ms, s, m, h or d"),
+    };
+    let count = parser.validate(Kind::Clamped(0, 1_000_000 * HOUR_MS / unit_ms), key, number)?;
+    Ok(count.and_then(|count| Some((count.parse::<u64>().ok()? * unit_ms).to_string())))
+}
+
 /// Accepts the name of a compression method.
 pub(crate) fn compression(parser: &mut Parser, key: &str, value: &str) -> Validated {
     if Compression::from_name(value).is_none() {

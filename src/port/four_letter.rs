@@ -19,7 +19,6 @@ use service::stats::Mode;
 use std::sync::Arc;
 use std::time::Instant;
 use storage::dump::date;
-use znode::CONFIG;
 
 /// The unsupported ZooKeeper commands. They are recognized so that they are not mistaken for a
 /// message length.

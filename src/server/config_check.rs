@@ -25,7 +25,8 @@ pub fn errors(config: &Config) -> Vec<String> {
 pub fn credential_errors(config: &Config) -> Vec<String> {
     let mut errors = Vec::from_iter(Identity::load(config).err().map(|error| error.to_string()));
     let admin = config.monitoring.admin.iter().flat_map(|admin| &admin.tls);
-    for tls in config.security.tls.iter().chain(admin) {
+    let metrics = config.monitoring.metrics.iter().flat_map(|it| &it.tls);
+    for tls in config.security.tls.iter().chain(admin).chain(metrics) {
         errors.extend(
             ReloadingAcceptor::new(tls)
                 .err()
@@ -111,8 +112,8 @@ pub fn listeners(config: &Config) -> Vec<String> {
     if let Some(admin) = &config.monitoring.admin {
         http("the AdminServer", admin.protocol(), &admin.address);
     }
-    if let Some(metrics) = &config.monitoring.metrics {
-        http("Prometheus", "HTTP", &metrics.address);
+    for metrics in &config.monitoring.metrics {
+        http("Prometheus", metrics.protocol(), &metrics.address);
     }
     lines
 }

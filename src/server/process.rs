@@ -357,7 +357,7 @@ pub(crate) async fn start(
     };
     let (_threads, dispatcher) = Threads::start(threads)?;
     let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
-    let admin_tls = admin::acceptor(&config.monitoring)?;
+    let admin_tls = admin::Acceptors::load(&config.monitoring)?;
     let client_socket = client_socket.map(Listener::plaintext).transpose()?;
     let listeners = port.bind(client_socket).await?;
     // Nothing above may write to the data directory: a server that holds a port may still use it.
@@ -538,7 +538,7 @@ pub(crate) struct Machine {
     port: Arc<ClientPort>,
     /// See [`Sockets::on_client_port`].
     on_client_port: Option<Box<dyn Fn(u16) + Send>>,
-    admin_tls: Option<Arc<tls::ReloadingAcceptor>>,
+    admin_tls: admin::Acceptors,
     output: OutputBuffer,
     /// Whether connections may serve reads from a published view, without the actor.
     has_views: bool,
@@ -814,7 +814,7 @@ fn quorum(server: &Server) -> QuorumStatus {
     quorum
 }
 
-/// Returns the first expiry in each store for peers, clients and the AdminServer.
+/// Returns the first expiry in each store for peers, clients and HTTPS.
 fn expiries(server: &Server) -> Vec<tls::Expiry> {
     let io = &server.app.io;
     let mut all = io.port.expiries();

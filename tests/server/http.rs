@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::net::TcpListener;
 
 /// The configuration line that enables the Prometheus endpoint.
-const PROMETHEUS: &str =
+pub const PROMETHEUS: &str =
     "metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider\n";
 
 /// Sends an HTTP request, and returns the response's status and body.
@@ -36,7 +36,7 @@ fn tls_file(name: &str) -> PathBuf {
 
 /// Sends an HTTPS request. Fails unless the test CA signed the server's certificate for
 /// `localhost`.
-fn ask_securely(port: u16, request: &str) -> io::Result<String> {
+pub fn ask_securely(port: u16, request: &str) -> io::Result<String> {
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_file(tls_file("ca.pem")).unwrap();
     roots.add(authority).unwrap();

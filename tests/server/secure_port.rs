@@ -124,3 +124,23 @@ fn a_wrong_password_prevents_the_start() {
         assert!(log.contains(&format!("check {key}.password")), "{log}");
     }
 }
+
+#[test]
+fn metrics_over_https_need_a_client_certificate() {
+    let keys = format!("\n{}", stores(&file("server.pem"))).replace("\nssl", "\nmetricsProvider.ssl");
+    for is_unified in [false, true] {
+        let port = free_port();
+        let plain = if is_unified { port.into() } else { -1_i32 };
+        let ports = format!("metricsProvider.httpsPort={port}\nmetricsProvider.httpPort={plain}");
+        let mut server = Server::start(&format!("{}{ports}{keys}", http::PROMETHEUS));
+        server.port = port;
+        server.wait_until(|server| server.connect().is_ok());
+        let request = "GET /metrics HTTP/1.0\r\n\r\n";
+        let mut stream = connect(&server);
+        stream.write_all(request.as_bytes()).unwrap();
+        assert!(io::read_to_string(stream).unwrap().contains("# TYPE"));
+        assert!(http::ask_securely(port, "GET /metrics").is_err());
+        let plaintext = server.try_word(request).unwrap_or_default();
+        assert_eq!(plaintext.contains("# TYPE"), is_unified);
+    }
+}

@@ -645,3 +645,19 @@ fn restricting_keys_are_obeyed_or_rejected_as_documented() {
     }
     assert!(count > 50, "{count} rows");
 }
+
+#[test]
+fn purge_interval_is_in_hours_unless_it_has_a_unit() {
+    let purge = |value| {
+        let config = load(&format!("{THREE}autopurge.purgeInterval={value}"), Some("1"));
+        config.ok().map(|config| config.purge)
+    };
+    for value in ["24", "1d", "24H", "1440m", "86400s", "86400000ms"] {
+        let day = Duration::from_secs(86_400);
+        assert_eq!(purge(value), Some(Purge::Every(day)), "{value}");
+    }
+    assert_eq!(purge("0s"), Some(Purge::Never));
+    for value in ["", "h", "1w", "1.5h", "1é", "99999999999999d"] {
+        assert_eq!(purge(value), None, "{value}");
+    }
+}
