@@ -177,7 +177,7 @@ impl Parser {
                 let taken = self.members.on_line(key, value);
                 taken.map_err(|error| self.error(&error.problem, &error.hint))?;
             }
-            _ if self.on_restriction(key, value)? || without_effect::is_harmless(key) => {}
+            _ if without_effect::is_harmless(key) || self.on_restriction(key, value)? => {}
             _ if without_effect::is_known(key) => {
                 self.warn(key, "has no effect in keepright");
                 self.set(key, value.to_owned());

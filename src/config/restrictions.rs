@@ -6,9 +6,23 @@
 //! Spec: `spec/server/server.md`. `docs/src/reference/restrictions.md` lists all restricting keys.
 
 use crate::error::ConfigError;
+use crate::keys;
 use crate::parser::Parser;
 
 const NIO_FACTORY: &str = "org.apache.zookeeper.server.NIOServerCnxnFactory";
+
+/// The prefixes of keys that concern only TLS or authentication. An unknown one may be misspelled,
+/// or may be from a later release of ZooKeeper.
+const SECURITY_PREFIXES: [&str; 8] = [
+    "DigestAuthenticationProvider.",
+    "SASLAuthenticationProvider.",
+    "X509AuthenticationProvider.",
+    "admin.ssl.",
+    "enforce.auth.",
+    "metricsProvider.ssl.",
+    "quorum.auth.",
+    "ssl.",
+];
 
 impl Parser {
     /// Checks a restricting key. Returns `false` if `key` is not one, and fails if its value asks
@@ -54,6 +68,25 @@ impl Parser {
                 "false",
                 "remove the line: keepright does not count requests by path",
             ),
+            // In ZooKeeper 3.10, these properties of Java are the defaults of ssl.crl and ssl.ocsp.
+            "com.sun.net.ssl.checkRevocation" | "ocsp.enable" => (
+                "false",
+                "remove the line, and set ssl.crl and ssl.quorum.crl",
+            ),
+            "IPAuthenticationProvider.usexforwardedfor" => (
+                "false",
+                "remove the line: the scheme ip always uses the address of the connection",
+            ),
+            "requireKerberosConfig" => (
+                "false",
+                "remove the line, and set java.security.krb5.realm",
+            ),
+            _ if SECURITY_PREFIXES.iter().any(|it| key.starts_with(it)) && !value.is_empty() => {
+                // The error omits the value, which may be a password.
+                let hint = keys::nearest(key).map(|meant| format!("did you mean {meant}?"));
+                let problem = format!("{key} is not a supported security setting");
+                return Err(self.error(&problem, hint.as_deref().unwrap_or("remove the line")));
+            }
             _ => return Ok(false),
         };
         if value.is_empty() || value.eq_ignore_ascii_case(harmless) {

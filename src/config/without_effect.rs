@@ -8,8 +8,8 @@
 
 /// The individual keys.
 const KEYS: [&str; 50] = [
-    "IPAuthenticationProvider.usexforwardedfor",
     "bitHashCacheSize",
+    "clientTcpKeepAlive",
     "closeSessionTxn.enabled",
     "cnxTimeout",
     "commitLogCount",
@@ -66,11 +66,14 @@ const KEYS: [&str; 50] = [
 
 /// The keys that are ignored without a warning. For example, host names are verified by clients,
 /// and key stores are always reloaded when they change.
-const HARMLESS_KEYS: [&str; 9] = [
+const HARMLESS_KEYS: [&str; 11] = [
     "client.certReload",
     "multiAddress.reachabilityCheckEnabled",
     "multiAddress.reachabilityCheckTimeoutMs",
     "quorum.auth.kerberos.servicePrincipal",
+    // Guides often have these two names, which ZooKeeper ignores.
+    "quorum.auth.learner.loginContext",
+    "quorum.auth.server.loginContext",
     "quorum.auth.learner.saslLoginContext",
     "quorum.auth.server.saslLoginContext",
     "quorum.cnxn.threads.size",

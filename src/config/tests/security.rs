@@ -192,3 +192,16 @@ fn own_server_line_sets_the_tls_port() {
     }
     assert!(load(lines, Some("2")).is_ok());
 }
+
+#[test]
+fn unknown_security_key_prevents_the_start_without_showing_its_value() {
+    for (key, hint) in [
+        ("ssl.keystore.password", "did you mean ssl.keyStore.password?"),
+        ("enforce.auth.enable", "did you mean enforce.auth.enabled?"),
+        ("metricsProvider.ssl.pinnedCertificates", "remove the line"),
+    ] {
+        let found = problem(&format!("{key}=hunter2"));
+        assert!(found.contains(hint) && !found.contains("hunter2"), "{key}: {found}");
+    }
+    assert_eq!(problem("ssl.quorum.sslProvider=JDK"), "");
+}
