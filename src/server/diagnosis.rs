@@ -16,6 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The number of examinations for which a server may be without a leader before it logs a warning.
 /// It is also the minimum distance between two warnings.
 const QUIET_INTERVALS: u32 = 3;
+/// The additional examinations for which a new server may wait for the others to start.
+const START_INTERVALS: u32 = 7;
 /// The number of examinations after which an unchanged problem is logged again.
 const REPEAT_INTERVALS: u32 = 60;
 
@@ -51,6 +53,8 @@ pub struct Diagnosis {
     examined_at: Option<Instant>,
     /// The examinations without a leader since the last warning.
     leaderless: u32,
+    /// The examinations during the search for an existing ensemble, up to [`START_INTERVALS`].
+    searching: u32,
     logged: Option<Obstacle>,
     /// A peer that serves under another leader, its epoch, and the number of examinations since
     /// this began.
@@ -88,7 +92,13 @@ impl Diagnosis {
                 "two ensembles are serving"
             );
         }
-        if !state.is_ready() {
+        let is_new =
+            !state.storage().has_data() && matches!(state.search(), Some(Search::Running { .. }));
+        let mut problems = links.problems.iter();
+        let is_rejected = problems.any(|(_, it)| explain_rejection(it).is_some());
+        if is_new && !is_rejected && self.searching < START_INTERVALS {
+            self.searching += 1;
+        } else if !state.is_ready() {
             self.log_obstacle(Obstacle::find(me, zab, state, &links));
         }
     }

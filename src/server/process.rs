@@ -709,12 +709,13 @@ impl Process for App<Machine> {
             && let Some((connection, inputs)) =
                 port.next_request(last.take(), |input| response_size(self.state(), input))
         {
+            // A server that does not serve may have transactions that it has not applied yet.
+            let service = self.state().service();
             if let [ClientInput::Connect { request, .. }] = &inputs[..]
-                && self.state().service().is_behind(request)
-                && !self.state().service().is_holding()
+                && (service.is_serving() || service.is_read_only())
+                && service.is_behind(request)
             {
-                let applied = self.state().service().applied();
-                port.on_client_ahead(connection, request.last_zxid_seen, applied);
+                port.on_client_ahead(connection, request.last_zxid_seen, service.applied());
             }
             let id = usize::from(Id::from(connection)) as u64;
             self.step(Input::from_client(id, inputs), context);

@@ -27,7 +27,7 @@ fn only_a_failed_sasl_request_has_a_null_token_after_its_error() {
 #[test]
 fn keeper_handshake_gets_no_session_and_the_log_names_its_setting() {
     for (version, setting) in [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry")] {
-        let server = Server::start("keeper.operations=true\n");
+        let mut server = Server::start("keeper.operations=true\n");
         let mut request = encode_connect(&ConnectRequest {
             protocol_version: version,
             ..new_session()
@@ -38,6 +38,6 @@ fn keeper_handshake_gets_no_session_and_the_log_names_its_setting() {
         stream.write_all(&request).unwrap();
         let response = decode_connect_response(&read_message(&mut stream).unwrap()).unwrap();
         assert_eq!(response.session, SessionId(0));
-        assert!(server.log().contains(setting), "{}", server.log());
+        server.wait_until(|server| server.log().contains(setting));
     }
 }

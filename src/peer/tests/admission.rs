@@ -107,6 +107,11 @@ fn copy_does_not_displace_a_live_member_and_both_report_the_conflict() {
         [net.problem(1, 3), net.problem(9, 1)],
         [conflict.clone(), conflict]
     );
+    // A short conflict may be a restart, so only a lasting one is logged.
+    let is_quiet = |net: &mut Net| [1, 9].map(|host| net.transport(host).logged.is_empty());
+    assert_eq!(is_quiet(&mut net), [true; 2]);
+    net.run(2000);
+    assert_eq!(is_quiet(&mut net), [false; 2]);
 }
 
 #[test]

@@ -145,7 +145,7 @@ pub struct Transport {
     /// The unprocessed versions of the processes that have been admitted.
     pub(crate) builds: BTreeMap<ServerId, Build>,
     /// The kinds of problem that were logged for each peer in this minute.
-    logged: BTreeSet<(Option<ServerId>, &'static str)>,
+    pub(crate) logged: BTreeSet<(Option<ServerId>, &'static str)>,
     /// The datagrams that respond to packets without a connection.
     responses: Vec<(Socket, Transmit, Vec<u8>)>,
     buffer: Vec<u8>,
@@ -172,6 +172,8 @@ struct Peer {
     /// The ticks since the latest problem, and since the link was last up.
     problem_age: u32,
     down: u32,
+    /// The ticks for which the latest problem has been [`Problem::Duplicate`].
+    duplicated: u32,
 }
 
 impl Peer {

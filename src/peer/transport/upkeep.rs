@@ -138,6 +138,8 @@ impl Transport {
         peer.problem_age = peer.problem_age.saturating_add(1);
         peer.problem
             .take_if(|_| is_up && peer.problem_age > ATTEMPT_TICKS);
+        let is_duplicate = matches!(peer.problem, Some(Problem::Duplicate(_)));
+        peer.duplicated = u32::from(is_duplicate) * peer.duplicated.saturating_add(1);
         peer.down = u32::from(!is_up && !self.foreign.contains(id)) * peer.down.saturating_add(1);
         self.dial_if_due(now, id);
     }
@@ -199,7 +201,11 @@ impl Transport {
         let peer = id.map(|id| self.peers.entry(id).or_default());
         // A peer that does not respond may only be restarting.
         let is_vague = |it: &Problem| matches!(it, Problem::NoPackets | Problem::PortClosed);
-        let is_early = is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS);
+        let is_early = match problem {
+            // A restarted server looks like a copy until its previous process has timed out.
+            Problem::Duplicate(_) => peer.as_ref().is_some_and(|it| it.duplicated < ATTEMPT_TICKS),
+            _ => is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS),
+        };
         if !is_early && self.logged.insert((id, problem.label())) {
             let address = on.map(|it| it.quic.remote_address().to_string());
             let peer = id.map(|id| id.0);
