@@ -28,10 +28,10 @@ mod elections;
 mod ensemble;
 #[path = "server/failover.rs"]
 mod failover;
-#[path = "server/history.rs"]
-mod history;
 #[path = "server/handshakes.rs"]
 mod handshakes;
+#[path = "server/history.rs"]
+mod history;
 #[path = "server/http.rs"]
 mod http;
 #[path = "server/identities.rs"]

@@ -90,10 +90,15 @@ impl Acceptors {
 
 /// Starts the configured HTTP servers. A server that cannot bind its port is logged and skipped.
 /// Must be called within a `LocalSet`.
-pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring, acceptors: Acceptors, purge: PurgeHistory) {
+pub async fn open(
+    port: Arc<ClientPort>,
+    monitoring: Monitoring,
+    acceptors: Acceptors,
+    purge: PurgeHistory,
+) {
     acceptors.iter().for_each(ReloadingAcceptor::watch_files);
     if let Some(admin) = monitoring.admin {
-let tls = acceptors.admin;
+        let tls = acceptors.admin;
         let address = admin.address.clone();
         let protocol = admin.protocol();
         let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));

@@ -65,16 +65,22 @@ impl Parser {
     }
 
     /// Sets the keys of a client port from this server's line, unless they disagree with it.
-    fn use_client_address(&mut self, my_id: u64, kind: PortKind, client: Endpoint) -> Result<(), ConfigError> {
+    fn use_client_address(
+        &mut self,
+        my_id: u64,
+        kind: PortKind,
+        client: Endpoint,
+    ) -> Result<(), ConfigError> {
         let (port_key, host_key) = kind.keys();
- let host = self.text(host_key).map_or(String::new(), |it| values::host(&it));
+        let host = self
+            .text(host_key)
+            .map_or(String::new(), |it| values::host(&it));
         let has_host = is_same_host(&host, "") || is_same_host(&host, &client.host);
         if let Some(port) = self.text(port_key)
             && (port.parse() != Ok(client.port) || !has_host)
         {
-            let problem = format!(
-                "{port_key} and {host_key} disagree with the line of server.{my_id}"
-            );
+            let problem =
+                format!("{port_key} and {host_key} disagree with the line of server.{my_id}");
             let hint = "remove these two keys, or end the server line with the same ;ADDRESS:PORT";
             return Err(self.error(&problem, hint));
         }

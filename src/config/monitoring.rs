@@ -132,7 +132,7 @@ impl Parser {
             address: self.address("metricsProvider.httpHost", port_key, 7000),
             process: self.get_or("metricsProvider.exportJvmInfo", true),
             tls,
- allow_plaintext: http == https,
+            allow_plaintext: http == https,
         };
         if https.is_some() {
             servers.push(server(HTTPS_PORT, Some(self.metrics_tls()?)));
@@ -160,12 +160,17 @@ impl Parser {
         let trusted = self.store(&format!("{METRICS_TLS}.trustStore"))?;
         if trusted.is_none() && client_auth == ClientAuth::Need {
             let problem = "no trust store is configured for verifying client certificates";
-            let hint = format!("set {METRICS_TLS}.trustStore.location, or {METRICS_TLS}.need.client.auth=false");
+            let hint = format!(
+                "set {METRICS_TLS}.trustStore.location, or {METRICS_TLS}.need.client.auth=false"
+            );
             return Err(self.key_error(HTTPS_PORT, problem, &hint));
         }
         Ok(Tls {
             key_store,
-            trust: trusted.map(|store| Trust { store, revocation_lists: None }),
+            trust: trusted.map(|store| Trust {
+                store,
+                revocation_lists: None,
+            }),
             client_auth,
             offered: TlsProtocols {
                 versions: self.list(&format!("{METRICS_TLS}.enabledProtocols")),

@@ -94,8 +94,7 @@ impl Parser {
         let allow_unauthenticated = self.flag("portUnification")?;
         self.replace_sasl(credentials.as_ref(), allow_unauthenticated)?;
         let listen_on_all_ips = self.flag("quorumListenOnAllIPs")?;
-        let has_remote =
-            servers().any(|(_, at)| listen_on_all_ips || !at.peer().is_loopback());
+        let has_remote = servers().any(|(_, at)| listen_on_all_ips || !at.peer().is_loopback());
         let is_exposed = has_remote && (credentials.is_none() || allow_unauthenticated);
         if is_exposed {
             self.warnings.push(match credentials {

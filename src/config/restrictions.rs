@@ -77,10 +77,9 @@ impl Parser {
                 "false",
                 "remove the line: the scheme ip always uses the address of the connection",
             ),
-            "requireKerberosConfig" => (
-                "false",
-                "remove the line, and set java.security.krb5.realm",
-            ),
+            "requireKerberosConfig" => {
+                ("false", "remove the line, and set java.security.krb5.realm")
+            }
             _ if SECURITY_PREFIXES.iter().any(|it| key.starts_with(it)) && !value.is_empty() => {
                 // The error omits the value, which may be a password.
                 let hint = keys::nearest(key).map(|meant| format!("did you mean {meant}?"));

@@ -9,7 +9,9 @@
 
 use crate::keys::{self, DYNAMIC_FILE};
 use crate::properties;
-use members::{ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind, VersionedList, ZooKeeperLists};
+use members::{
+    ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind, VersionedList, ZooKeeperLists,
+};
 use std::fs::{self, File, Permissions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -133,8 +135,11 @@ impl ConfigFile {
         let mut own = own.ok_or_else(|| io::Error::other("the list lacks this server"))?;
         let stored = format!("server.{me}={own}\n");
         own.client.take_if(|_| ports.get(PortKind::Plain).is_none());
-        own.secure_client.take_if(|_| ports.get(PortKind::Secure).is_none());
-        let list = members.lines().replace(&stored, &format!("server.{me}={own}\n"));
+        own.secure_client
+            .take_if(|_| ports.get(PortKind::Secure).is_none());
+        let list = members
+            .lines()
+            .replace(&stored, &format!("server.{me}={own}\n"));
         let mut lines: Vec<&str> = list.lines().collect();
         lines.sort_unstable();
 
@@ -159,12 +164,7 @@ impl ConfigFile {
 
 /// Returns the static file `old` without the keys that the file `dynamic` replaces. `own` is this
 /// server's line, and `ports` has the client addresses that it uses.
-fn static_text(
-    old: &str,
-    dynamic: &Path,
-    own: &PeerAddress,
-    ports: &ClientPorts,
-) -> String {
+fn static_text(old: &str, dynamic: &Path, own: &PeerAddress, ports: &ClientPorts) -> String {
     let old = old.trim_start_matches('\u{feff}');
     let old = old.replace("\r\n", "\n").replace('\r', "\n");
     let found = properties::parse(&old);
@@ -268,7 +268,7 @@ mod tests {
         let file = ConfigFile::new(&path, &[]);
         let host = "a".to_owned();
         let mut ports = ClientPorts::default();
-ports.configure(PortKind::Plain, Some(Endpoint { host, port: 6 }));
+        ports.configure(PortKind::Plain, Some(Endpoint { host, port: 6 }));
 
         file.write_members(&list(";a:6", 0x1_0000_000a), ME, &ports)
             .unwrap();
@@ -316,7 +316,8 @@ ports.configure(PortKind::Plain, Some(Endpoint { host, port: 6 }));
         let mut file = ConfigFile::new(&path, &[]);
         file.keep_listening_on_all_ips();
         for version in [1, 2] {
-            file.write_members(&list(";6", version), ME, &ClientPorts::default()).unwrap();
+            file.write_members(&list(";6", version), ME, &ClientPorts::default())
+                .unwrap();
         }
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(text.matches("quorumListenOnAllIPs=true\n").count(), 1);
@@ -333,7 +334,7 @@ ports.configure(PortKind::Plain, Some(Endpoint { host, port: 6 }));
             old,
             Path::new("/d"),
             &"a:1:2;6".parse().unwrap(),
- &ClientPorts::default(),
+            &ClientPorts::default(),
         );
         assert_eq!(text, "clientPortAddress=a\\\n\ndynamicConfigFile=/d\n");
     }
@@ -344,7 +345,11 @@ ports.configure(PortKind::Plain, Some(Endpoint { host, port: 6 }));
         let path = dir.path().join("zoo.cfg");
         fs::write(&path, "").unwrap();
         let write = |options: &[String]| {
-            let written = ConfigFile::new(&path, options).write_members(&list("", 1), ME, &ClientPorts::default());
+            let written = ConfigFile::new(&path, options).write_members(
+                &list("", 1),
+                ME,
+                &ClientPorts::default(),
+            );
             assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
             written.unwrap_err().to_string()
         };

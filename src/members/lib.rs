@@ -237,7 +237,9 @@ impl Members {
     /// Fails if a peer address is a wildcard such as `0.0.0.0`, unless all servers are on one
     /// machine. That requires loopback or wildcard hosts, and a port that no other server has.
     pub fn ensure_reachable(&self) -> Result<(), MembersError> {
-        let is_local = self.peers().all(|(_, it)| it.is_loopback() || it.is_wildcard());
+        let is_local = self
+            .peers()
+            .all(|(_, it)| it.is_loopback() || it.is_wildcard());
         let mut users = BTreeMap::<u16, BTreeSet<ServerId>>::new();
         for (id, peer) in self.peers() {
             users.entry(peer.port).or_default().insert(id);

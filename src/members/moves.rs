@@ -29,7 +29,7 @@ impl Address {
         [Self::Peers(line.addresses.clone())]
             .into_iter()
             .chain(clients)
-.chain(line.secure_client.clone().map(Self::SecureClients))
+            .chain(line.secure_client.clone().map(Self::SecureClients))
     }
 
     /// Returns whether both addresses are the same part of a line.

@@ -17,9 +17,9 @@ use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{ClientPort, ConnectionId};
 use service::requests::view::{self, View};
 use service::{ClientInput, ClientOutput};
-use std::time::{Duration, Instant};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 use znode::ErrorCode::{AuthFailed, SessionClosedRequireSaslAuth};
 use znode::SessionId;
 
@@ -188,7 +188,8 @@ impl ClientPort {
     pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
         let list = self.push_short_list(&mut buffer.messages, &output);
         let special = list.or_else(|| self.push_sasl_failure(&mut buffer.messages, to, &output));
-        buffer.size += size_of_val(&output) + special.unwrap_or_else(|| buffer.messages.push(output));
+        buffer.size +=
+            size_of_val(&output) + special.unwrap_or_else(|| buffer.messages.push(output));
         buffer.recipients.push(to);
         if buffer.size > MAX_BUFFERED_BYTES {
             self.end_iteration(buffer, || None);
@@ -196,7 +197,12 @@ impl ClientPort {
     }
 
     /// If `output` is the reply to a failed SASL request, appends it and returns its size in bytes.
-    fn push_sasl_failure(&self, messages: &mut Outgoing, to: ConnectionId, output: &ClientOutput) -> Option<usize> {
+    fn push_sasl_failure(
+        &self,
+        messages: &mut Outgoing,
+        to: ConnectionId,
+        output: &ClientOutput,
+    ) -> Option<usize> {
         let ClientOutput::Reply { reply, .. } = output else {
             return None;
         };

@@ -209,7 +209,12 @@ fn sessionless(port: &ClientPort, requester: ConnectionId) -> String {
 fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> String {
     let config = &port.config;
     let servers = &status.servers;
-    let shown = |kind| port.binding(kind).endpoint.as_ref().map_or(-1, |it| i32::from(it.port));
+    let shown = |kind| {
+        port.binding(kind)
+            .endpoint
+            .as_ref()
+            .map_or(-1, |it| i32::from(it.port))
+    };
     let mut text = format!(
         "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={data_size}\n\
          dataLogDir={}\ndataLogSize={log_size}\ntickTime={}\nmaxClientCnxns={}\n\

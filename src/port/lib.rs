@@ -287,7 +287,12 @@ impl ClientPort {
             log_limiter: LogLimiter::default(),
             admin: OnceLock::new(),
             mask: TraceMask::default(),
-bindings: PortKind::ALL.map(|kind| Mutex::new(Binding { endpoint: config.client_endpoint(kind), accept_task: None })),
+            bindings: PortKind::ALL.map(|kind| {
+                Mutex::new(Binding {
+                    endpoint: config.client_endpoint(kind),
+                    accept_task: None,
+                })
+            }),
             config,
         }))
     }
@@ -299,7 +304,8 @@ bindings: PortKind::ALL.map(|kind| Mutex::new(Binding { endpoint: config.client_
     pub async fn bind(&self, plaintext: Option<Listener>) -> Result<Vec<Listener>, BindError> {
         let mut listeners = Vec::from_iter(plaintext);
         if let Some(port) = self.config.client_port.filter(|_| listeners.is_empty()) {
-            listeners.push(bind(PortKind::Plain, port, self.config.client_address.as_deref()).await?);
+            listeners
+                .push(bind(PortKind::Plain, port, self.config.client_address.as_deref()).await?);
         }
         let security = &self.config.security;
         if let Some(port) = security.secure_port {
@@ -388,15 +394,19 @@ bindings: PortKind::ALL.map(|kind| Mutex::new(Binding { endpoint: config.client_
     }
 
     /// Binds a port at `endpoint`, and replaces the previous accept task.
-    async fn serve_at(self: &Arc<Self>, kind: PortKind, endpoint: &Endpoint) -> Result<SocketAddr, BindError> {
+    async fn serve_at(
+        self: &Arc<Self>,
+        kind: PortKind,
+        endpoint: &Endpoint,
+    ) -> Result<SocketAddr, BindError> {
         let host = Some(endpoint.host.as_str()).filter(|host| !host.is_empty());
         let listener = bind(kind, endpoint.port, host).await?;
         listener.set_backlog(self.config.listen_backlog);
         let address = listener.address;
         // The port may have been closed while its host was resolved.
         if self.binding(kind).endpoint.is_some() {
- self.open(listener);
-}
+            self.open(listener);
+        }
         Ok(address)
     }
 

@@ -11,7 +11,9 @@
 //! `spec/deviations.toml`.
 
 use config::{Config, ConfigFile, replace_file};
-use members::{Address, ClientPorts, PortKind, Endpoint, Members, Move, Moves, PeerAddress, ZooKeeperLists};
+use members::{
+    Address, ClientPorts, Endpoint, Members, Move, Moves, PeerAddress, PortKind, ZooKeeperLists,
+};
 use serde::{Deserialize, Serialize};
 use service::replica::State;
 use service::{ZooKeeper, reconfig};
@@ -83,7 +85,7 @@ impl Record {
                 let earlier = self.known.extract_if(.., |entry| is_comparable(entry));
                 let from: Vec<_> = earlier.map(|(_, address)| address).chain(current).collect();
                 let can_add = matches!(to, Address::SecureClients(_)) && used.contains_key(&server);
-if !from.is_empty() || can_add {
+                if !from.is_empty() || can_add {
                     let to = to.clone();
                     self.moves.insert(Move { server, from, to });
                 }
@@ -282,8 +284,8 @@ impl MemberFiles {
         }
         let own = members.servers().get(&self.me);
         if let Some(own) = own {
- self.ports.follow(own);
-}
+            self.ports.follow(own);
+        }
         self.written = Some(members.clone());
         // A server cannot start from a list that lacks its own line.
         self.write(own.is_some().then(|| members.clone()));
@@ -352,12 +354,22 @@ fn log_outdated(listed: &Servers, used: &Servers, path: &Path) {
 fn listen_at(config: &mut Config, ports: &ClientPorts, configured: &PeerAddress) {
     let security = &mut config.security;
     for (kind, number, address) in [
-        (PortKind::Plain, &mut config.client_port, &mut config.client_address),
-        (PortKind::Secure, &mut security.secure_port, &mut security.secure_address),
+        (
+            PortKind::Plain,
+            &mut config.client_port,
+            &mut config.client_address,
+        ),
+        (
+            PortKind::Secure,
+            &mut security.secure_port,
+            &mut security.secure_address,
+        ),
     ] {
         if let Some(Endpoint { host, port }) = ports.get(kind) {
             *number = Some(*port);
-            let had_host = kind.in_line(configured).is_some_and(|it| !it.host.is_empty());
+            let had_host = kind
+                .in_line(configured)
+                .is_some_and(|it| !it.host.is_empty());
             if had_host || !host.is_empty() {
                 *address = Some(host.clone()).filter(|host| !host.is_empty());
             }

@@ -411,7 +411,11 @@ pub(crate) async fn start(
     let machine = Machine {
         network,
         zookeeper,
-        client_ports: files.as_ref().map(MemberFiles::ports).cloned().unwrap_or_default(),
+        client_ports: files
+            .as_ref()
+            .map(MemberFiles::ports)
+            .cloned()
+            .unwrap_or_default(),
         files,
         port: Arc::clone(&port),
         on_client_port,
@@ -661,7 +665,11 @@ impl Io for Machine {
         }
         let ports = &mut self.client_ports;
         ports.follow(own);
-        let proxy = |kind| self.on_client_port.as_ref().filter(|_| kind == PortKind::Plain);
+        let proxy = |kind| {
+            self.on_client_port
+                .as_ref()
+                .filter(|_| kind == PortKind::Plain)
+        };
         // Closing comes first, because the other port may take the same number.
         for kind in PortKind::ALL.into_iter().filter(|it| ports.was_closed(*it)) {
             if proxy(kind).is_none() {

@@ -224,7 +224,10 @@ fn reconfig_opens_the_tls_port_and_closes_the_plaintext_port() {
     let [peer, first, second] = [(); 3].map(|()| free_port());
     let line = |ports: String| format!("server.1=127.0.0.1:{peer}:{peer}:participant;{ports}");
     let stores = secure_port::stores(&secure_port::file("server.pem"));
-    let keys = format!("{RECONFIGURABLE}{stores}standaloneEnabled=false\n{}", line(String::new()));
+    let keys = format!(
+        "{RECONFIGURABLE}{stores}standaloneEnabled=false\n{}",
+        line(String::new())
+    );
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("myid"), "1").unwrap();
     let mut ensemble = Ensemble {
@@ -289,7 +292,10 @@ fn ensemble_to_reconfigure() -> Ensemble {
 
 /// Replaces a member's `server.N` line with a `reconfig` request to the first server.
 fn reconfigure(ensemble: &mut Ensemble, joining: String) {
-    assert_done(&mut ensemble.servers[0], &reconfig_requests(joining).each_ref());
+    assert_done(
+        &mut ensemble.servers[0],
+        &reconfig_requests(joining).each_ref(),
+    );
 }
 
 /// Returns the requests with which the superuser replaces a member's `server.N` line.

@@ -37,13 +37,22 @@ fn ordinary_start_blames_neither_a_late_peer_nor_a_client() {
     let lines = member_line(1) + &member_line(2) + "bootstrapWait=forever\n";
     let mut first = member(1, &lines);
     first.wait_until(|server| server.log().contains("waiting for servers"));
-    assert!(first.log().contains("INFO data directory is empty"), "{}", first.log());
+    assert!(
+        first.log().contains("INFO data directory is empty"),
+        "{}",
+        first.log()
+    );
     let second = member(2, &lines);
     let last_zxid_seen = first.client().ask(&get("/")).zxid;
     drop(second);
     first.restart(Signal::SIGKILL);
     let mut stream = first.connect().unwrap();
-    stream.write_all(&encode_connect(&ConnectRequest { last_zxid_seen, ..new_session() })).unwrap();
+    stream
+        .write_all(&encode_connect(&ConnectRequest {
+            last_zxid_seen,
+            ..new_session()
+        }))
+        .unwrap();
     assert!(read_message(&mut stream).is_err());
     first.restart(Signal::SIGTERM); // This flushes the log.
     assert!(!first.log().contains("later zxid"), "{}", first.log());

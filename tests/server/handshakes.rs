@@ -6,9 +6,15 @@ use super::*;
 fn only_a_failed_sasl_request_has_a_null_token_after_its_error() {
     let jaas = tempfile::NamedTempFile::new().unwrap();
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
-    fs::write(&jaas, format!("Server {{ {module} required user_ann=\"a\"; }};")).unwrap();
+    fs::write(
+        &jaas,
+        format!("Server {{ {module} required user_ann=\"a\"; }};"),
+    )
+    .unwrap();
     let file = format!("java.security.auth.login.config={}", jaas.path().display());
-    let sasl = |token: &'static str| Request::Sasl { token: token.into() };
+    let sasl = |token: &'static str| Request::Sasl {
+        token: token.into(),
+    };
     for (is_required, request, expected) in [
         (true, sasl("username=\"ann\""), &[-124, -1][..]),
         (false, sasl("username=\"ann\""), &[-115, -1]),
@@ -26,7 +32,11 @@ fn only_a_failed_sasl_request_has_a_null_token_after_its_error() {
 
 #[test]
 fn keeper_handshake_gets_no_session_and_the_log_names_its_setting() {
-    for (version, setting) in [(10, "use_compression"), (11, "use_xid_64"), (12, "pass_opentelemetry")] {
+    for (version, setting) in [
+        (10, "use_compression"),
+        (11, "use_xid_64"),
+        (12, "pass_opentelemetry"),
+    ] {
         let mut server = Server::start("keeper.operations=true\n");
         let mut request = encode_connect(&ConnectRequest {
             protocol_version: version,

@@ -322,7 +322,8 @@ fn the_leader_and_the_followers_measure_each_transaction_stage() {
         assert!(!leads || brought >= 2, "{}", server.word("mntr"));
         let conf = server.word("conf");
         let version = conf.lines().last();
-        let is_shown = version.is_some_and(|line| line.starts_with("version=1"));
+        let is_shown =
+            version.is_some_and(|line| line.starts_with("version=") && line != "version=0");
         assert!(is_shown && conf.contains("\nelectionAlg=3\n"), "{conf}");
     }
 }

@@ -127,7 +127,8 @@ fn a_wrong_password_prevents_the_start() {
 
 #[test]
 fn metrics_over_https_need_a_client_certificate() {
-    let keys = format!("\n{}", stores(&file("server.pem"))).replace("\nssl", "\nmetricsProvider.ssl");
+    let keys =
+        format!("\n{}", stores(&file("server.pem"))).replace("\nssl", "\nmetricsProvider.ssl");
     for is_unified in [false, true] {
         let port = free_port();
         let plain = if is_unified { port.into() } else { -1_i32 };

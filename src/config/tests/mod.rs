@@ -176,7 +176,7 @@ fn missing_or_contradictory_settings_are_errors() {
     assert!(problem(THREE, Some("4")).contains("there is no server.4"));
     assert!(problem(THREE, Some("256")).contains("there is no server.256"));
     assert!(problem(&format!("{THREE}server.4=a:1\n"), Some("1")).contains("two ports"));
-    assert!(problem(&format!("{THREE}server.4=a:1:2;3;4\n"), Some("1")).contains("not a port"));
+    assert!(problem(&format!("{THREE}server.4=a:1:2;3;x\n"), Some("1")).contains("not a port"));
     let observers = "dataDir=DIR\nclientPort=1\nserver.1=a:1:2:observer\nserver.2=a:3:4:observer\n";
     assert!(problem(observers, Some("1")).contains("every server is an observer"));
     let ports = "dataDir=DIR\nclientPort=1\nserver.1=a:1:2;5\nserver.2=a:3:4\n";
@@ -649,7 +649,10 @@ fn restricting_keys_are_obeyed_or_rejected_as_documented() {
 #[test]
 fn purge_interval_is_in_hours_unless_it_has_a_unit() {
     let purge = |value| {
-        let config = load(&format!("{THREE}autopurge.purgeInterval={value}"), Some("1"));
+        let config = load(
+            &format!("{THREE}autopurge.purgeInterval={value}"),
+            Some("1"),
+        );
         config.ok().map(|config| config.purge)
     };
     for value in ["24", "1d", "24H", "1440m", "86400s", "86400000ms"] {

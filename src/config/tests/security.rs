@@ -181,7 +181,8 @@ fn unsupported_peer_protection_is_an_error() {
 
 #[test]
 fn own_server_line_sets_the_tls_port() {
-    let lines = "dataDir=DIR\nserver.1=a:1:2;;[::1]:2281\nserver.2=b:1:2;2181\nssl.clientAuth=none\n";
+    let lines =
+        "dataDir=DIR\nserver.1=a:1:2;;[::1]:2281\nserver.2=b:1:2;2181\nssl.clientAuth=none\n";
     let with = |more: &str| load(&format!("{lines}{more}"), Some("1"));
     let config = with("ssl.keyStore.location=/k.pem").unwrap();
     let ports = PortKind::ALL.map(|kind| config.client_endpoint(kind).map(|it| it.to_string()));
@@ -196,12 +197,18 @@ fn own_server_line_sets_the_tls_port() {
 #[test]
 fn unknown_security_key_prevents_the_start_without_showing_its_value() {
     for (key, hint) in [
-        ("ssl.keystore.password", "did you mean ssl.keyStore.password?"),
+        (
+            "ssl.keystore.password",
+            "did you mean ssl.keyStore.password?",
+        ),
         ("enforce.auth.enable", "did you mean enforce.auth.enabled?"),
         ("metricsProvider.ssl.pinnedCertificates", "remove the line"),
     ] {
         let found = problem(&format!("{key}=hunter2"));
-        assert!(found.contains(hint) && !found.contains("hunter2"), "{key}: {found}");
+        assert!(
+            found.contains(hint) && !found.contains("hunter2"),
+            "{key}: {found}"
+        );
     }
     assert_eq!(problem("ssl.quorum.sslProvider=JDK"), "");
 }

@@ -203,7 +203,9 @@ impl Transport {
         let is_vague = |it: &Problem| matches!(it, Problem::NoPackets | Problem::PortClosed);
         let is_early = match problem {
             // A restarted server looks like a copy until its previous process has timed out.
-            Problem::Duplicate(_) => peer.as_ref().is_some_and(|it| it.duplicated < ATTEMPT_TICKS),
+            Problem::Duplicate(_) => peer
+                .as_ref()
+                .is_some_and(|it| it.duplicated < ATTEMPT_TICKS),
             _ => is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS),
         };
         if !is_early && self.logged.insert((id, problem.label())) {

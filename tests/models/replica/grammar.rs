@@ -238,11 +238,16 @@ impl List {
     /// Returns whether a peer address is a wildcard, although the servers need several machines.
     pub fn has_ambiguous_wildcard(&self) -> bool {
         let servers = self.servers.iter();
-        let peers = servers.flat_map(|(id, line)| line.peers.iter().map(move |it| (id, it.0, it.1)));
+        let peers =
+            servers.flat_map(|(id, line)| line.peers.iter().map(move |it| (id, it.0, it.1)));
         let is_remote = |host| HOSTS.contains(&host) && !matches!(host, "127.0.0.1" | "[::1]");
-        let mut wildcards = peers.clone().filter(|(_, host, _)| WILDCARDS.contains(host));
+        let mut wildcards = peers
+            .clone()
+            .filter(|(_, host, _)| WILDCARDS.contains(host));
         wildcards.any(|(own, _, taken)| {
-            peers.clone().any(|(id, host, port)| is_remote(host) || id != own && port == taken)
+            peers
+                .clone()
+                .any(|(id, host, port)| is_remote(host) || id != own && port == taken)
         })
     }
 

@@ -132,10 +132,7 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
         ),
         (next.flaw.is_some(), BadArguments),
         (config.standalone && next.voters().len() < 2, BadArguments),
-        (
-            next.has_ambiguous_wildcard(),
-            BadArguments,
-        ),
+        (next.has_ambiguous_wildcard(), BadArguments),
     ]);
     let context = format!("{request:?} on {:?}", before.0);
     let quorums = |all: ServerSet| {

@@ -11,6 +11,7 @@ from kazoo.security import make_acl, make_digest_acl
 from harness import TLS
 from harness.clients import close, connect, connected
 from harness.ensemble import SUPERUSER, free_ports
+from harness.process import LIMIT, attempt
 
 # The subject of client.pem, as openssl and Java format it.
 ANN = "CN=ann,OU=a\\+b,O=Acme\\, Inc.,C=DE"
@@ -161,3 +162,14 @@ def test_required_sasl(start_servers, jaas):
     ann = with_sasl(server.hosts, "ann", "secret")
     assert ann.get_children("/") == ["zookeeper"]
     ann.stop()
+
+
+def test_java_reports_a_wrong_password(start_servers, jaas, classpath, tmp_path):
+    server = start_servers([jaas, "sessionRequireClientSASLAuth=true"], count=1)
+    module = "org.apache.zookeeper.server.auth.DigestLoginModule"
+    login = tmp_path / "client.conf"
+    login.write_text(f'Client {{ {module} required username="ann" password="guess"; }};')
+    options = [f"-Djava.security.auth.login.config={login}", "-Dzookeeper.fips-mode=false"]
+    source = os.path.join(os.path.dirname(__file__), "WhoAmI.java")
+    result = attempt("java", *options, "-cp", classpath, source, input=server.hosts, timeout=LIMIT)
+    assert "KeeperException$AuthFailedException" in result.stdout
