@@ -11,7 +11,7 @@ Without --config, the server keeps its data in ./keepright-data. You can change 
 key with -D, or with the environment variables of the official ZooKeeper container image.
 
 Signals:
-  SIGTERM, SIGINT  stop the server cleanly
+  SIGTERM, SIGINT  stop the server cleanly; a second signal ends the delay of shutdownWaitMs
   SIGHUP           reload logLevel from the configuration file
   SIGQUIT          log the state of the quorum, the queues, the threads and the metrics
 

@@ -41,6 +41,10 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// server waits for a missing voter.
         "bootstrapWait": Other(values::time_or_forever) => Parser::combine,
             default "`syncLimit` ticks", zookeeper "no";
+        /// How long a server [delays its shutdown](../operators/ensemble.md#starting-and-stopping)
+        /// while the quorum needs it.
+        "shutdownWaitMs": NOT_NEGATIVE => config.shutdown_wait,
+            default "0 ms", zookeeper "no";
         /// The minimum session timeout in ms; -1 selects the default.
         "minSessionTimeout": Other(values::session_timeout)
             => config.service.min_session_timeout_ms,

@@ -73,6 +73,8 @@ pub struct Config {
     /// The time for which an empty server waits for a voter that does not respond, before it may
     /// start a new ensemble without it (`bootstrapWait`). `None` means forever.
     pub bootstrap_wait: Option<Duration>,
+    /// The longest delay of a shutdown while the quorum needs this server (`shutdownWaitMs`).
+    pub shutdown_wait: Duration,
     /// The plaintext client port (`clientPort`). With 0, the operating system chooses a port.
     pub client_port: Option<u16>,
     /// The address to which the plaintext client port is bound. `None` means all addresses.
@@ -164,6 +166,7 @@ impl Config {
             sessionless_timeout: Duration::from_secs(10),
             skip_acl: false,
             snapshot_compression: Compression::None,
+            shutdown_wait: Duration::ZERO,
             snap_retain_count: 3,
             service: service::Config::new(my_id, 0, tick_time),
             purge: Purge::WithSnapshots,

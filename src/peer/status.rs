@@ -21,6 +21,26 @@ pub struct PeerStatus {
     pub problem: Option<Problem>,
 }
 
+/// A peer's report of whether a quorum can rely on it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Availability {
+    /// Whether the peer has a leader, and a disk that is neither wiped nor stalled.
+    pub is_ready: bool,
+    /// The servers from which the peer receives.
+    pub receives_from: ServerSet,
+    /// The stage of the peer's shutdown, if it has announced one.
+    pub shutdown: Option<Shutdown>,
+}
+
+/// The stage of a delayed shutdown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Shutdown {
+    /// The server serves until the others are a quorum without it.
+    Waiting,
+    /// The server is about to exit.
+    Started,
+}
+
 /// The measurements of one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Path {

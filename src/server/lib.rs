@@ -19,6 +19,7 @@ pub mod journal;
 mod member_files;
 pub mod process;
 mod recovery;
+mod shutdown;
 mod state_log;
 mod systemd;
 pub mod version;

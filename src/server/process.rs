@@ -11,6 +11,7 @@ use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
 use crate::recovery::{Examined, Recovered, examine};
+use crate::shutdown::{DelayedShutdown, View};
 use crate::systemd;
 use crate::zookeeper::{Action, ports::Ports};
 use config::{Config, ConfigFile};
@@ -19,6 +20,7 @@ use metrics::ProtocolTracker;
 use peer::identity::IdentityError;
 use peer::link_layer::LinkLayer;
 use peer::network::Network;
+use peer::status::Shutdown;
 use peer::transport::Datagrams;
 use platform_async::{SignalAction, Signals};
 use port::audit;
@@ -172,19 +174,21 @@ async fn serve(
     })));
     // The result to return after a stop that was requested.
     let mut outcome = None;
+    let mut is_corrupt = false;
     let mut running = start(config, examined, None, journal.as_deref(), traces, queue).await?;
     spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
     loop {
         tokio::select! {
             ended = running.join() => return ended.and(outcome.unwrap_or(Ok(()))),
-            Some(problem) = corruption.recv(), if outcome.is_none() => {
-                outcome = Some(Err(RunError::CorruptMemory(problem)));
+            Some(problem) = corruption.recv(), if !is_corrupt => {
+                is_corrupt = true;
+                outcome.get_or_insert(Err(RunError::CorruptMemory(problem)));
                 drop(sender.send(Control::Stop));
             }
             action = signals.next() => match action {
                 SignalAction::Stop => {
                     outcome = Some(Ok(()));
-                    drop(sender.send(Control::Stop));
+                    drop(sender.send(Control::StopSignal));
                 }
                 SignalAction::Report => drop(sender.send(Control::Report)),
                 SignalAction::Reload => drop(hangups.send(())),
@@ -216,6 +220,52 @@ fn restart_if_corrupt(server: &mut Server, now: Instant) {
     if now - found_at >= server.app.zab().restart_delay(me, server.state().zab()) {
         // The receiver outlives the event loop.
         let _ = restart.send(problem);
+    }
+}
+
+fn on_stop_signal(server: &mut Server) {
+    let limit = server.app.io.port.config().shutdown_wait;
+    // ZooKeeper servers send no link heartbeats, so their state is unknown.
+    if limit.is_zero()
+        || server.app.io.shutdown.is_some()
+        || !server.app.zookeeper_servers.is_empty()
+        || !shutdown_view(server).can_benefit_from_waiting()
+    {
+        return start_shutdown(server);
+    }
+    tracing::info!("shutdown requested; checking whether the quorum needs this server");
+    server.app.io.shutdown = Some(DelayedShutdown::new(Instant::now(), limit));
+    (server.context.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
+}
+
+/// Starts a delayed shutdown if it is due.
+fn review_shutdown(server: &mut Server, now: Instant) {
+    let Some(mut shutdown) = server.app.io.shutdown.take() else {
+        return;
+    };
+    if shutdown.check(now, &shutdown_view(server)) {
+        return start_shutdown(server);
+    }
+    server.app.io.shutdown = Some(shutdown);
+    // The next check needs recent heartbeats, which followers rarely exchange otherwise.
+    (server.context.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
+}
+
+fn start_shutdown(server: &mut Server) {
+    (server.context.link_layer.transport()).announce_shutdown(Shutdown::Started);
+    server.app.io.shutdown = None;
+    server.app.io.stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
+    server.step(Input::Stopping);
+}
+
+fn shutdown_view(server: &Server) -> View {
+    let quorum = quorum(server);
+    let memberships = std::iter::once(quorum.membership).chain(quorum.next_membership);
+    View {
+        me: quorum.sid,
+        is_serving: server.state().zab().serving(),
+        memberships: memberships.collect(),
+        peers: server.context.link_layer.transport().availability(),
     }
 }
 
@@ -432,6 +482,7 @@ pub(crate) async fn start(
         audited: config.audit.then_some(storage.history.last_zxid()),
         counted: storage.history.last_zxid(),
         applied: Zxid::ZERO,
+        shutdown: None,
         stop_at: None,
         has_queued_small_save: false,
         alarm_log: AlarmLog::default(),
@@ -468,6 +519,8 @@ pub(crate) async fn start(
 pub(crate) enum Control {
     Status(StatusRequest),
     Report,
+    /// Like [`Self::Stop`], but the first signal may be [delayed](crate::shutdown).
+    StopSignal,
     Stop,
     /// Runs a function between two iterations. If it breaks, the loop ends without notifying the
     /// peers.
@@ -560,6 +613,7 @@ pub(crate) struct Machine {
     counted: Zxid,
     /// The last transaction that was applied in an earlier iteration.
     applied: Zxid,
+    shutdown: Option<DelayedShutdown>,
     /// The time at which a stopping server no longer waits for its successor.
     stop_at: Option<Instant>,
     /// Whether the last iteration has queued a save with a single small transaction.
@@ -744,13 +798,11 @@ impl Process for App<Machine> {
                 "status report for SIGQUIT:\n{}",
                 server.app.io.port.report(&status(server))
             ),
-            Control::Stop if server.app.io.stop_at.is_some() => {
+            Control::Stop | Control::StopSignal if server.app.io.stop_at.is_some() => {
                 return ControlFlow::Break(Exit::Stop);
             }
-            Control::Stop => {
-                server.app.io.stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
-                server.step(Input::Stopping);
-            }
+            Control::Stop => start_shutdown(server),
+            Control::StopSignal => on_stop_signal(server),
             Control::Call(function) => return function(server).map_break(|()| Exit::Kill),
         }
         ControlFlow::Continue(())
@@ -784,6 +836,7 @@ impl Process for App<Machine> {
     fn on_housekeeping(server: &mut Server) {
         let now = Instant::now();
         restart_if_corrupt(server, now);
+        review_shutdown(server, now);
         let alarms = alarms(server, &quorum(server));
         let io = &mut server.app.io;
         io.alarm_log.update(now, &alarms);

@@ -422,8 +422,10 @@ fn envelopes() -> [String; 2] {
         version: EnsembleVersion(2),
         pace: crate::transport::links::Pace::Slow,
         tolerates_delay: true,
+        shutdown: Some(crate::status::Shutdown::Started),
     };
-    let heartbeat = postcard::to_stdvec(&heartbeat).expect("in memory");
+    assert_eq!(Heartbeat::decode(&heartbeat.encode()).unwrap(), heartbeat);
+    let heartbeat = heartbeat.encode();
     let frame = encode(&PeerMsg::DeclineLeadership { epoch: EPOCH }).expect("in memory");
     [
         line("transport heartbeat", &heartbeat),

@@ -78,7 +78,7 @@ impl Transport {
             }
         }
         while let Some(bytes) = self.connection(handle).quic.datagrams().recv() {
-            if let Ok(heartbeat) = postcard::from_bytes(&bytes)
+            if let Ok(heartbeat) = Heartbeat::decode(&bytes)
                 && !self.connection(handle).quic.is_closed()
             {
                 self.on_heartbeat(now, handle, heartbeat);

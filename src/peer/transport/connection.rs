@@ -265,10 +265,10 @@ impl Connection {
             self.since_heartbeat = 0;
             self.awaits_packet = true;
             self.is_resting = own.pace == Pace::Slow && self.is_admitted && self.deadline.is_none();
-            let mut bytes = postcard::to_stdvec(&own).unwrap_or_default();
+            let mut bytes = own.encode();
             if bytes.len() > MAX_HEARTBEAT_BYTES {
                 own.summary = None; // A link also works without it.
-                bytes = postcard::to_stdvec(&own).unwrap_or_default();
+                bytes = own.encode();
             }
             if bytes.len() > MAX_HEARTBEAT_BYTES {
                 return;

@@ -14,6 +14,7 @@
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
+use crate::status::Shutdown;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use types::version::{Build, EnsembleVersion};
@@ -69,6 +70,26 @@ pub(crate) struct Heartbeat {
     pub(crate) pace: Pace,
     /// Whether the sender is a learner on which no client could notice a [delay](super::delays).
     pub(crate) tolerates_delay: bool,
+    /// The stage of the sender's shutdown. It is appended only if there is one, so a later version
+    /// that appends more must also write `None`.
+    #[serde(skip)]
+    pub(crate) shutdown: Option<Shutdown>,
+}
+
+impl Heartbeat {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let encoded = match self.shutdown {
+            None => postcard::to_stdvec(self),
+            Some(_) => postcard::to_stdvec(&(self, self.shutdown)),
+        };
+        encoded.unwrap_or_default()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> postcard::Result<Self> {
+        let (mut heartbeat, rest) = postcard::take_from_bytes::<Self>(bytes)?;
+        heartbeat.shutdown = postcard::from_bytes(rest).unwrap_or_default();
+        Ok(heartbeat)
+    }
 }
 
 /// The [pace](super::pace) of a server's heartbeats.

@@ -23,7 +23,7 @@ pub(crate) mod schedule;
 mod upkeep;
 
 use crate::identity::Identity;
-use crate::status::{PeerStatus, Problem};
+use crate::status::{Availability, PeerStatus, Problem, Shutdown};
 use connection::{Close, Connection, MAX_LOOPBACK_PAYLOAD_BYTES};
 use delays::Urgency;
 pub use links::HEARTBEAT_INTERVAL;
@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 use types::version::{Build, EnsembleVersion};
 use types::{ServerId, quorum::ServerSet};
 pub use upkeep::Resolved;
-use zab::PeerSummary;
+use zab::{DiskHealth, DiskState, PeerSummary};
 
 /// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
 /// heartbeats and frames. The heartbeats then determine the version of the messages.
@@ -369,6 +369,31 @@ impl Transport {
             ))
         };
         self.up.iter().filter_map(summary).collect()
+    }
+
+    /// Announces a stage of this server's shutdown. The peers respond with new heartbeats.
+    pub fn announce_shutdown(&mut self, stage: Shutdown) {
+        self.own.shutdown = Some(stage);
+        self.alert();
+    }
+
+    /// Returns the availability of each peer whose link works.
+    pub fn availability(&self) -> BTreeMap<ServerId, Availability> {
+        let is_ready = |it: &PeerSummary| {
+            it.leader.is_some()
+                && it.disk_state != DiskState::Wiped
+                && it.disk_health != DiskHealth::Stalled
+        };
+        let describe = |id| {
+            let latest = &self.link(id)?.latest;
+            let availability = Availability {
+                is_ready: latest.summary.as_ref().is_some_and(is_ready),
+                receives_from: latest.receives_from.clone(),
+                shutdown: latest.shutdown,
+            };
+            Some((id, availability))
+        };
+        self.up.iter().filter_map(describe).collect()
     }
 
     /// Describes the link to each member, and to each other server that is connected.
