@@ -30,6 +30,7 @@ COPY --from=build /out/keepright /keepright
 COPY --from=build --chown=10001:10001 /empty /data
 COPY --from=build --chown=10001:10001 /empty /datalog
 COPY --from=build --chown=10001:10001 /empty /tmp
+ENV PATH=/
 USER 10001:10001
 VOLUME /data
 # The variables of the official ZooKeeper image. With ZOO_SERVERS, even if it is empty, the server

@@ -15,7 +15,8 @@ x-environment: &environment
     server.2=zoo2:2888:3888;2181
     server.3=zoo3:2888:3888;2181
   # Empty servers start a new ensemble only if every server reports that it is empty.
-  ZOO_CFG_EXTRA: bootstrapWait=forever
+  # The znode browser must accept remote clients, because a published port is not local to a server.
+  ZOO_CFG_EXTRA: bootstrapWait=forever admin.znodeBrowser=all
 
 services:
   zoo1:

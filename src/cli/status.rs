@@ -12,7 +12,8 @@ use std::time::Duration;
 pub const HELP: &str = "\
 One address is enough, because each server knows the other members. List all servers if their client
 ports differ and the server.N lines do not specify them, or if their TLS ports differ. The command
-also works with Apache ZooKeeper.
+also works with Apache ZooKeeper. Given one address on localhost, it also finds containers that are
+published at consecutive ports.
 
 LAG is the number of transactions by which a server is behind the leader. LATENCY is the average and
 the maximum request latency since the server started. Each server's links follow the table. A

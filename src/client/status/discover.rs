@@ -2,7 +2,7 @@
 
 use super::parse::{Member, parse_members, parse_server_id};
 use super::query::{QueryOptions, four_letter_command, measure_lag, query, query_all};
-use super::report::{EnsembleStatus, ServerStatus, leader};
+use super::report::{EnsembleStatus, Role, ServerStatus, leader};
 use crate::Session;
 use crate::requests::get_data;
 use futures_util::future::join_all;
@@ -10,6 +10,7 @@ use jute::Response;
 use members::{Endpoint, PortKind};
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use tokio::runtime::Runtime;
 use types::ServerId;
 use types::quorum::ServerSet;
@@ -32,10 +33,18 @@ struct Seed {
 /// Returns an error if the I/O runtime cannot be created. An unreachable server is not an error.
 pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<EnsembleStatus> {
     let runtime = crate::runtime()?;
-    let seeds = query_seeds(&runtime, addresses, options);
+    let mut seeds = query_seeds(&runtime, addresses, options);
     let lists = seeds.iter().map(|seed| seed.members(options));
     let members = lists.max_by_key(Vec::len).unwrap_or_default();
     let mut servers = runtime.block_on(query_members(&seeds, members.clone(), options));
+    if let [seed] = &seeds[..] {
+        let searches = servers.iter().map(|it| seed.find_published(it, options));
+        let published = runtime.block_on(join_all(searches));
+        seeds.extend(published.into_iter().flatten());
+        if seeds.len() > 1 {
+            servers = runtime.block_on(query_members(&seeds, members.clone(), options));
+        }
+    }
     // A server that is joining, or that has missed a reconfiguration, reports the list in its own
     // files. Only the leader's list is known to be current.
     let leader = leader(&servers).and_then(|leader| leader.address.clone());
@@ -77,6 +86,29 @@ impl Seed {
             id: config.as_deref().and_then(parse_server_id),
             config,
         }
+    }
+
+    /// Looks for an unreachable member beside this local seed. The names of containers do not
+    /// resolve on their host, where Compose files usually publish consecutive ports.
+    async fn find_published(&self, member: &ServerStatus, options: &QueryOptions) -> Option<Self> {
+        let is_local = |at: &Endpoint| {
+            at.host == "localhost" || at.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        };
+        if member.role != Role::NoResponse
+            || !is_local(&self.address)
+            || is_local(member.address.as_ref()?)
+        {
+            return None;
+        }
+        let port = i128::from(self.address.port) + i128::from(member.id?) - i128::from(self.id?);
+        let address = Endpoint {
+            host: self.address.host.clone(),
+            port: port.try_into().ok()?,
+        };
+        let found = Self::query(&address, options).await;
+        let parse = |text: &str| parse_members(text, PortKind::Plain, 0);
+        let list = |seed: &Self| seed.config.as_deref().map(parse);
+        (found.id == member.id && list(&found) == list(self)).then_some(found)
     }
 
     /// Reads the membership through a session, because ZooKeeper runs `conf` only if it is
