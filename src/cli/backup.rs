@@ -3,7 +3,7 @@
 use crate::data_dir::parse_zxid;
 use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
-use crate::{auth_file, download};
+use crate::{auth_file, backup_series, download};
 use anyhow::{anyhow, bail};
 use console::{errln, outln};
 use std::fs::File;
@@ -28,12 +28,13 @@ Exit codes:
 Examples:
   keepright backup /var/lib/keepright /backup/$(date +%F).tar.gz
   keepright backup /var/lib/zookeeper --log-dir /var/log/zookeeper copy.tar.gz
+  keepright backup /var/lib/keepright /backup/ --keep 7
   keepright backup /var/lib/keepright - > piped.tar.gz
   keepright backup http://one.example.org:8080 remote.tar.gz --auth super.txt";
 
 pub const RESTORE_HELP: &str = "\
-Stop all servers of the ensemble and move their data away. Then restore the same file with the same
-options on each server, and write its myid file as before.
+Stop all servers, and move their data away with `keepright reset-data`. Then restore the same file
+with the same options on each server, and write its myid file as before.
 
 The restored servers form a new ensemble, and reject a server that still has the old data. All
 sessions end, their ephemeral znodes are deleted, and the members come from the configuration file.
@@ -52,6 +53,10 @@ pub struct BackupOptions {
     source: PathBuf,
     /// The backup file to create, or - for standard output.
     file: PathBuf,
+    /// Treat FILE as a directory, and name the backup by the current time. After a successful
+    /// backup, delete all but the newest COUNT backups with such names.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    keep: Option<u16>,
     /// The dataLogDir, if the transaction log is in a separate directory.
     #[arg(long, value_name = "DIR")]
     log_dir: Option<PathBuf>,
@@ -91,7 +96,15 @@ pub struct RestoreOptions {
 }
 
 pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
-    let file = &options.file;
+    let Some(keep) = options.keep else {
+        return backup_to(&options.file, options);
+    };
+    let file = backup_series::next_path(&options.file)?;
+    backup_to(&file, options)?;
+    backup_series::prune(&options.file, &file, keep)
+}
+
+fn backup_to(file: &Path, options: &BackupOptions) -> anyhow::Result<()> {
     let mut stream = None;
     if file == Path::new("-") || file == Path::new("/dev/stdout") {
         if io::stdout().is_terminal() {
@@ -103,7 +116,7 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
     }
     let is_url = |text: &&str| text.starts_with("http://") || text.starts_with("https://");
     let range = match options.source.to_str().filter(is_url) {
-        Some(url) => download(url, options, stream.as_mut())?,
+        Some(url) => download(url, file, options, stream.as_mut())?,
         None => {
             let layout = Layout::existing(&options.source, options.log_dir.as_deref())?;
             if options.log_dir.is_none() && backup::may_lack_logs(&layout)? {
@@ -143,13 +156,14 @@ pub fn backup(options: &BackupOptions) -> anyhow::Result<()> {
 /// Downloads and checks a backup, and then writes it to `stream` or to the file.
 fn download(
     url: &str,
+    file: &Path,
     options: &BackupOptions,
     stream: Option<&mut BufWriter<File>>,
 ) -> anyhow::Result<ZxidRange> {
     // The disk that receives the file is more likely to have space than /tmp.
     let parent = match stream {
         Some(_) => std::env::temp_dir(),
-        None => std::path::absolute(&options.file)?.with_file_name(""),
+        None => std::path::absolute(file)?.with_file_name(""),
     };
     let mut scratch = tempfile::Builder::new();
     if let Some(private) = platform::fs::private_permissions(true) {
@@ -166,7 +180,7 @@ fn download(
     let received = backup::receive(&mut archive, Path::new(url), scratch.path())?;
     match stream {
         Some(out) => received.write(out)?,
-        None => received.save(&options.file)?,
+        None => received.save(file)?,
     }
     Ok(received.range)
 }

@@ -2,6 +2,7 @@
 
 mod auth_file;
 mod backup;
+mod backup_series;
 mod bench;
 mod cluster;
 mod config_check;
@@ -128,6 +129,9 @@ enum Command {
     /// Copy a server's data to one file, from its directory or over the network.
     #[command(after_help = backup::BACKUP_HELP)]
     Backup(backup::BackupOptions),
+    /// List the backups in a directory, or write one of them to standard output.
+    #[command(after_help = backup_series::HELP)]
+    Backups(backup_series::Options),
     /// Create a data directory from a backup, optionally at an earlier transaction.
     #[command(after_help = backup::RESTORE_HELP)]
     Restore(backup::RestoreOptions),
@@ -137,6 +141,8 @@ enum Command {
     /// Delete the retained history of all servers, for example because it contains a secret.
     #[command(after_help = history::PURGE_HELP)]
     PurgeHistory(history::Source),
+    /// Wait for a stop signal, so that you can run other commands in a container without a server.
+    Idle,
     /// Print a tab-completion script for a shell.
     #[command(
         after_help = "Example:\n  keepright completions bash > /etc/bash_completion.d/keepright"
@@ -221,11 +227,18 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::History(options) => history::run(options)?,
         Command::PurgeHistory(source) => history::purge(source)?,
         Command::Backup(options) => backup::backup(options)?,
+        Command::Backups(options) => backup_series::run(options)?,
+        Command::Idle => runtime()?.block_on(idle())?,
         Command::Restore(options) => backup::restore(options)?,
         Command::Completions { shell } => docs::print_completions(Arguments::command(), *shell),
         Command::Man { dir } => docs::write_man_pages(Arguments::command(), dir)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn idle() -> io::Result<()> {
+    stop_signal()?.await;
+    Ok(())
 }
 
 /// Creates a runtime for a command that waits for signals.

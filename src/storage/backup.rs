@@ -43,7 +43,7 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::Duration;
 use types::{Epoch, EpochId, ServerId, Zxid};
-use zab::{History, Storage};
+use zab::{DiskState, History, Storage};
 
 /// The maximum number of attempts to copy a directory that keeps changing.
 const MAX_ATTEMPTS: u32 = 10;
@@ -84,7 +84,7 @@ pub enum BackupError {
     #[error("{} keeps changing: try again when the ensemble is stable", .0.display())]
     KeepsChanging(PathBuf),
     /// The target directory of a restore is not empty.
-    #[error("{0} contains data: move it away, for example with mv {0} {0}.old", .dir.display())]
+    #[error("{} contains data: move it away with `keepright reset-data`", .dir.display())]
     NotEmpty {
         /// The `version-2` directory that contains files.
         dir: PathBuf,
@@ -578,8 +578,13 @@ pub fn restore(
 ) -> Result<Summary, BackupError> {
     // Check this first, so that no error advises moving a directory in use.
     target.ensure_unused()?;
+    // `Layout::move_aside` leaves only the metadata of a wiped disk.
+    let was_reset =
+        matches!(metadata::read(target), Ok(Some(it)) if it.disk_state == DiskState::Wiped);
+    let is_marker = |entry: fs::DirEntry| was_reset && target.metadata().contains(&entry.path());
     for dir in [target.snapshots(), target.logs()] {
-        if dir.read_dir().into_iter().flatten().next().is_some() {
+        let mut entries = dir.read_dir().into_iter().flatten();
+        if !entries.all(|entry| entry.is_ok_and(is_marker)) {
             return Err(BackupError::NotEmpty { dir });
         }
     }

@@ -266,3 +266,51 @@ fn an_ensemble_from_environment_variables_grows_and_shrinks_while_a_client_write
         run(&["shell", &host, "set", "/0", "text"], "").2 == 0
     });
 }
+
+#[test]
+fn a_server_that_the_quorum_needs_serves_until_a_second_stop_signal() {
+    let more = "shutdownWaitMs=600000\npeerFailureTimeoutMs=20000\nsyncLimit=100\n";
+    let mut ensemble = ensemble::Ensemble::start_with_client_ports_and(more);
+    ensemble.all_serve();
+    let stop_now = |server: &mut Server| {
+        server.signal(Signal::SIGINT);
+        assert!(server.process.wait().unwrap().success());
+    };
+    ensemble.servers[0].signal(Signal::SIGTERM);
+    stop_now(&mut ensemble.servers[0]);
+    let needed = &mut ensemble.servers[1];
+    needed.signal(Signal::SIGTERM);
+    needed.wait_until(|it| it.log().contains("delaying shutdown"));
+    needed.wait_until(|it| it.word("srvr").contains("Mode: "));
+    stop_now(needed);
+}
+
+#[test]
+fn a_series_keeps_the_newest_backups_and_one_is_restored_after_a_reset() {
+    let mut server = Server::start("");
+    assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+    server.signal(Signal::SIGTERM);
+    server.process.wait().unwrap();
+    let data = server.dir.path().to_str().unwrap();
+    let series = tempfile::tempdir().unwrap();
+    let dir = series.path().to_str().unwrap();
+    let [old, future] = [2000, 9000].map(|it| format!("keepright-{it}-01-01T000000.000Z.tar.gz"));
+    for name in [&old, &future, "keepright-manual.tar.gz"] {
+        fs::write(series.path().join(name), "").unwrap();
+    }
+    let list = || run(&["backups", dir], "").0;
+    assert_eq!(run(&["backup", dir, dir, "--keep=1"], "").2, 1);
+    assert_eq!(list(), format!("{old}\n{future}\n"));
+    assert_eq!(run(&["backup", data, dir, "--keep=2"], "").2, 0);
+    assert!(!list().contains(&old) && list().contains(&future));
+    assert_eq!(run(&["backup", data, dir, "--keep=1"], "").2, 0);
+    assert_eq!(fs::read_dir(dir).unwrap().count(), 2);
+
+    let script = r#""$0" reset-data "$1" && "$0" backups "$2" "$3" | "$0" restore - "$1""#;
+    let mut pipeline = Command::new("sh");
+    pipeline.args(["-c", script, PROGRAM, data, dir, list().trim()]);
+    let ended = pipeline.output().unwrap();
+    assert!(ended.status.success(), "{ended:?}");
+    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    assert!(server.client().ask(&get("/kept")).result.is_ok());
+}
