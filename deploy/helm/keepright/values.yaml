@@ -1,4 +1,4 @@
-# docs/src/operators/deployment.md explains these values.
+# docs/src/operators/kubernetes.md explains these values.
 
 # The number of servers. Change it with `helm upgrade`, and never with `kubectl scale`.
 replicas: 3
@@ -10,7 +10,8 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Keys of zoo.cfg. A change restarts the servers one at a time.
+# Keys of zoo.cfg. A change restarts the servers one at a time. The Services also expose
+# secureClientPort if you set it.
 config:
   tickTime: 2000
   initLimit: 10
@@ -19,6 +20,28 @@ config:
 # The name of a Secret with the entries `ensemble.key` and `superuser`. If it is empty, the chart
 # generates one. Set it if you render the chart without Helm's access to the cluster.
 existingSecret: ""
+# The name of a Secret with key stores and trust stores. Its entries are files in /tls.
+tlsSecret: ""
+
+# Stops ALL servers, and starts a pod on each volume in which you can run the recovery commands.
+maintenance: false
+
+backup:
+  # The name of an existing PersistentVolumeClaim. If it is empty, there are no scheduled backups.
+  claim: ""
+  schedule: "0 * * * *"
+  # The number of backups that remain on the volume.
+  keep: 48
+
+rollout:
+  # Rejects a rollout while the quorum needs every running server. The policy is a cluster-wide
+  # resource, so disable it if your permissions are limited to a namespace.
+  admissionPolicy: true
+  # How long a deleted pod continues to serve. A new pod has a new address, so this delay keeps a
+  # rollout from replacing all addresses in the DNS caches of the clients.
+  drainSeconds: 20
+  # How much longer a deleted pod serves while the quorum needs it.
+  quorumWaitSeconds: 3600
 
 resources:
   requests: {cpu: 500m, memory: 1Gi}
@@ -51,8 +74,10 @@ networkPolicy:
     - podSelector: {}
 
 clusterDomain: cluster.local
-# A replaced pod has a new address. It becomes ready only after this delay, so that DNS caches have
-# that address before an update replaces the next pod.
-readinessDelaySeconds: 40
+# The delay before the Service admits clients to a new pod. If no other pod is ready, sessions can
+# expire during this time.
+readinessDelaySeconds: 0
+# How long the check of a new image and its configuration may take, including the download.
+checkTimeoutSeconds: 120
 # How long a change of the membership waits for the servers.
 reconfigTimeoutSeconds: 280

@@ -28,6 +28,8 @@ HERE = Path(__file__).resolve().parent
 TUTORIAL = ROOT / "docs/src/operators/tour.md"
 # This page needs ZooKeeper, so migration/test_runbook.py runs it.
 RUNBOOK = ROOT / "docs/src/operators/migration.md"
+# This page needs Kubernetes, so the tests in cluster/ run it.
+KUBERNETES = ROOT / "docs/src/operators/kubernetes.md"
 
 # The commands that this test does not run, with the reason.
 SKIPPED = {
@@ -37,7 +39,7 @@ SKIPPED = {
     r"^keepright end-session\b": "needs the id of a session; see servers/test_tenants.py",
     r"^keepright history .*--follow": "never ends; see tests/server/history.rs",
     r"^docker\b": "needs Docker; see deploy/test_release.py",
-    r"^(helm|kubectl|set_keys)\b": "needs a cluster; see deploy/test_kubernetes.py",
+    r"^kubectl\b": "needs a cluster",
 }
 # A command that needs one of these programs is skipped if the program is missing.
 OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
@@ -163,6 +165,7 @@ def pages():
     """Returns the pages with commands. The command reference takes longest, so it comes first."""
     found = [ROOT / "README.md", *ROOT.glob("docs/src/**/*.md"), *ROOT.glob("spec/**/*.md")]
     found.remove(RUNBOOK)
+    found.remove(KUBERNETES)
     found = [page for page in found if re.search(r"(?m)```sh$|^Examples?:$", page.read_text())]
     return sorted(found, key=lambda page: (page.parent.name != "reference", page))
 

@@ -4,6 +4,5 @@ metadata:
   name: {{ include "keepright.name" . }}
   labels: {{- include "keepright.labels" . | nindent 4 }}
 data:
-  zoo.cfg: |
-    {{- include "keepright.settings" . | nindent 4 }}
+  members: |
     {{- include "keepright.members" . | trim | nindent 4 }}

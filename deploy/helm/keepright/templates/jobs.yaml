@@ -1,36 +1,27 @@
 {{- /*
 Two jobs keep the membership equal to `replicas`.
 
-The first runs before the resources change. It removes the servers whose pods are about to be
-deleted. It also stores the members in the data, so that a server that restarts during the upgrade
-does not take its quorum from a longer list in zoo.cfg.
+The first runs before the resources change, and removes the servers whose pods are about to be
+deleted. It needs a quorum, so an upgrade omits it if the members stay the same or the servers are
+stopped. A rollback uses the hooks as they were rendered earlier, so it always has the job.
 
-The second runs afterwards. It waits until the new servers are ready, and then adds them.
+The second runs afterwards. It waits until any new servers are ready, and then sets the members. An
+installation needs it too, because old volumes may hold another list. It also stores the list in the
+data, so that a server that restarts during an upgrade does not take its quorum from a longer file.
 */}}
-{{- $hooks := dict "remove" "pre-upgrade,pre-rollback" "add" "post-upgrade,post-rollback" }}
-{{- range $step, $hook := $hooks }}
+{{- if not .Values.maintenance }}
+{{- $name := include "keepright.name" . }}
+{{- $members := include "keepright.members" . | trim }}
+{{- $listed := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "members" "" | trim }}
+{{- $pods := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" -1 | int }}
+{{- $hooks := dict "remove" "pre-upgrade,pre-rollback" "set" "post-install,post-upgrade,post-rollback" }}
+{{- if or (eq $pods 0) (and (eq $listed $members) (eq $pods (int .Values.replicas))) }}
+{{- $_ := set $hooks "remove" "pre-rollback" }}
+{{- end }}
+{{- range $step, $events := $hooks }}
 ---
-apiVersion: batch/v1
-kind: Job
-metadata:
-  name: {{ include "keepright.name" $ }}-{{ $step }}-members
-  labels: {{- include "keepright.labels" $ | nindent 4 }}
-  annotations:
-    helm.sh/hook: {{ $hook }}
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  # The command retries by itself.
-  backoffLimit: 0
-  template:
-    metadata:
-      labels:
-        {{- include "keepright.labels" $ | nindent 8 }}
-        app.kubernetes.io/component: reconfig
-    spec:
-      {{- include "keepright.pod" $ | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        - {{ include "keepright.container" $ | indent 10 | trim }}
+{{ include "keepright.hook" (dict "root" $ "name" (print $step "-members") "weight" 2
+  "events" $events "seconds" (add $.Values.reconfigTimeoutSeconds $.Values.checkTimeoutSeconds)) }}
           args:
             - set-members
             - --auth=/secret/superuser
@@ -38,18 +29,11 @@ spec:
             {{- if eq $step "remove" }}
             - --remove-only
             {{- end }}
-            {{- range include "keepright.members" $ | trim | splitList "\n" }}
+            {{- range splitList "\n" $members }}
             - {{ quote . }}
             {{- end }}
-          resources:
-            requests: {cpu: 10m, memory: 64Mi}
-            limits: {memory: 64Mi}
           volumeMounts:
             - {name: secret, mountPath: /secret, readOnly: true}
-      volumes:
-        - name: secret
-          secret:
-            secretName: {{ include "keepright.secret" $ }}
-            items: [{key: superuser, path: superuser}]
-            defaultMode: 288 # 0440
+      volumes: {{- include "keepright.superuserVolume" $ | nindent 8 }}
+{{- end }}
 {{- end }}

@@ -10,11 +10,11 @@ spec:
     matchLabels: {{- include "keepright.labels" . | nindent 6 }}
   policyTypes: [Ingress, Egress]
   ingress:
-    # Peers use UDP, unlike in ZooKeeper. The status page and the jobs use the client port.
+    # Peers use UDP, unlike in ZooKeeper. The status page and the jobs use the TCP ports.
     - from:
         - podSelector:
             matchLabels: {{- include "keepright.labels" . | nindent 14 }}
-      ports: [{port: 2888, protocol: UDP}, {port: 2181, protocol: TCP}]
+      ports: [{port: 2888, protocol: UDP}, {port: 2181, protocol: TCP}, {port: 8080, protocol: TCP}]
     {{- with .Values.networkPolicy.clients }}
     - from: {{ toJson . }}
       ports:
@@ -31,7 +31,7 @@ spec:
     - to:
         - podSelector:
             matchLabels: {{- include "keepright.labels" . | nindent 14 }}
-      ports: [{port: 2888, protocol: UDP}, {port: 2181, protocol: TCP}]
+      ports: [{port: 2888, protocol: UDP}, {port: 2181, protocol: TCP}, {port: 8080, protocol: TCP}]
     # DNS.
     - ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
 {{- end }}

@@ -8,6 +8,9 @@ spec:
   selector: {{- include "keepright.serverLabels" . | nindent 4 }}
   ports:
     - {name: client, port: 2181, targetPort: client}
+    {{- with .Values.config.secureClientPort }}
+    - {name: client-tls, port: {{ int . }}, targetPort: client-tls}
+    {{- end }}
     - {name: admin, port: 8080, targetPort: admin}
 ---
 # The headless service for peers. It includes servers that are not ready, because no server becomes
@@ -24,4 +27,7 @@ spec:
   ports:
     - {name: peers, port: 2888, protocol: UDP}
     - {name: client, port: 2181}
+    {{- with .Values.config.secureClientPort }}
+    - {name: client-tls, port: {{ int . }}, targetPort: client-tls}
+    {{- end }}
     - {name: metrics, port: 7000}

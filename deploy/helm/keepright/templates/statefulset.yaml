@@ -4,9 +4,11 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "keepright.labels" . | nindent 4 }}
+  annotations:
+    keepright/admission-policy: {{ quote .Values.rollout.admissionPolicy }}
 spec:
   serviceName: {{ $name }}-servers
-  replicas: {{ .Values.replicas }}
+  replicas: {{ ternary 0 .Values.replicas .Values.maintenance }}
   ordinals: {start: 1}
   # Start all pods together, because the first is not ready without a quorum. Updates are
   # sequential.
@@ -18,7 +20,10 @@ spec:
     metadata:
       labels: {{- include "keepright.serverLabels" . | nindent 8 }}
       annotations:
-        checksum/settings: {{ include "keepright.settings" . | sha256sum | quote }}
+        # This is zoo.cfg. In a ConfigMap, a change would also reach the pods of older revisions,
+        # and `kubectl rollout undo` would not revert it.
+        keepright/settings: |
+          {{- include "keepright.settings" . | nindent 10 }}
         prometheus.io/scrape: "true"
         prometheus.io/port: "7000"
         {{- with .Values.podAnnotations }}
@@ -26,7 +31,7 @@ spec:
         {{- end }}
     spec:
       {{- include "keepright.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ add .Values.rollout.drainSeconds .Values.rollout.quorumWaitSeconds 60 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.spread.nodes "DoNotSchedule" }}
@@ -57,32 +62,45 @@ spec:
                 fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
           ports:
             - {name: client, containerPort: 2181}
+            {{- with .Values.config.secureClientPort }}
+            - {name: client-tls, containerPort: {{ int . }}}
+            {{- end }}
             - {name: peers, containerPort: 2888, protocol: UDP}
             - {name: admin, containerPort: 8080}
             - {name: metrics, containerPort: 7000}
+          {{- with .Values.rollout.drainSeconds }}
+          lifecycle:
+            preStop:
+              sleep: {seconds: {{ int . }}}
+          {{- end }}
           # The server does not respond while it loads its data, so allow ten minutes.
           startupProbe:
             httpGet: {path: /live, port: admin}
-            periodSeconds: 2
-            failureThreshold: 300
+            periodSeconds: 1
+            failureThreshold: 600
+            terminationGracePeriodSeconds: 10
           livenessProbe:
             httpGet: {path: /live, port: admin}
             timeoutSeconds: 5
+            terminationGracePeriodSeconds: 10
           readinessProbe:
             httpGet: {path: /ready, port: admin}
             initialDelaySeconds: {{ .Values.readinessDelaySeconds }}
-            periodSeconds: 2
-            failureThreshold: 2
+            periodSeconds: 1
+            failureThreshold: 4
           resources: {{ toJson .Values.resources }}
-          volumeMounts:
-            - {name: data, mountPath: /data}
-            - {name: config, mountPath: /conf, readOnly: true}
-            - {name: secret, mountPath: /secret, readOnly: true}
+          volumeMounts: {{- include "keepright.mounts" . | nindent 12 }}
       volumes:
         - name: config
-          configMap: {name: {{ $name }}}
-        - name: secret
-          secret: {secretName: {{ include "keepright.secret" . }}, defaultMode: 288} # 0440
+          projected:
+            defaultMode: 292 # 0444
+            sources:
+              - configMap: {name: {{ $name }}}
+              - downwardAPI:
+                  items:
+                    - path: zoo.cfg
+                      fieldRef: {fieldPath: "metadata.annotations['keepright/settings']"}
+        {{- include "keepright.secretVolumes" . | nindent 8 }}
   volumeClaimTemplates:
     - metadata:
         name: data
