@@ -300,7 +300,7 @@ fn a_series_keeps_the_newest_backups_and_one_is_restored_after_a_reset() {
     }
     let list = || run(&["backups", dir], "").0;
     assert_eq!(run(&["backup", dir, dir, "--keep=1"], "").2, 1);
-    assert_eq!(list(), format!("{old}\n{future}\n"));
+    assert_eq!(list(), format!("{old}\n{future}"));
     assert_eq!(run(&["backup", data, dir, "--keep=2"], "").2, 0);
     assert!(!list().contains(&old) && list().contains(&future));
     assert_eq!(run(&["backup", data, dir, "--keep=1"], "").2, 0);
@@ -308,7 +308,7 @@ fn a_series_keeps_the_newest_backups_and_one_is_restored_after_a_reset() {
 
     let script = r#""$0" reset-data "$1" && "$0" backups "$2" "$3" | "$0" restore - "$1""#;
     let mut pipeline = Command::new("sh");
-    pipeline.args(["-c", script, PROGRAM, data, dir, list().trim()]);
+    pipeline.args(["-c", script, PROGRAM, data, dir, &list()]);
     let ended = pipeline.output().unwrap();
     assert!(ended.status.success(), "{ended:?}");
     server.process = spawn(Command::new(PROGRAM), &server.dir);
