@@ -73,7 +73,7 @@ fn a_feed_resumes_after_a_restart_without_a_gap_or_a_repeat() {
     let (mut server, admin) = start("snapCount=5\n");
     let mut from = "0x0".to_owned();
     shell(&server, &["create", "/feed", "missed"]);
-    for _ in 0..2 {
+    for round in 0..2 {
         server.client();
         server.wait_until(|server| server.word("quor").contains("AdminServer"));
         let mut feed = Command::new(PROGRAM)
@@ -97,7 +97,7 @@ fn a_feed_resumes_after_a_restart_without_a_gap_or_a_repeat() {
         assert_eq!(txns.next().unwrap()["changes"][0]["data"], "missed");
         shell(&server, &["set", "/feed", "live"]);
         let last = txns.next().unwrap();
-        assert_eq!(last["changes"][0]["data"], "live");
+        assert_eq!(last["changes"][0]["version"], 2 * round + 1);
         from = last["zxid"].as_str().unwrap().to_owned();
         shell(&server, &["set", "/feed", "missed"]);
         server.signal(Signal::SIGKILL);
