@@ -65,6 +65,8 @@ macro_rules! path_of {
             | Request::CheckWatches { path, .. }
             | Request::RemoveWatches { path, .. }
             | Request::GetAllChildrenNumber { path, .. }
+            | Request::RaiseSequence { path, .. }
+            | Request::GetStoredStat { path }
             | Request::Sync { path: Some(path) }
             | Request::KeeperRead(KeeperRead { path, .. })
             | Request::KeeperWrite(
@@ -108,6 +110,8 @@ impl Request {
             Self::MoveLeader { .. } => (Class::OtherWrite, "moveLeader", "MOVE"),
             Self::RaiseVersion { .. } => (Class::OtherWrite, "raiseVersion", "VERS"),
             Self::EndSession { .. } => (Class::OtherWrite, "endSession", "ENDS"),
+            Self::RaiseSequence { .. } => (Class::TreeWrite, "raiseSequence", "SEQU"),
+            Self::GetStoredStat { .. } => (Class::SmallRead, "getStoredStat", "GETS"),
             Self::CloseSession => (Class::OtherWrite, "closeSession", "CLOS"),
             Self::Sync { .. } => (Class::Sync, "sync", "SYNC"),
             Self::Exists { .. } => (Class::SmallRead, "exists", "EXIS"),

@@ -1,7 +1,7 @@
 //! The records and encodings of the operations that ClickHouse Keeper adds to ZooKeeper's protocol.
 //!
 //! The server decodes these operations only if they are enabled. By default it behaves like
-//! ZooKeeper, for which these opcodes do not exist.
+//! ZooKeeper, for which these opcodes do not exist. The exception is checkStat in a multi (D320).
 //!
 //! Spec: `spec/service/service.md`.
 

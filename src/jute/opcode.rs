@@ -1,7 +1,7 @@
 //! The opcodes of requests, which also identify transactions and the results of a multi.
 //!
 //! The numbers are those of ZooKeeper's `ZooDefs.OpCode`. The numbers from 500 belong to ClickHouse
-//! Keeper, and [`MOVE_LEADER`], [`RAISE_VERSION`] and [`END_SESSION`] belong to keepright.
+//! Keeper, and those from [`MOVE_LEADER`] downward belong to keepright.
 //!
 //! Spec: `spec/service/service.md`.
 
@@ -91,6 +91,10 @@ pub const MOVE_LEADER: i32 = -1000;
 pub const RAISE_VERSION: i32 = -1001;
 /// Ends the session of another client (keepright only).
 pub const END_SESSION: i32 = -1002;
+/// Raises the sequence counter of a znode (keepright only).
+pub const RAISE_SEQUENCE: i32 = -1003;
+/// Returns a stat that shows the kind of a znode (keepright only).
+pub const GET_STORED_STAT: i32 = -1004;
 
 /// The ClickHouse Keeper operations that a multi may contain.
 pub const KEEPER_WRITES: [i32; 5] = [

@@ -300,6 +300,19 @@ pub enum Request {
         /// The session to end.
         session: SessionId,
     },
+    /// Raises a sequence counter. It is valid only inside a multi. Only keepright has this request.
+    RaiseSequence {
+        /// The path of the parent.
+        path: String,
+        /// The lowest number that the next sequential child may get.
+        to: i32,
+    },
+    /// Returns a stat whose owner also identifies containers and TTL znodes, as in a snapshot.
+    /// Only keepright has this request.
+    GetStoredStat {
+        /// The path of the znode.
+        path: String,
+    },
 }
 
 /// The body of a successful reply.

@@ -184,9 +184,10 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
             let path = reader.string_or_null()?;
             path.map_or(Response::NoPath, Response::Path)
         }
-        Request::Exists { .. } | Request::SetData { .. } | Request::SetAcl { .. } => {
-            Response::Stat(reader.stat()?)
-        }
+        Request::Exists { .. }
+        | Request::GetStoredStat { .. }
+        | Request::SetData { .. }
+        | Request::SetAcl { .. } => Response::Stat(reader.stat()?),
         Request::GetData { .. } | Request::Reconfig(_) => {
             Response::Data(reader.data()?, reader.stat()?)
         }
@@ -225,6 +226,7 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
         | Request::MoveLeader { .. }
         | Request::RaiseVersion { .. }
         | Request::EndSession { .. }
+        | Request::RaiseSequence { .. }
         | Request::Unimplemented(_)
         | Request::Malformed(_) => Response::Empty,
     })
@@ -262,6 +264,7 @@ fn decode_results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeErr
                 MultiResult::Listed(Listed::decode(reader)?)
             }
             opcode::CREATE_IF_NOT_EXISTS => MultiResult::CreateIfNotExists(reader.string()?),
+            opcode::RAISE_SEQUENCE => MultiResult::Done(opcode),
             _ if opcode::KEEPER_WRITES.contains(&opcode) => MultiResult::Done(opcode),
             _ => return Err(unknown),
         });

@@ -253,6 +253,16 @@ fn decode_body(
         opcode::END_SESSION => Request::EndSession {
             session: znode::SessionId(reader.i64()?),
         },
+        opcode::RAISE_SEQUENCE => Request::RaiseSequence {
+            path: reader.some_string()?,
+            to: reader.i32()?,
+        },
+        opcode::GET_STORED_STAT => Request::GetStoredStat {
+            path: reader.some_string()?,
+        },
+        opcode::CHECK_STAT if nesting == Nesting::InMulti => {
+            Request::KeeperWrite(KeeperWrite::decode(opcode, reader)?)
+        }
         opcode::MOVE_LEADER => Request::MoveLeader {
             to: decode_successor(reader)?,
         },
@@ -347,6 +357,7 @@ fn may_contain(multi: i32, operation: i32, dialect: Dialect) -> bool {
     match operation {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => writes,
         opcode::DELETE | opcode::SET_DATA | opcode::CHECK => writes,
+        opcode::RAISE_SEQUENCE | opcode::CHECK_STAT => writes, // D320
         opcode::GET_DATA | opcode::GET_CHILDREN => !writes,
         opcode::EXISTS | opcode::GET_CHILDREN2 => is_keeper && !writes,
         _ if writes => is_keeper && opcode::KEEPER_WRITES.contains(&operation),
@@ -429,6 +440,8 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::MoveLeader { .. } => opcode::MOVE_LEADER,
         Request::RaiseVersion { .. } => opcode::RAISE_VERSION,
         Request::EndSession { .. } => opcode::END_SESSION,
+        Request::RaiseSequence { .. } => opcode::RAISE_SEQUENCE,
+        Request::GetStoredStat { .. } => opcode::GET_STORED_STAT,
     }
 }
 
@@ -469,6 +482,7 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         Request::GetAcl { path }
         | Request::Sync { path: Some(path) }
         | Request::GetAllChildrenNumber { path }
+        | Request::GetStoredStat { path }
         | Request::GetEphemerals { prefix: path } => writer.string(path),
         Request::SetAcl { path, acl, version } => writer.string(path).acl(acl).i32(*version),
         Request::Delete { path, version } | Request::Check { path, version } => {
@@ -508,6 +522,7 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         Request::KeeperRead(read) => read.encode(writer),
         Request::RaiseVersion { to } => writer.i32(to.0.cast_signed()),
         Request::EndSession { session } => writer.i64(session.0),
+        Request::RaiseSequence { path, to } => writer.string(path).i32(*to),
         Request::MoveLeader { to } => match *to {
             None => writer.i32(ANY_SERVER),
             Some(ServerId(id)) => match i32::try_from(id) {

@@ -167,6 +167,7 @@ fn request(operation: &Operation) -> Request {
         Operation::SetAcl { path, acl, version } => Request::SetAcl { path, acl, version },
         Operation::Check { path, version } => Request::Check { path, version },
         Operation::Keeper(write) => Request::KeeperWrite(write),
+        Operation::RaiseSequence { path, to } => Request::RaiseSequence { path, to },
     }
 }
 

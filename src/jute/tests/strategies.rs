@@ -92,6 +92,7 @@ pub(super) fn operations() -> impl Strategy<Value = Request> {
         creates(),
         (text(), any::<i32>()).prop_map(|(path, version)| Request::Delete { path, version }),
         (text(), any::<i32>()).prop_map(|(path, version)| Request::Check { path, version }),
+        (text(), any::<i32>()).prop_map(|(path, to)| Request::RaiseSequence { path, to }),
         (text(), data(), any::<i32>()).prop_map(|(path, data, version)| Request::SetData {
             path,
             data,
@@ -152,6 +153,7 @@ pub(super) fn requests() -> impl Strategy<Value = Request> {
         prop::collection::vec(reads_of_a_multi(), 0..4).prop_map(Request::MultiRead),
         text().prop_map(|prefix| Request::GetEphemerals { prefix }),
         text().prop_map(|path| Request::GetAllChildrenNumber { path }),
+        text().prop_map(|path| Request::GetStoredStat { path }),
         Just(Request::WhoAmI),
         prop::option::of((0..=types::ServerId::MAX.0).prop_map(types::ServerId))
             .prop_map(|to| Request::MoveLeader { to }),
@@ -290,9 +292,10 @@ pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
             Request::Sync { .. } => prop::option::of(text())
                 .prop_map(|path| path.map_or(Response::NoPath, Response::Path))
                 .boxed(),
-            Request::Exists { .. } | Request::SetData { .. } | Request::SetAcl { .. } => {
-                stats().prop_map(Response::Stat).boxed()
-            }
+            Request::Exists { .. }
+            | Request::GetStoredStat { .. }
+            | Request::SetData { .. }
+            | Request::SetAcl { .. } => stats().prop_map(Response::Stat).boxed(),
             Request::GetData { .. } | Request::Reconfig(_) => (data(), stats())
                 .prop_map(|(data, stat)| Response::Data(data, stat))
                 .boxed(),
@@ -342,6 +345,7 @@ pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
+            | Request::RaiseSequence { .. }
             | Request::Unimplemented(_)
             | Request::Malformed(_) => Just(Response::Empty).boxed(),
         };

@@ -138,6 +138,10 @@ fn writes() -> Vec<Write> {
         Write::EndSession {
             session: SessionId(7),
         },
+        Write::Multi(vec![Operation::RaiseSequence {
+            path: path(),
+            to: 9,
+        }]),
     ]
 }
 

@@ -108,7 +108,10 @@ impl LeaderState {
 
 fn stores_data(operation: &Operation) -> bool {
     match operation {
-        Operation::Create { .. } | Operation::SetData { .. } | Operation::SetAcl { .. } => true,
+        Operation::Create { .. }
+        | Operation::SetData { .. }
+        | Operation::SetAcl { .. }
+        | Operation::RaiseSequence { .. } => true,
         Operation::Keeper(write) => matches!(write, KeeperWrite::CreateIfNotExists { .. }),
         Operation::Delete { .. } | Operation::Check { .. } => false,
     }

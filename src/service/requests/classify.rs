@@ -96,6 +96,11 @@ impl Write {
 }
 
 impl Operation {
+    /// Returns whether ZooKeeper lacks the operation.
+    pub(crate) fn is_extension(&self) -> bool {
+        matches!(self, Self::Keeper(_) | Self::RaiseSequence { .. })
+    }
+
     fn makes_ephemeral(&self) -> bool {
         use CreateMode::{Ephemeral, EphemeralSequential};
         match self {
@@ -117,6 +122,7 @@ impl Operation {
             Self::SetAcl { path, acl, .. } => path.len() + acl_weight(acl),
             Self::Delete { path, .. }
             | Self::Check { path, .. }
+            | Self::RaiseSequence { path, .. }
             | Self::Keeper(
                 KeeperWrite::CheckNotExists { path, .. }
                 | KeeperWrite::CheckStat { path, .. }
@@ -169,6 +175,8 @@ pub enum Operation {
     Check { path: String, version: i32 },
     /// One of ClickHouse Keeper's operations.
     Keeper(KeeperWrite),
+    /// Raises the sequence counter of a znode.
+    RaiseSequence { path: String, to: i32 },
 }
 
 /// A request that a server handles without the leader.
@@ -266,8 +274,10 @@ impl Disposition {
                 let form = ResponseKind::KeeperAlone(KeeperResultKind::of(&requested));
                 Self::Write(Write::Multi(vec![Operation::Keeper(requested)]), form)
             }
-            // A check is valid only inside a multi.
-            Request::Check { .. } => reject(ErrorCode::Unimplemented),
+            // These are valid only inside a multi.
+            Request::Check { .. } | Request::RaiseSequence { .. } => {
+                reject(ErrorCode::Unimplemented)
+            }
             _ if request.class().is_write() => match operation(request) {
                 Some((operation, form)) => Self::Write(Write::Operation(operation), form),
                 None => reject(ErrorCode::Unimplemented),
@@ -341,6 +351,13 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
             let form = ResponseKind::Keeper(KeeperResultKind::of(&requested));
             (Operation::Keeper(requested), form)
         }
+        Request::RaiseSequence { path, to } => {
+            let form = KeeperResultKind::Several(jute::opcode::RAISE_SEQUENCE);
+            (
+                Operation::RaiseSequence { path, to },
+                ResponseKind::Keeper(form),
+            )
+        }
         Request::Multi(_)
         | Request::Reconfig(_)
         | Request::MoveLeader { .. }
@@ -362,6 +379,7 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
         | Request::MultiRead(_)
         | Request::GetEphemerals { .. }
         | Request::GetAllChildrenNumber { .. }
+        | Request::GetStoredStat { .. }
         | Request::WhoAmI
         | Request::KeeperRead(_)
         | Request::Unimplemented(_)

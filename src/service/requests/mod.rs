@@ -27,3 +27,4 @@ pub(crate) mod response;
 pub(crate) mod size;
 
 mod runs;
+mod sequence;

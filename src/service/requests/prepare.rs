@@ -13,7 +13,7 @@ use crate::hooks::condition::Condition::MayOwnEphemerals;
 use crate::payload::{agreed, new_txn};
 use crate::requests::classify::Operation;
 use crate::requests::keeper;
-use crate::requests::{visible, work};
+use crate::requests::{sequence, visible, work};
 use crate::tenants::{LIMITS_PATH, Limits};
 use jute::CreateMode;
 use std::fmt::Write;
@@ -97,6 +97,7 @@ pub fn operation(
             Ok(TxnBody::Check { path, version })
         }
         Operation::Keeper(requested) => keeper::writes::operation(tree, requester, requested),
+        Operation::RaiseSequence { .. } => Err(ErrorCode::Unimplemented), // It needs a multi.
     }
 }
 
@@ -121,7 +122,13 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
     let count = operations.len();
     let mut extra_work = 0;
     for (number, requested) in operations.into_iter().enumerate() {
-        match operation(&scratch, requester, requested) {
+        let prepared = match requested {
+            Operation::RaiseSequence { path, to } => {
+                sequence::raise(&scratch, zxid, requester, path, to)
+            }
+            requested => operation(&scratch, requester, requested),
+        };
+        match prepared {
             Ok(body) => {
                 let txn = new_txn(requester.session, 0, 0, body);
                 // Later operations need the change, but not its outcome.
@@ -285,7 +292,7 @@ fn validate(path: &str) -> Result<(), ErrorCode> {
     path::validate(path).map_err(|_| ErrorCode::BadArguments)
 }
 
-fn valid_node<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>, ErrorCode> {
+pub(crate) fn valid_node<'a>(tree: &'a Tree, path: &str) -> Result<Node<'a>, ErrorCode> {
     validate(path)?;
     visible::node(tree, path).ok_or(ErrorCode::NoNode)
 }

@@ -72,6 +72,13 @@ impl Reader<'_> {
                 self.watch_children(request);
                 get_children(tree, auth, path, *with_stat)
             }
+            Request::GetStoredStat { path } => {
+                let node = visible::readable(tree, auth, path)?;
+                Ok(Response::Stat(znode::Stat {
+                    ephemeral_owner: node.ephemeral_owner,
+                    ..visible::stat(tree, path, &node)
+                }))
+            }
             Request::GetAcl { path } => get_acl(tree, auth, path),
             Request::MultiRead(reads) => Ok(Response::Multi(self.multi(reads))),
             Request::GetEphemerals { prefix } => Ok(Response::Ephemerals(self.ephemerals(prefix))),
@@ -104,6 +111,7 @@ impl Reader<'_> {
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
+            | Request::RaiseSequence { .. }
             | Request::CloseSession
             | Request::Sync { .. }
             | Request::Check { .. }

@@ -20,6 +20,9 @@ const ENTRY_BYTES: usize = 96;
 const CHECKED_BYTES_PER_UNIT: usize = 512;
 const STORED_BYTES_PER_UNIT: usize = 128;
 const COUNTED_ZNODES_PER_UNIT: usize = 16;
+/// The size of the records that raise a sequence counter, apart from their paths.
+const RAISE_BYTES: usize = 64;
+const LOGGED_BYTES_PER_UNIT: usize = 10;
 
 /// Returns the extra work of one of the `count` operations of a multi, which `tree` includes.
 pub(crate) fn of_write(tree: &Tree, body: &TxnBody, count: usize) -> usize {
@@ -32,6 +35,14 @@ pub(crate) fn of_write(tree: &Tree, body: &TxnBody, count: usize) -> usize {
         TxnBody::SetAcl { acl, .. } => extra_bytes(acl) / STORED_BYTES_PER_UNIT,
         TxnBody::Delete { path } => checked(path::parent(path)),
         TxnBody::SetData { path, .. } | TxnBody::Check { path, .. } => checked(Some(path)),
+        // A raised counter takes more space in the log than in the request, and ZooKeeper cannot
+        // read a very large transaction.
+        TxnBody::Multi(parts) => match parts.first() {
+            Some(TxnBody::Create { path, .. }) => {
+                checked(path::parent(path)) + (RAISE_BYTES + 2 * path.len()) / LOGGED_BYTES_PER_UNIT
+            }
+            _ => 0,
+        },
         _ => 0,
     }
 }

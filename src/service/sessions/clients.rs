@@ -167,6 +167,11 @@ impl Service {
             {
                 Some("replace all ZooKeeper servers first")
             }
+            Write::Multi(all)
+                if self.may_follow_zookeeper(config) && all.iter().any(|it| it.is_extension()) =>
+            {
+                Some("replace all ZooKeeper servers first")
+            }
             _ => None,
         }
     }

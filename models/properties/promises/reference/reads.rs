@@ -181,6 +181,8 @@ impl ReferenceTree {
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
+            | Request::RaiseSequence { .. }
+            | Request::GetStoredStat { .. }
             | Request::CloseSession
             | Request::Check { .. }
             | Request::Auth { .. }

@@ -10,9 +10,9 @@ pub enum KeeperResultKind {
     Done(i32),
     /// The result is the path of a znode that was created or already existed.
     Created(String),
-    /// The transaction has any number of deletions, followed by a check that marks their end. The
+    /// The transaction has any number of changes, followed by a check that marks their end. The
     /// result is the opcode.
-    Removed(i32),
+    Several(i32),
 }
 
 impl KeeperResultKind {
@@ -20,7 +20,7 @@ impl KeeperResultKind {
     pub fn of(requested: &KeeperWrite) -> Self {
         match requested {
             KeeperWrite::CreateIfNotExists { path, .. } => Self::Created(path.clone()),
-            KeeperWrite::RemoveRecursive { .. } => Self::Removed(requested.opcode()),
+            KeeperWrite::RemoveRecursive { .. } => Self::Several(requested.opcode()),
             KeeperWrite::CheckNotExists { .. }
             | KeeperWrite::CheckStat { .. }
             | KeeperWrite::TryRemove { .. } => Self::Done(requested.opcode()),
@@ -32,7 +32,7 @@ impl KeeperResultKind {
         let (last, result) = match self {
             Self::Done(opcode) => (outcomes.next(), MultiResult::Done(opcode)),
             Self::Created(path) => (outcomes.next(), MultiResult::CreateIfNotExists(path)),
-            Self::Removed(opcode) => {
+            Self::Several(opcode) => {
                 let end = outcomes.find(|outcome| *outcome == Outcome::Checked);
                 (end, MultiResult::Done(opcode))
             }
