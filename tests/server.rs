@@ -64,6 +64,8 @@ mod threads;
 mod tools;
 #[path = "server/traces.rs"]
 mod traces;
+#[path = "server/undo.rs"]
+mod undo;
 #[path = "server/watchers.rs"]
 mod watchers;
 

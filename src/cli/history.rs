@@ -52,37 +52,33 @@ pub struct Options {
 pub struct Source {
     /// One or more servers, as HOST or HOST:PORT, separated by commas.
     #[arg(long, value_name = "HOSTS", default_value_t)]
-    server: ConnectString,
+    pub server: ConnectString,
     /// The AdminServer to use instead, such as `http://HOST:8080`.
     #[arg(long, value_name = "URL")]
     admin: Option<String>,
     #[command(flatten)]
-    credentials: Credentials,
+    pub credentials: Credentials,
+}
+
+impl Source {
+    /// Returns the history of one of the servers. `auth` is the content of `--auth`.
+    pub fn archive(&self, auth: Option<jute::Request>) -> Result<Archive> {
+        let Credentials { kerberos, tls, .. } = &self.credentials;
+        let chroot = &self.server.chroot;
+        if !chroot.is_empty() {
+            bail!("the history has absolute paths; move {chroot} from --server to the path");
+        }
+        let url = match &self.admin {
+            Some(url) => url.clone(),
+            None => past::admin_url(&self.server.servers, &tls.connector()?)?,
+        };
+        Archive::new(&url, auth, kerberos, tls)
+    }
 }
 
 /// Prints the changes.
 pub fn run(options: &Options) -> Result<()> {
-    let Source {
-        server,
-        admin,
-        credentials,
-    } = &options.source;
-    if !server.chroot.is_empty() {
-        bail!(
-            "the history has absolute paths; move {} from --server to the path",
-            server.chroot
-        );
-    }
-    let url = match admin {
-        Some(url) => url.clone(),
-        None => past::admin_url(&server.servers, &credentials.tls.connector()?)?,
-    };
-    let archive = Archive::new(
-        &url,
-        credentials.auth()?,
-        &credentials.kerberos,
-        &credentials.tls,
-    )?;
+    let archive = options.source.archive(options.source.credentials.auth()?)?;
     let depth = if options.no_descendants {
         Depth::Znode
     } else {
@@ -105,7 +101,8 @@ pub fn run(options: &Options) -> Result<()> {
         options.from,
         options.follow,
         &mut print,
-    )
+    )?;
+    Ok(())
 }
 
 /// Purges the history of each server, and continues after a failure.

@@ -24,8 +24,10 @@ mod set_members;
 mod shared_options;
 mod shell;
 mod status;
+mod subtree;
 mod tenants;
 mod tls_options;
+mod undo;
 mod version;
 
 use clap::{CommandFactory, Parser, Subcommand};
@@ -123,6 +125,9 @@ enum Command {
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
+    /// Restore one subtree to an earlier state, while the ensemble serves.
+    #[command(after_help = undo::HELP)]
+    Undo(undo::Options),
     /// List the changes to a znode or a subtree, or follow them as a feed.
     #[command(after_help = history::HELP)]
     History(history::Options),
@@ -230,6 +235,7 @@ fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> 
         Command::Backups(options) => backup_series::run(options)?,
         Command::Idle => runtime()?.block_on(idle())?,
         Command::Restore(options) => backup::restore(options)?,
+        Command::Undo(options) => undo::run(options)?,
         Command::Completions { shell } => docs::print_completions(Arguments::command(), *shell),
         Command::Man { dir } => docs::write_man_pages(Arguments::command(), dir)?,
     }

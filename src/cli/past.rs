@@ -62,7 +62,7 @@ impl Archive {
 
     /// Passes each transaction after `from` that changes the subtree to `visit`. The default is the
     /// start of the history. With `follow`, it waits for new transactions, and also reports its
-    /// progress as transactions without changes.
+    /// progress as transactions without changes. Returns the zxid up to which it has read.
     pub fn changes(
         &self,
         path: &str,
@@ -70,7 +70,7 @@ impl Archive {
         mut from: Option<Point>,
         follow: bool,
         visit: &mut dyn FnMut(&Value),
-    ) -> Result<()> {
+    ) -> Result<Point> {
         loop {
             let resource = format!("changes?{}&follow={follow}", parameters(path, depth, from));
             let body = self.request(&resource, None, CHANGES_TIMEOUT)?;
@@ -95,7 +95,7 @@ impl Archive {
                     visit(&txn);
                 }
                 match is_current {
-                    Some(true) if !follow => return Ok(()),
+                    Some(true) if !follow => return Ok(position),
                     Some(_) => break,
                     None => {}
                 }

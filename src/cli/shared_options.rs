@@ -16,15 +16,15 @@ pub struct ConfigOptions {
     pub define: Vec<String>,
 }
 
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct ConnectionOptions {
     /// How long to wait for each response.
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
     #[command(flatten)]
-    tls: TlsOptions,
+    pub tls: TlsOptions,
     #[command(flatten)]
-    kerberos: KerberosOptions,
+    pub kerberos: KerberosOptions,
 }
 
 impl ConnectionOptions {

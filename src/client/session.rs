@@ -94,6 +94,8 @@ struct Shared {
     id: SessionId,
     /// The reason why the last connection attempt failed.
     last_error: String,
+    /// The highest zxid in a reply.
+    last_zxid_seen: Zxid,
 }
 
 impl Session {
@@ -119,7 +121,6 @@ impl Session {
             shared: Arc::clone(&shared),
             credentials: Credentials::default(),
             session_timeout: Duration::ZERO,
-            last_zxid_seen: Zxid::ZERO,
             is_closing: false,
             xid: 0,
             auth_requests: Vec::new(),
@@ -182,6 +183,11 @@ impl Session {
         (id != 0).then_some((id >> 56) as u8)
     }
 
+    /// Returns the highest zxid that a reply has had.
+    pub fn last_zxid_seen(&self) -> Zxid {
+        self.shared.lock().last_zxid_seen
+    }
+
     /// Ends the session, which deletes its ephemeral znodes.
     pub fn close(mut self) {
         if self.shared.lock().id == SessionId(0) {
@@ -200,7 +206,6 @@ struct Driver {
     shared: Arc<Mutex<Shared>>,
     credentials: Credentials,
     session_timeout: Duration,
-    last_zxid_seen: Zxid,
     /// Whether a request to close the session has been sent.
     is_closing: bool,
     xid: i32,
@@ -236,9 +241,10 @@ impl Driver {
 
     /// Opens or resumes the session on a server, and restores authentication and watches.
     async fn connect(&mut self, server: &Endpoint) -> io::Result<Stream> {
+        let last_zxid_seen = self.shared.lock().last_zxid_seen;
         let connector = &self.connector;
         let credentials = &mut self.credentials;
-        let open = connector.open_session(server, credentials, self.last_zxid_seen);
+        let open = connector.open_session(server, credentials, last_zxid_seen);
         let (mut stream, session_timeout) = open.await.inspect_err(|error| {
             if error.kind() == ErrorKind::NotFound {
                 self.watches = SetWatches::default();
@@ -252,7 +258,7 @@ impl Driver {
         }
         if self.watches != SetWatches::default() {
             let request = Request::SetWatches(SetWatches {
-                relative_zxid: self.last_zxid_seen,
+                relative_zxid: last_zxid_seen,
                 ..self.watches.clone()
             });
             send(&mut stream, &encode_request(SET_WATCHES_XID, &request)).await?;
@@ -315,7 +321,8 @@ impl Driver {
                 let call = pending.pop_front().ok_or(ErrorKind::InvalidData)?;
                 // Some replies carry -1 instead of a zxid.
                 if i64::try_from(zxid.0).is_ok() {
-                    self.last_zxid_seen = self.last_zxid_seen.max(zxid);
+                    let mut shared = self.shared.lock();
+                    shared.last_zxid_seen = shared.last_zxid_seen.max(zxid);
                 }
                 let reply = decode_reply(message, &call.request).map_err(io::Error::other)?;
                 self.record_for_reconnect(&call.request, &reply.result);

@@ -54,15 +54,18 @@ fn values_come_from_files_and_parents_are_created() {
 }
 
 #[test]
-fn an_import_warns_if_a_sequence_counter_is_too_low() {
+fn an_imported_queue_continues_its_sequence() {
     let (_server, host) = start();
-    let shell = |script: &str| run(&["shell", &host], script);
-    shell("create -p -s /queue/\ncreate -s /queue/\n");
-    for (copy, warns) in [("/whole", false), ("/consumed", true)] {
-        let exported = shell("export /queue").0;
-        let (_, error, code) = run(&["shell", &host, "import", copy], &exported);
-        assert!(code == 0 && error.contains("counter") == warns, "{error}");
-        shell("delete /queue/0000000000");
+    let shell = |script: &str| run(&["shell", &host], script).0;
+    shell("create -p -s /queue/\ncreate -s /queue/\ndelete /queue/0000000001");
+    let exported = shell("export /queue");
+    let without_counter = "{\"path\":\"/\"}\n{\"path\":\"/0000000001\"}";
+    for (copy, input) in [("/a", exported.as_str()), ("/b", without_counter)] {
+        assert_eq!(run(&["shell", &host, "import", copy], input).2, 0);
+        assert_eq!(
+            shell(&format!("create -s {copy}/")),
+            format!("Created {copy}/0000000002")
+        );
     }
 }
 

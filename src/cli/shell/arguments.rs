@@ -1,5 +1,6 @@
 //! The commands and arguments of the shell, which follow ZooKeeper's `zkCli.sh`.
 
+use crate::past::Point;
 use clap::{Args, Parser, Subcommand};
 use jute::CreateMode;
 use std::path::PathBuf;
@@ -32,6 +33,9 @@ pub enum Command {
         /// Write exactly the bytes of the data to this new file. - is standard output.
         #[arg(short, long, value_name = "FILE", conflicts_with = "stat")]
         output: Option<PathBuf>,
+        /// Read the state at this zxid, RFC 3339 time, or age such as 10m. Needs the superuser.
+        #[arg(long, value_name = "POINT", conflicts_with = "watch")]
+        at: Option<Point>,
         path: String,
     },
     /// Print the stat of a znode.
@@ -60,11 +64,26 @@ pub enum Command {
     /// session. Changes in between are not reported, and a message on standard error marks the gap.
     /// At the end, all watches of this session on the path are removed.
     Watch(Watch),
-    /// Write the data and the ACLs of a subtree, as one JSON object per znode.
+    /// List the differences in a subtree between two points in the history. Needs the superuser.
     ///
-    /// The export leaves out ephemeral znodes and /zookeeper. It is not atomic: for a consistent copy
-    /// of a tree that is changing, use `keepright backup`.
+    /// The JSON output also has the old and the new data and ACLs.
+    Diff {
+        /// A zxid, an RFC 3339 time, or an age such as 10m.
+        #[arg(long, value_name = "POINT")]
+        from: Point,
+        /// The point with which to compare.
+        #[arg(long, value_name = "POINT", default_value = "now")]
+        to: Point,
+        path: String,
+    },
+    /// Write the data, ACLs, kinds and sequence counters of a subtree, as one JSON object per znode.
+    ///
+    /// The export leaves out ephemeral znodes and /zookeeper. For a consistent copy of a subtree
+    /// that is changing, use --at now.
     Export {
+        /// Read the state at this zxid, RFC 3339 time, or age such as 10m. Needs the superuser.
+        #[arg(long, value_name = "POINT")]
+        at: Option<Point>,
         path: String,
         /// A new file, which only its owner may read. - is standard output.
         #[arg(default_value = "-")]
@@ -73,7 +92,7 @@ pub enum Command {
     /// Create a subtree from the output of export.
     ///
     /// The whole input is checked before the first write, but the writes are not atomic. All znodes
-    /// are created as persistent znodes, with new versions, times and sequence counters. Missing
+    /// get new versions and times. The import stops at a concurrent change. Missing
     /// ancestors of the path are created as by `create -p`.
     Import(Import),
     /// Print the ACL of a znode.
@@ -145,6 +164,9 @@ pub struct Ls {
     /// List all descendants.
     #[arg(short = 'R')]
     pub recursive: bool,
+    /// Read the state at this zxid, RFC 3339 time, or age such as 10m. Needs the superuser.
+    #[arg(long, value_name = "POINT", conflicts_with = "watch")]
+    pub at: Option<Point>,
     #[arg(default_value = "/")]
     pub path: String,
 }
@@ -165,7 +187,7 @@ pub struct Watch {
 
 #[derive(Args)]
 pub struct Import {
-    /// Replace the data of znodes that already exist. They keep their ACLs.
+    /// Replace the data of znodes that already exist. They keep their ACLs and kinds.
     #[arg(long)]
     pub overwrite: bool,
     /// Ignore the exported ACLs, and give every client all permissions.

@@ -4,16 +4,15 @@ use super::arguments::{self, Command};
 use super::output::{self, Output, failure};
 use super::transfer::write_output;
 use super::{NO_NODE, Shell, UsageError};
+use crate::past::Point;
+use crate::subtree::live::{BATCH_SIZE, Reader};
 use anyhow::{Result, anyhow, bail};
-use client::requests;
+use client::{RequestError, requests};
 use jute::{CreateMode, Reconfiguration, Request, Response};
 use serde_json::{Map, Value, json};
-use std::path::Path;
 use storage::dump::{acl_names, insert_data};
 use znode::{Data, Stat};
 
-/// The number of requests that recursive commands pipeline before they wait for the replies.
-pub(super) const BATCH_SIZE: usize = 256;
 /// The default limit on the size of a request (`jute.maxbuffer`), less some bytes for the path.
 const USUAL_MAX_DATA_BYTES: usize = 1_047_552;
 
@@ -21,7 +20,13 @@ impl Shell {
     /// Runs one command and returns its output. `json` selects the format of earlier output.
     pub(super) fn run(&self, command: Command, json: bool) -> Result<Output> {
         match command {
-            Command::Ls(ls) if ls.recursive => self.list_all(&ls.path),
+            Command::Ls(ls) if ls.recursive => self.list_all(&ls.path, ls.at),
+            Command::Ls(arguments::Ls {
+                at: Some(at),
+                path,
+                stat,
+                ..
+            }) => Ok(self.format(&path, stat, self.children_at(&path, at)?)),
             Command::Ls(ls) => self.send(&ls.path, ls.stat, |path| Request::GetChildren {
                 path,
                 watch: ls.watch,
@@ -32,10 +37,26 @@ impl Shell {
                 watch,
                 path,
                 output,
-            } => match output {
-                None => self.send(&path, stat, |path| Request::GetData { path, watch }),
-                Some(file) => self.save(&path, watch, &file),
-            },
+                at,
+            } => {
+                let response = match at {
+                    Some(at) => self.data_at(&path, at)?,
+                    None => self.call(
+                        &path,
+                        Request::GetData {
+                            path: self.path(&path)?,
+                            watch,
+                        },
+                    )?,
+                };
+                match (output, response) {
+                    (Some(file), Response::Data(data, stat)) => {
+                        write_output(&file, &data, Output::new("", znode_fields(&path, &stat)))
+                    }
+                    (_, response) => Ok(self.format(&path, stat, response)),
+                }
+            }
+            Command::Diff { path, from, to } => self.diff(&path, from, to),
             Command::Stat { watch, path } => {
                 self.send(&path, true, |path| Request::Exists { path, watch })
             }
@@ -46,7 +67,7 @@ impl Shell {
             }
             Command::Deleteall { path } => self.delete_all(&path),
             Command::Watch(watch) => self.watch(&watch, json),
-            Command::Export { path, file } => self.export(&path, &file),
+            Command::Export { path, file, at } => self.export(&path, &file, at),
             Command::Import(import) => self.import(&import),
             Command::GetAcl { stat, path } => {
                 self.send(&path, stat, |path| Request::GetAcl { path })
@@ -60,7 +81,7 @@ impl Shell {
             Command::Addauth { scheme, auth } => {
                 let name = scheme.clone();
                 let auth = auth.unwrap_or_default().into_bytes().into();
-                self.call(&name, Request::Auth { scheme, auth })?;
+                self.authenticate(&name, Request::Auth { scheme, auth })?;
                 Ok(Output::new("", json!({"scheme": name})))
             }
             Command::Whoami => self.send("/", false, |_| Request::WhoAmI),
@@ -164,6 +185,13 @@ impl Shell {
         result.map_err(|error| failure(&error, path))
     }
 
+    /// Adds credentials to the session, and keeps them for reads of the history.
+    pub(super) fn authenticate(&self, name: &str, auth: Request) -> Result<()> {
+        self.call(name, auth.clone())?;
+        self.auth.replace(Some(auth));
+        Ok(())
+    }
+
     /// Checks that a path from the user is absolute, and prepends the chroot.
     pub(super) fn path(&self, path: &str) -> Result<String> {
         if !path.starts_with('/') {
@@ -185,9 +213,12 @@ impl Shell {
         }
     }
 
-    fn list_all(&self, path: &str) -> Result<Output> {
-        let subtree = self.subtree(self.path(path)?)?;
-        if let [root] = &subtree[..] {
+    fn list_all(&self, path: &str, at: Option<Point>) -> Result<Output> {
+        let subtree = match at {
+            Some(at) => self.subtree_at(path, at)?.into_keys().collect(),
+            None => self.reader().list(self.path(path)?)?,
+        };
+        if let ([root], None) = (&subtree[..], at) {
             // Report an error if the znode does not exist.
             self.call(path, requests::exists(root))?;
         }
@@ -197,26 +228,11 @@ impl Shell {
         Ok(Output::new(all.join("\n"), json))
     }
 
-    /// Returns `root` and all its descendants, parents before children. Ignores znodes that are
-    /// deleted during the traversal.
-    pub(super) fn subtree(&self, root: String) -> Result<Vec<String>> {
-        let mut all = vec![root];
-        let mut listed = 0;
-        while listed < all.len() {
-            let batch = all[listed..].iter().take(BATCH_SIZE);
-            for result in self.session.call_all(batch.map(requests::get_children)) {
-                let parent = all[listed].clone();
-                listed += 1;
-                match result {
-                    Ok(Response::Children(names)) => {
-                        all.extend(names.iter().map(|name| znode::path::join(&parent, name)));
-                    }
-                    Ok(_) | Err(NO_NODE) => {}
-                    Err(error) => return Err(failure(&error, self.client_path(&parent))),
-                }
-            }
+    pub(super) fn reader(&self) -> Reader<'_, impl Fn(&RequestError, &str) -> anyhow::Error> {
+        Reader {
+            session: &self.session,
+            describe: |error: &RequestError, at: &str| failure(error, self.client_path(at)),
         }
-        Ok(all)
     }
 
     fn create(&self, create: arguments::Create) -> Result<Output> {
@@ -261,25 +277,13 @@ impl Shell {
         result.map_err(|error| with_size_hint(error, size))
     }
 
-    /// Writes the data of a znode to a file.
-    fn save(&self, path: &str, watch: bool, file: &Path) -> Result<Output> {
-        let request = Request::GetData {
-            path: self.path(path)?,
-            watch,
-        };
-        let Response::Data(data, stat) = self.call(path, request)? else {
-            bail!("the server's response contains no data");
-        };
-        write_output(file, &data, Output::new("", znode_fields(path, &stat)))
-    }
-
     fn delete_all(&self, path: &str) -> Result<Output> {
         let full_path = self.path(path)?;
         if full_path == "/" {
             let problem = "cannot delete the root; specify a path below it";
             bail!(UsageError(problem.to_owned()));
         }
-        let mut all = self.subtree(full_path)?;
+        let mut all = self.reader().list(full_path)?;
         // Delete children before their parents.
         all.reverse();
         for batch in all.chunks(BATCH_SIZE) {
@@ -303,7 +307,7 @@ impl Shell {
             Request::SetAcl { path, acl, version }
         };
         if set.recursive {
-            for descendant in &self.subtree(self.path(&set.path)?)?[1..] {
+            for descendant in &self.reader().list(self.path(&set.path)?)?[1..] {
                 self.call(self.client_path(descendant), request(descendant.clone()))?;
             }
         }

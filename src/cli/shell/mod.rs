@@ -4,24 +4,26 @@ mod arguments;
 mod commands;
 mod completion;
 mod output;
+mod past;
 mod quota;
 mod transfer;
 mod watch;
 
 use crate::shared_options::ConnectionOptions;
+use crate::subtree::live::NO_NODE;
 use anyhow::{Result, anyhow, bail};
 pub use arguments::{Line, UsageError};
 use clap::{CommandFactory, Parser};
-use client::{ConnectString, Listener, RequestError, Session, SessionEvent};
+use client::{ConnectString, Listener, Session, SessionEvent};
 use completion::Completion;
 use console::errln;
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
 use rustyline::{Editor, ExternalPrinter};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::{self, BufRead, IsTerminal};
+use std::path::PathBuf;
 use watch::Subscriber;
-use znode::ErrorCode;
 
 pub const USAGE: &str = "keepright shell [OPTIONS] [HOSTS] [COMMAND]...";
 
@@ -51,13 +53,19 @@ Examples:
   keepright shell --json one get /app/config | jq .version
   printf 'addauth digest ann:secret\\nget /private\\n' | keepright shell one";
 
-const NO_NODE: RequestError = RequestError::Rejected(ErrorCode::NoNode);
-
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct Options {
     /// Print each result as one line of JSON.
     #[arg(long)]
     json: bool,
+    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
+    /// input.
+    #[arg(long, value_name = "FILE")]
+    auth: Option<PathBuf>,
+    /// The AdminServer whose history diff and --at read, such as `http://HOST:8080`. By default, the
+    /// shell asks the servers for it.
+    #[arg(long, value_name = "URL")]
+    admin: Option<String>,
     #[command(flatten)]
     connection: ConnectionOptions,
     /// The servers, followed by a command and its arguments.
@@ -72,6 +80,10 @@ pub struct Options {
 /// A session and the settings that the commands need.
 struct Shell {
     session: Session,
+    options: Options,
+    servers: Vec<members::Endpoint>,
+    /// The latest credentials of the session.
+    auth: RefCell<Option<jute::Request>>,
     /// The chroot, or an empty string.
     chroot: String,
     json: bool,
@@ -96,6 +108,11 @@ pub fn run(options: &Options) -> Result<()> {
     if !command.is_empty() && parse(command)?.is_none() {
         return Ok(());
     }
+    let auth = options
+        .auth
+        .as_deref()
+        .map(crate::auth_file::read)
+        .transpose()?;
     let is_interactive = command.is_empty() && io::stdin().is_terminal();
     let editor = is_interactive.then(Prompt::new).transpose();
     let mut editor = editor.map_err(|error| anyhow!("cannot use this terminal: {error}"))?;
@@ -108,6 +125,9 @@ pub fn run(options: &Options) -> Result<()> {
             connection.timeout,
             listener,
         )?,
+        options: options.clone(),
+        servers: hosts.servers.clone(),
+        auth: RefCell::default(),
         chroot: hosts.chroot.clone(),
         json,
         reads_commands: command.is_empty(),
@@ -115,6 +135,9 @@ pub fn run(options: &Options) -> Result<()> {
         handles_interrupts: Cell::default(),
         is_interrupted: Cell::default(),
     };
+    if let Some(auth) = auth {
+        shell.authenticate("--auth", auth)?;
+    }
     let outcome = match (editor, command) {
         (Some(editor), _) => {
             run_interactive(editor, &hosts, &shell);

@@ -94,7 +94,7 @@ impl Shell {
             }
             ancestor = path::parent(parent);
         }
-        let subtree = self.subtree(quota_path.to_owned())?;
+        let subtree = self.reader().list(quota_path.to_owned())?;
         if let Some(limits) = subtree[1..].iter().find(|path| path.ends_with(LIMITS)) {
             let child = path::parent(limits).and_then(|path| path.strip_prefix(QUOTAS));
             let child = child.unwrap_or_default();

@@ -4,36 +4,29 @@
 //! exported znode, so that the subtree can be imported anywhere.
 
 use super::arguments::Import;
-use super::commands::BATCH_SIZE;
 use super::output::{Output, failure, parse_acl_entry};
 use super::{NO_NODE, Shell, UsageError};
+use crate::past::Point;
+use crate::subtree::apply::apply;
+use crate::subtree::{self, Subtree, Znode};
 use anyhow::{Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use client::{RequestError, requests};
 use console::errln;
-use jute::{CreateMode, Request, Response};
+use jute::{Request, Response};
 use serde_json::{Map, Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 use storage::dump::{acl_names, insert_data};
-use znode::{Acl, AuthId, Data, ErrorCode, Identities, Perms, SessionId, acl, path};
+use znode::{Acl, AuthId, Data, ErrorCode, Identities, Lifetime, Perms, Stat, Ttl, acl, path};
 
 /// The file name that stands for standard input or standard output.
 const STANDARD_STREAM: &str = "-";
 /// The size limit of an input. It stops the shell from reading an endless stream.
 const MAX_INPUT_BYTES: u64 = 1 << 30;
-/// The subtree that the servers manage themselves.
-const RESERVED: &str = "/zookeeper";
-
-/// One znode of an export.
-struct Record {
-    path: String,
-    data: Data,
-    acl: Vec<Acl>,
-}
 
 impl Shell {
     /// Reads a file, or standard input for `-`.
@@ -54,47 +47,32 @@ impl Shell {
         Ok(bytes)
     }
 
-    pub(super) fn export(&self, root: &str, file: &Path) -> Result<Output> {
+    pub(super) fn export(&self, root: &str, file: &Path, at: Option<Point>) -> Result<Output> {
         let full_root = self.path(root)?;
-        self.call(root, requests::exists(&full_root))?;
-        let mut paths = self.subtree(full_root.clone())?;
-        paths.retain(|at| full_root != "/" || !is_reserved(at));
+        let all = match at {
+            Some(at) => self.subtree_at(root, at)?,
+            None => {
+                self.call(root, requests::exists(&full_root))?;
+                self.reader().copy(&full_root)?
+            }
+        };
         let mut text = String::new();
         let mut exported = BTreeSet::new();
         let mut ephemerals = 0;
         let mut masked = 0;
-        for batch in paths.chunks(BATCH_SIZE) {
-            let reads =
-                |at: &String| [requests::get_data(at), Request::GetAcl { path: at.clone() }];
-            let results = self.session.call_all(batch.iter().flat_map(reads));
-            for (at, results) in batch.iter().zip(results.chunks(2)) {
-                let (data, stat, acl) = match results {
-                    [Ok(Response::Data(data, stat)), Ok(Response::Acl(acl, _))] => {
-                        (data, stat, acl)
-                    }
-                    // The znode was deleted during the export.
-                    [Err(NO_NODE), _] | [_, Err(NO_NODE)] => continue,
-                    [Err(error), _] | [_, Err(error)] => {
-                        return Err(failure(error, self.client_path(at)));
-                    }
-                    _ => bail!("unexpected response for {}", self.client_path(at)),
-                };
-                if stat.ephemeral_owner != SessionId(0) {
-                    ephemerals += 1;
-                    continue;
-                }
-                let relative = path::join("/", at[full_root.len()..].trim_start_matches('/'));
-                if path::parent(&relative).is_some_and(|parent| !exported.contains(parent)) {
-                    continue;
-                }
-                masked += usize::from(acl.iter().any(is_masked));
-                let mut record = Map::new();
-                record.insert("path".into(), relative.as_str().into());
-                record.insert("acl".into(), acl_names(acl));
-                insert_data(&mut record, data);
-                text += &format!("{}\n", Value::from(record));
-                exported.insert(relative);
+        for (at, znode) in &all {
+            if znode.lifetime == Lifetime::Ephemeral {
+                ephemerals += 1;
+                continue;
             }
+            let relative = path::join("/", at[full_root.len()..].trim_start_matches('/'));
+            // The parent was deleted during the export.
+            if path::parent(&relative).is_some_and(|parent| !exported.contains(parent)) {
+                continue;
+            }
+            masked += usize::from(znode.acl.iter().any(is_masked));
+            text += &format!("{}\n", record(&relative, znode));
+            exported.insert(relative);
         }
         if ephemerals > 0 {
             errln!("ephemeral znodes that were left out: {ephemerals}");
@@ -114,106 +92,76 @@ impl Shell {
     pub(super) fn import(&self, options: &Import) -> Result<Output> {
         let root = self.path(&options.path)?;
         let input = self.read_input(&options.file)?;
-        let records = parse_export(&input, &root, options.no_acl)
+        let mut wanted = parse_export(&input, &root, options.no_acl)
             .map_err(|error| anyhow!("{}: {error}", options.file.display()))?;
         // Find conflicts first, so that they do not leave a partial import behind.
-        let mut new = Vec::new();
-        let mut existing = Vec::new();
-        for batch in records.chunks(BATCH_SIZE) {
-            let checks = batch.iter().map(|record| requests::exists(&record.path));
-            for (record, result) in batch.iter().zip(self.session.call_all(checks)) {
-                let shown = self.client_path(&record.path);
-                match result {
-                    Err(NO_NODE) => new.push(record),
-                    Err(error) => return Err(failure(&error, shown)),
-                    Ok(_) if options.overwrite => existing.push(record),
-                    // The root always exists.
-                    Ok(_) if shown == "/" => {}
-                    Ok(_) => bail!("Node already exists: {shown}; use --overwrite to replace data"),
-                }
+        let present = self
+            .reader()
+            .read_all(&Vec::from_iter(wanted.keys().cloned()))?;
+        for (at, new) in &mut wanted {
+            let Some(old) = present.get(at) else { continue };
+            new.acl = old.acl.clone();
+            new.lifetime = old.lifetime;
+            match self.client_path(at) {
+                _ if options.overwrite => {}
+                // The root always exists.
+                "/" => new.data = old.data.clone(),
+                shown => bail!("Node already exists: {shown}; use --overwrite to replace data"),
             }
         }
-        if new.first().is_some_and(|record| record.path == root) {
+        let revocations = self.grant_creates(&mut wanted, &present)?;
+        if !present.contains_key(&root) {
             self.create_parents(&root)?;
         }
-        self.create_all(&new)?;
-        self.write_all(&existing, |record| {
-            requests::set_data(&record.path, record.data.clone())
-        })?;
-        for parent in parents_with_low_counters(&new) {
-            errln!(
-                "warning: {} has a new sequence counter that is not above the numbers of its \
-                 children; a sequential create may fail, or sort before them",
-                self.client_path(parent)
-            );
+        let applied = apply(&self.session, &subtree::changes(&present, &wanted));
+        // Remove the additional entries after a failure too.
+        let revoked = self.session.call_all(revocations.clone());
+        applied.map_err(|error| anyhow!("{error}; use --overwrite to complete the import"))?;
+        for (request, result) in revocations.iter().zip(revoked) {
+            let at = self.client_path(request.path().unwrap_or_default());
+            result.map_err(|error| anyhow!("cannot restore an ACL: {}", failure(&error, at)))?;
         }
-        let created = new.len();
-        let replaced = existing.len();
+        let created = wanted.len() - present.len();
+        let replaced = if options.overwrite { present.len() } else { 0 };
         Ok(Output::new(
             format!("Created {} and replaced {replaced}", znodes(created)),
             json!({"path": options.path, "created": created, "replaced": replaced}),
         ))
     }
 
-    /// Creates znodes, parents first.
+    /// Adds an entry for the identities of this session to the ACL of each new parent that may
+    /// forbid creating its children. Returns the requests that remove these entries again.
     ///
-    /// The ACL of a parent may forbid creating its children. It then gets an additional entry for
-    /// the identities of this session until the children exist. Starting with an open ACL instead
-    /// would briefly expose the data to every client.
-    fn create_all(&self, records: &[&Record]) -> Result<()> {
-        let parents = records
-            .iter()
-            .filter_map(|record| path::parent(&record.path));
-        let parents = BTreeSet::from_iter(parents);
-        let is_restricted = |record: &Record| {
-            parents.contains(record.path.as_str())
-                && !acl::permits(&record.acl, Perms::CREATE, &Identities::default())
-        };
-        let mut restricted = records.to_vec();
-        restricted.retain(|record| is_restricted(record));
-        if !restricted.is_empty() && !self.is_authenticated() {
-            bail!(
-                "the ACL of {} restricts who may create its children; run addauth first, or import \
-                 with --no-acl",
-                self.client_path(&restricted[0].path)
-            );
-        }
-        let own_entry = Acl {
+    /// Starting with an open ACL instead would briefly expose the data to every client.
+    fn grant_creates(&self, wanted: &mut Subtree, present: &Subtree) -> Result<Vec<Request>> {
+        let parents = wanted.keys().filter_map(|at| path::parent(at));
+        let parents = BTreeSet::from_iter(parents.map(str::to_owned));
+        let own_entry = [Acl {
             perms: Perms(Perms::CREATE.0 | Perms::ADMIN.0),
             who: AuthId::new("auth", ""),
-        };
-        let created = self.write_all(records, |record| {
-            let mut acl = record.acl.clone();
-            acl.extend(is_restricted(record).then(|| own_entry.clone()));
-            Request::Create {
-                path: record.path.clone(),
-                data: record.data.clone(),
-                acl,
-                mode: CreateMode::Persistent,
-                with_stat: false,
+        }];
+        let mut revocations = Vec::new();
+        for (at, znode) in wanted {
+            if !parents.contains(at)
+                || present.contains_key(at)
+                || acl::permits(&znode.acl, Perms::CREATE, &Identities::default())
+            {
+                continue;
             }
-        });
-        // Remove the additional entries after a failure too.
-        let restored = self.write_all(&restricted, |record| Request::SetAcl {
-            path: record.path.clone(),
-            acl: record.acl.clone(),
-            version: 0,
-        });
-        created.and(restored)
-    }
-
-    /// Pipelines one write per record, and stops after the first batch that has a failure.
-    fn write_all(&self, records: &[&Record], request: impl Fn(&Record) -> Request) -> Result<()> {
-        for batch in records.chunks(BATCH_SIZE) {
-            let results = self.session.call_all(batch.iter().map(|one| request(one)));
-            for (record, result) in batch.iter().zip(results) {
-                if let Err(error) = result {
-                    let error = failure(&error, self.client_path(&record.path));
-                    bail!("{error}; the import is incomplete");
-                }
-            }
+            ensure!(
+                !revocations.is_empty() || self.is_authenticated(),
+                "the ACL of {} restricts who may create its children; run addauth first, or import \
+                 with --no-acl",
+                self.client_path(at)
+            );
+            revocations.push(Request::SetAcl {
+                path: at.clone(),
+                acl: znode.acl.to_vec(),
+                version: 0,
+            });
+            znode.acl = [&znode.acl[..], &own_entry].concat().into();
         }
-        Ok(())
+        Ok(revocations)
     }
 
     /// Returns whether the session has an identity that the ACL scheme `auth` stands for.
@@ -270,9 +218,22 @@ fn znodes(count: usize) -> String {
     format!("{count} znode{}", if count == 1 { "" } else { "s" })
 }
 
-fn is_reserved(at: &str) -> bool {
-    let rest = at.strip_prefix(RESERVED);
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Returns the line of an export for one znode.
+pub(super) fn record(at: &str, znode: &Znode) -> Value {
+    let mut record = Map::new();
+    record.insert("path".into(), at.into());
+    record.insert("acl".into(), acl_names(&znode.acl));
+    insert_data(&mut record, &znode.data);
+    if znode.lifetime != Lifetime::Persistent {
+        record.insert("kind".into(), subtree::kind_name(znode.lifetime).into());
+    }
+    if let Lifetime::Ttl(ttl) = znode.lifetime {
+        record.insert("ttl_ms".into(), ttl.ms().into());
+    }
+    if znode.sequence > 0 {
+        record.insert("sequence".into(), znode.sequence.into());
+    }
+    record.into()
 }
 
 /// Returns whether a server has replaced the password hash of an ACL entry.
@@ -281,32 +242,38 @@ fn is_masked(entry: &Acl) -> bool {
 }
 
 /// Parses an export, and places its paths below `root`.
-fn parse_export(input: &[u8], root: &str, ignores_acls: bool) -> Result<Vec<Record>> {
-    let mut records = Vec::new();
+fn parse_export(input: &[u8], root: &str, ignores_acls: bool) -> Result<Subtree> {
+    let mut records = Subtree::new();
     let mut seen = BTreeSet::new();
     for (number, line) in (1..).zip(input.split(|byte| *byte == b'\n')) {
         if line.trim_ascii().is_empty() {
             continue;
         }
         let parsed = parse_record(line, ignores_acls).and_then(|record| {
-            let at = &record.path;
+            let (at, _) = &record;
             let has_parent = path::parent(at).is_none_or(|parent| seen.contains(parent));
             ensure!(has_parent, "no earlier line has the parent of {at}");
             ensure!(seen.insert(at.clone()), "{at} appears twice");
             Ok(record)
         });
-        let mut record = parsed.map_err(|error| anyhow!("line {number}: {error}"))?;
-        record.path = match &record.path[1..] {
+        let (at, znode) = parsed.map_err(|error| anyhow!("line {number}: {error}"))?;
+        let at = match &at[1..] {
             "" => root.to_owned(),
             relative => path::join(root, relative),
         };
-        records.push(record);
+        // A file from another source may have sequential znodes, but no counters.
+        if let Some(parent) = path::parent(&at).and_then(|parent| records.get_mut(parent))
+            && let Some(number) = sequence_number(&at)
+        {
+            parent.sequence = parent.sequence.max(number + 1);
+        }
+        records.insert(at, znode);
     }
     ensure!(!records.is_empty(), "the export contains no znode");
     Ok(records)
 }
 
-fn parse_record(line: &[u8], ignores_acls: bool) -> Result<Record> {
+fn parse_record(line: &[u8], ignores_acls: bool) -> Result<(String, Znode)> {
     let json: Value = serde_json::from_slice(line).map_err(|_| anyhow!("invalid JSON"))?;
     let at = json["path"].as_str();
     let at = at.ok_or_else(|| anyhow!("the field path is missing"))?;
@@ -329,24 +296,34 @@ fn parse_record(line: &[u8], ignores_acls: bool) -> Result<Record> {
         !acl.iter().any(is_masked),
         "the ACL lacks its password hash; export with the ADMIN permission, or use --no-acl"
     );
-    let path = at.to_owned();
-    Ok(Record { path, data, acl })
+    let lifetime = match &json["kind"] {
+        kind if kind.is_null() || kind == "persistent" => Lifetime::Persistent,
+        kind if kind == "container" => Lifetime::Container,
+        kind if kind == "ttl" => {
+            let ttl = json["ttl_ms"].as_i64().and_then(Ttl::new);
+            Lifetime::Ttl(ttl.ok_or_else(|| anyhow!("expected a valid TTL in ttl_ms"))?)
+        }
+        kind => bail!("the kind {kind} is not persistent, container or ttl"),
+    };
+    let sequence = json.get("sequence").map_or(Some(0), Value::as_u64);
+    let Some(sequence) = sequence.and_then(|it| i32::try_from(it).ok()) else {
+        bail!("expected a number from 0 to {} in sequence", i32::MAX);
+    };
+    let znode = Znode {
+        data,
+        acl: acl::shared(acl),
+        lifetime,
+        sequence,
+        stat: Stat::default(),
+    };
+    Ok((at.to_owned(), znode))
 }
 
-/// Returns the new znodes that have a child with a sequence number which their counter has not
-/// passed. The counter of a new znode equals its number of children, and no request can set it.
-fn parents_with_low_counters<'a>(new: &[&'a Record]) -> Vec<&'a str> {
-    let mut children = BTreeMap::<_, (u64, Option<u64>)>::new();
-    children.extend(new.iter().map(|record| (record.path.as_str(), (0, None))));
-    for Record { path, .. } in new {
-        if let Some((count, highest)) = path::parent(path).and_then(|it| children.get_mut(it)) {
-            let suffix = path.get(path.len().saturating_sub(10)..);
-            *count += 1;
-            *highest = (*highest).max(suffix.and_then(|digits| digits.parse().ok()));
-        }
-    }
-    children.retain(|_, (count, highest)| *highest >= Some(*count));
-    children.into_keys().collect()
+/// Returns the number at the end of a sequential name. Ten digits without a leading zero are more
+/// likely to be a time.
+fn sequence_number(at: &str) -> Option<i32> {
+    let digits = at.get(at.len().checked_sub(10)?..)?;
+    digits.parse().ok().filter(|_| digits.starts_with('0'))
 }
 
 #[cfg(test)]
@@ -362,6 +339,9 @@ mod tests {
             (r#"{"path":"/a/b"}"#, "the parent of /a/b"),
             (r#"{"path":"/../a"}"#, "must not contain"),
             (r#"{"path":"/a","data":1}"#, "expected a string"),
+            (r#"{"path":"/a","kind":"ephemeral"}"#, "is not persistent"),
+            (r#"{"path":"/a","kind":"ttl"}"#, "ttl_ms"),
+            (r#"{"path":"/a","sequence":-1}"#, "in sequence"),
             (r#"{"path":"/a","acl":["world"]}"#, "scheme:id:perm"),
             (r#"{"path":"/a","acl":["digest:ann:x:r"]}"#, "--no-acl"),
         ] {

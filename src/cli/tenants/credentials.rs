@@ -29,7 +29,7 @@ pub struct Credentials {
 /// Credentials that have been read from their files.
 pub struct Login {
     pub connector: Connector,
-    auth: Option<Request>,
+    pub auth: Option<Request>,
 }
 
 impl Credentials {

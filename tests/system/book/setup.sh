@@ -57,6 +57,7 @@ END
     done
     wait_until_healthy
     printf 'create %s text\n' /app /app/config /private | keepright shell 127.0.0.11
+    examples_zxid="$(keepright shell 127.0.0.11 stat /private | sed -n 's/^cZxid = //p')"
 
     mkdir -p backup etc/bash_completion.d tmp usr/local/share/man/man1
     keepright backup server-1 monday.tar.gz

@@ -63,6 +63,9 @@ REPLACEMENTS = {
     r",two\b": ",127.0.0.12",
     r",three\b": ",127.0.0.13",
     r"0x500000012": "0x100000002",
+    # The ensemble is younger than ten minutes.
+    r"^(keepright (undo|shell) .*--(at|from|to)) 10m": r"\1 $examples_zxid",
+    r"^keepright undo .*": r"\g<0> --yes",
     # The new server never starts, so it joins as an observer.
     r"10\.0\.0\.4:2888:3888": "127.0.0.14:2888:3888:observer",
     # The command needs a stopped server that has data, and there is no terminal.
