@@ -45,6 +45,8 @@ pub enum Benchmark {
     Failover(Forwarded),
     /// Compare the stalls and the memory that heavy clients cause in two keepright programs.
     Stalls(Forwarded),
+    /// Compare the time to undo the deletion of 100,000 znodes with the time to create them.
+    Undo(Forwarded),
     /// Measure the time until a test ensemble is ready.
     Startup(Forwarded),
     /// Measure the cost of retaining the history, as a share of the write rate.
@@ -83,6 +85,7 @@ pub fn run(sh: &Shell, benchmark: Benchmark) -> Result<()> {
         Benchmark::Peers { other, requests } => peers(sh, other, requests.options),
         Benchmark::Failover(rest) => script(sh, "failover/failover", rest),
         Benchmark::Stalls(rest) => script(sh, "stalls/stalls", rest),
+        Benchmark::Undo(rest) => script(sh, "undo", rest),
         Benchmark::Startup(rest) => script(sh, "startup", rest),
         Benchmark::Retention(rest) => script(sh, "retention", rest),
         Benchmark::Verification(rest) => script(sh, "verification", rest),

@@ -1,17 +1,24 @@
 """Runs two Kafka brokers, and kills the keepright leader while a client creates topics and produces
 records. The brokers must keep their registrations, their connections and their controller. At the
-end, the controller stops, which shows that the other broker's watches have survived."""
+end, the controller stops, which shows that the other broker's watches have survived.
 
+Another test deletes the topics' znodes by mistake, and restores them with `keepright undo`."""
+
+import contextlib
 import json
 import os
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime
 
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError
 from kazoo.security import Permissions
 from survivors import START_LIMIT, Survivors
 
-from harness.ensemble import Ensemble, free_ports
+from harness.clients import connected
+from harness.ensemble import SUPERUSER, Ensemble, free_ports
 from harness.process import LIMIT, Program, eventually, run
 from harness.realm import SERVICE
 
@@ -182,24 +189,32 @@ def check_contents(survivors, traffic):
     print(f"  all {topics} topics exist, and all {records} records were read once")
 
 
+def start_brokers(survivors, installation, ports):
+    processes = {
+        number: start_broker(survivors, installation, number, port)
+        for number, port in ports.items()
+    }
+
+    def are_registered():
+        assert all(process.poll() is None for process in processes.values()), "a broker exited"
+        return survivors.children("/brokers/ids") == ["1", "2"]
+
+    eventually(are_registered, "both brokers are registered", START_LIMIT)
+    return processes
+
+
+def start_traffic(survivors, ports):
+    traffic = Program([*JAVA, TRAFFIC, ",".join(f"127.0.0.1:{port}" for port in ports.values())])
+    survivors.callback(traffic.end)
+    traffic.expect("^ready$", START_LIMIT)
+    return traffic
+
+
 def brokers(servers, installation):
     with Survivors(servers) as survivors:
         ports = dict(zip([1, 2], free_ports(2)))
-        processes = {
-            number: start_broker(survivors, installation, number, port)
-            for number, port in ports.items()
-        }
-
-        def are_registered():
-            assert all(process.poll() is None for process in processes.values()), "a broker exited"
-            return survivors.children("/brokers/ids") == ["1", "2"]
-
-        eventually(are_registered, "both brokers are registered", START_LIMIT)
-        traffic = Program(
-            [*JAVA, TRAFFIC, ",".join(f"127.0.0.1:{port}" for port in ports.values())]
-        )
-        survivors.callback(traffic.end)
-        traffic.expect("^ready$", START_LIMIT)
+        processes = start_brokers(survivors, installation, ports)
+        traffic = start_traffic(survivors, ports)
         first = controller(survivors)
         print(f"  two brokers are registered, and broker {first} is the controller")
         with survivors.unchanged(["/brokers/ids/1", "/brokers/ids/2", "/controller"]):
@@ -249,3 +264,55 @@ def test_with_kerberos_acls_and_tls(realm, start_servers):
             return [*super().command(config), *installation.server_options]
 
     brokers(start_servers(installation.zoo_cfg, kind=SecureServers), installation)
+
+
+@contextlib.contextmanager
+def other_application(survivors):
+    """Fill a queue during a block. No write may fail or be lost, and the session must survive."""
+    stop = threading.Event()
+    with connected(survivors.hosts) as client, ThreadPoolExecutor() as pool:
+
+        def produce():
+            entries = []
+            while not stop.wait(0.02):
+                entries.append(client.create("/other/queue/", sequence=True, makepath=True))
+            return entries
+
+        with survivors.unchanged([client.create("/other/owner", ephemeral=True, makepath=True)]):
+            producer = pool.submit(produce)
+            try:
+                yield
+            finally:
+                stop.set()
+            written = [os.path.basename(path) for path in producer.result()]
+        assert written and sorted(client.get_children("/other/queue")) == written
+        print(f"  the other application has its session and all {len(written)} writes")
+
+
+def test_undo_of_a_mistaken_delete(keepright, start_servers):
+    admin_ports = free_ports(3)
+    lines = [SUPERUSER, "admin.enableServer=true", "snapCount=100000"]
+    servers = start_servers(lambda sid: [*lines, f"admin.serverPort={admin_ports[sid - 1]}"])
+    with Survivors(servers) as survivors, other_application(survivors):
+        ports = dict(zip([1, 2], free_ports(2)))
+        processes = start_brokers(survivors, Plain(), ports)
+        traffic = start_traffic(survivors, ports)
+        traffic.ask("start", "^started$")
+        check_contents(survivors, traffic)
+
+        good = datetime.now(UTC).isoformat(timespec="milliseconds")
+        time.sleep(0.1)
+        for path in ["/brokers/topics", "/config", "/cluster"]:
+            survivors.client.delete(path, recursive=True)
+        with survivors.unchanged(["/brokers/ids/1", "/brokers/ids/2"]):
+            for path in ["/cluster", "/config", "/brokers"]:
+                options = ["--to", good, "--yes", "--server", servers.hosts, "--auth", "-"]
+                run(keepright, "undo", path, *options, input="digest super:test")
+
+        # After a restart, the brokers know only what the znodes contain.
+        for process in processes.values():
+            process.terminate()
+            process.wait(START_LIMIT)
+        start_brokers(survivors, Plain(), ports)
+        traffic.ask("start", "^started$")
+        check_contents(survivors, traffic)

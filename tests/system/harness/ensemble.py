@@ -38,6 +38,8 @@ class Ensemble:
         self.peer_ports = dict(zip(self.ids, ports[count : 2 * count]))
         self.election_ports = dict(zip(self.ids, ports[2 * count :]))
         self.processes = {}
+        # A small value makes the servers write and transfer snapshots under load.
+        self.snap_count = os.environ.get("KEEPRIGHT_SNAP_COUNT", "2000")
         print(f"ensemble of {count} in {self.dir}")
 
     @contextlib.contextmanager
@@ -87,8 +89,7 @@ class Ensemble:
             "initLimit=10",
             "syncLimit=5",
             "maxClientCnxns=0",
-            # A small value makes the servers write and transfer snapshots under load.
-            f"snapCount={os.environ.get('KEEPRIGHT_SNAP_COUNT', '2000')}",
+            *([f"snapCount={self.snap_count}"] if self.snap_count else []),
             f"dataDir={home}",
             f"clientPort={self.client_ports[sid]}",
             "admin.enableServer=false",
