@@ -206,9 +206,11 @@ pub(crate) fn skip_acl(parser: &mut Parser, key: &str, value: &str) -> Validated
 }
 
 /// Accepts a number of bytes, and ignores other values with a warning. ZooKeeper ignores
-/// `jute.maxbuffer` in a file, so existing files may contain any value.
+/// `jute.maxbuffer` in a file, so existing files may contain any value. A line of a file
+/// therefore cannot set a limit below 1 kB, which would reject ordinary requests.
 pub(crate) fn request_size(parser: &mut Parser, key: &str, value: &str) -> Validated {
-    let bytes = parser.number(key, value, 1 << 10, i32::MAX as u64).ok();
+    let least = parser.origin.line.map_or(1, |_| 1 << 10);
+    let bytes = parser.number(key, value, least, i32::MAX as u64).ok();
     if bytes.is_none() {
         parser.warn(key, &format!("is `{value}`; using the default"));
     }

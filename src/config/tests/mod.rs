@@ -424,9 +424,11 @@ fn command_line_overrides_the_file() {
         "zookeeper.SASLAuthenticationProvider.superPassword=c".to_owned(),
         "readonlymode.enabled=true".to_owned(),
         "maxCnxns=8".to_owned(),
+        "jute.maxbuffer=100".to_owned(),
         "file.encoding=UTF-8".to_owned(),
     ];
     let config = Config::load_with(&file, &options).unwrap();
+    assert_eq!(config.max_request, 100);
     let security = &config.security;
     assert_eq!(security.super_digest.as_deref(), Some("super:abc="));
     let Some(Mechanism::DigestMd5(users)) = &security.mechanism else {
