@@ -9,7 +9,6 @@ use port::ClientPort;
 use std::cell::Cell;
 use std::net::IpAddr;
 use std::time::{Duration, Instant, SystemTime};
-use znode::AuthId;
 
 /// The shortest interval between two warnings about rejected requests.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -57,7 +56,7 @@ fn check_password(port: &ClientPort, password: &[u8]) -> Result<String, Rejectio
     if security.no_digest || !suffices(port, "digest") {
         return forbid("this server rejects clients that use only the scheme digest");
     }
-    if security.super_digest != Some(AuthId::digest(password).id) {
+    if security.super_digest != Some(security.digest.identify(password).id) {
         return forbid("these are not the credentials of the digest superuser");
     }
     let credentials = String::from_utf8_lossy(password);

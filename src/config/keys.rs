@@ -275,7 +275,9 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The `user:hash` of the `digest` superuser.
         "DigestAuthenticationProvider.superDigest": Text => Parser::security,
             default "none", zookeeper "property";
-        /// Only `SHA1` is supported. Other values prevent startup.
+        /// The hash function: `SHA1`, `SHA-256`, `SHA-384`, `SHA-512`, `SHA3-256`, `SHA3-384` or
+        /// `SHA3-512`. All servers must use the same one. After a change, existing `digest` ids no
+        /// longer match.
         "DigestAuthenticationProvider.digestAlg": Text => Parser::security,
             default "`SHA1`", zookeeper "property";
         /// If `false`, disables the scheme `digest` for authentication and for new ACLs.

@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D48 in `spec/deviations.toml`.
 
+mod digest;
 mod ensemble;
 mod environment;
 mod error;
@@ -28,6 +29,7 @@ mod throttling;
 mod values;
 mod without_effect;
 
+pub use digest::DigestAlgorithm;
 pub use environment::Environment;
 pub use error::{ConfigError, ConfigErrors};
 pub use four_letter::{

@@ -4,6 +4,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use crate::digest::DigestAlgorithm;
 use crate::error::{ConfigError, Origin};
 use crate::keys::AUTH_PROVIDER;
 use crate::parser::Parser;
@@ -16,6 +17,8 @@ use std::path::PathBuf;
 /// The authentication and TLS settings for clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Security {
+    /// The hash function of the scheme `digest`.
+    pub digest: DigestAlgorithm,
     /// The digest id (`user:hash`) of the superuser, who bypasses ACLs.
     pub super_digest: Option<String>,
     /// The certificate subject of the superuser.
@@ -88,7 +91,6 @@ pub enum ClientAuth {
     Need,
 }
 
-const DIGEST_ALGORITHM: &str = "DigestAuthenticationProvider.digestAlg";
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";
 const SUPER_FILE: &str = "superDigestAuthFile";
 const REQUIRE_SASL: &str = "sessionRequireClientSASLAuth";
@@ -113,8 +115,10 @@ impl Parser {
         let has_name = self.text("ensembleAuthName").is_some();
         let checks_name = has_name || self.has_provider(ENSEMBLE_PROVIDER);
         let mechanism = self.sasl_mechanism()?;
+        let digest = self.digest_algorithm()?;
         let mut security = Security {
-            super_digest: self.super_digest()?,
+            digest,
+            super_digest: self.super_digest(digest)?,
             super_subject: self.text("X509AuthenticationProvider.superUser"),
             super_users: self.super_users(),
             sasl: self.has_provider(SASL_PROVIDER) || mechanism.is_some(),
@@ -128,12 +132,6 @@ impl Parser {
             port_unification: self.flag(PORT_UNIFICATION)?,
             tls: self.tls()?,
         };
-        let algorithm = self.get_or(DIGEST_ALGORITHM, "SHA1".to_owned());
-        if !matches!(algorithm.to_ascii_uppercase().as_str(), "SHA1" | "SHA-1") {
-            let problem = format!("`{algorithm}` is not supported");
-            let hint = "write SHA1, or remove the line";
-            return Err(self.key_error(DIGEST_ALGORITHM, &problem, hint));
-        }
         // An unknown provider is an error, because the checks that it performs would be skipped.
         for (key, class) in self.providers() {
             // A template with an unset variable leaves an empty value, which selects no provider.
@@ -151,7 +149,7 @@ impl Parser {
     }
 
     /// Returns the digest id of the superuser, from the configuration or from a credentials file.
-    fn super_digest(&self) -> Result<Option<String>, ConfigError> {
+    fn super_digest(&self, digest: DigestAlgorithm) -> Result<Option<String>, ConfigError> {
         let Some(file) = self.text(SUPER_FILE) else {
             return Ok(self.text(SUPER_DIGEST));
         };
@@ -164,7 +162,7 @@ impl Parser {
         let credentials = text.trim().strip_prefix("digest ").map(str::trim);
         let has_password = |text: &&str| text.split_once(':').is_some_and(|it| !it.1.is_empty());
         match credentials.filter(has_password) {
-            Some(credentials) => Ok(Some(znode::acl::digest_id(credentials))),
+            Some(credentials) => Ok(Some(digest.identify(credentials.as_bytes()).id)),
             None => Err(Origin::file(file).error("contains no digest credentials", hint)),
         }
     }

@@ -155,7 +155,7 @@ impl<'a> Authenticator<'a> {
     fn on_auth(&self, scheme: &str, auth: &Data) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
         let auth_ids = match scheme {
             "digest" if !auth.is_null() && !self.security.no_digest => {
-                let id = AuthId::digest(auth);
+                let id = self.security.digest.identify(auth);
                 let is_super = self.security.super_digest.as_ref() == Some(&id.id);
                 let superuser = is_super.then(AuthId::superuser);
                 superuser.into_iter().chain([id]).collect()

@@ -94,12 +94,21 @@ impl AuthId {
         Self::new("ip", text)
     }
 
-    /// Returns the `digest` identity for the credentials `user:password`.
+    /// Returns the `digest` identity for the credentials with the default hash function, SHA-1.
+    pub fn digest(auth: &[u8]) -> Self {
+        Self::digest_with::<Sha1>(auth)
+    }
+
+    /// Returns the `digest` identity for the credentials `user:password`: the user name, a colon,
+    /// and the base64-encoded hash of the whole input.
     ///
     /// Like ZooKeeper, this function accepts any bytes. Invalid UTF-8 becomes U+FFFD, and
     /// credentials without a colon are used whole as the user name.
-    pub fn digest(auth: &[u8]) -> Self {
-        Self::new("digest", digest_id(&String::from_utf8_lossy(auth)))
+    pub fn digest_with<Hash: Digest>(auth: &[u8]) -> Self {
+        let credentials = String::from_utf8_lossy(auth);
+        let user = credentials.split(':').next().unwrap_or_default();
+        let hash = BASE64.encode(Hash::digest(credentials.as_bytes()));
+        Self::new("digest", format!("{user}:{hash}"))
     }
 
     /// Returns the superuser identity, which passes every ACL check.
@@ -247,14 +256,6 @@ impl AuthId {
     }
 }
 
-/// Returns the `digest` id for `user:password`: the user name, a colon, and the base64-encoded
-/// SHA-1 hash of the whole input.
-pub fn digest_id(user_and_password: &str) -> String {
-    let user = user_and_password.split(':').next().unwrap_or_default();
-    let hash = Sha1::digest(user_and_password.as_bytes());
-    format!("{user}:{}", BASE64.encode(hash))
-}
-
 /// Checks that a `digest` id has two parts. ZooKeeper checks nothing else, so the first part may be
 /// empty.
 fn is_digest_id(id: &str) -> bool {
@@ -354,10 +355,6 @@ mod tests {
     #[test]
     fn a_digest_is_the_sha1_of_user_and_password() {
         // The expected value is from ZooKeeper's documentation and tools.
-        assert_eq!(
-            digest_id("super:test"),
-            "super:D/InIHSb7yEEbrWz8b9l71RjZJU="
-        );
         assert_eq!(
             AuthId::digest(b"super:test"),
             AuthId::new("digest", "super:D/InIHSb7yEEbrWz8b9l71RjZJU=")

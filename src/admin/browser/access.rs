@@ -87,7 +87,7 @@ fn digest_identities(config: &Config, headers: &HeaderMap) -> Result<Vec<AuthId>
         let reason = "The Authorization header must contain Basic credentials.";
         return Err(Rejection::new(StatusCode::BAD_REQUEST, reason));
     };
-    let id = AuthId::digest(&credentials);
+    let id = config.security.digest.identify(&credentials);
     let is_super = config.security.super_digest.as_ref() == Some(&id.id);
     Ok(is_super
         .then(AuthId::superuser)

@@ -40,6 +40,32 @@ fn secure_port_needs_a_key_store_and_a_trust_store() {
 }
 
 #[test]
+fn digest_algorithm_applies_to_clients_and_to_the_superusers_file() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "digest super:test").unwrap();
+    let path = file.path().display().to_string().replace('\\', "/");
+    // The beginnings of the hashes are from Python's hashlib.
+    for (name, hash) in [
+        ("SHA-1", "D/InIHSb7yEEbrWz"),
+        ("sha256", "wjySwxg860UATFtc"),
+        ("SHA-384", "FA/2SgoedA21NnGc"),
+        ("SHA-512", "cMAGk13FCMtJkaVQ"),
+        ("SHA3-256", "cRy/KPYuDpW/dtse"),
+        ("SHA3-384", "a3efqz9Fj+qRHgJM"),
+        ("SHA3-512", "AdTSPtJYC1bEo1Z0"),
+    ] {
+        let text = format!(
+            "dataDir=DIR\nclientPort=2181\nsuperDigestAuthFile={path}\n\
+             DigestAuthenticationProvider.digestAlg={name}\n"
+        );
+        let security = load(&text, None).unwrap().security;
+        let id = security.digest.identify(b"super:test").id;
+        assert!(id.starts_with(&format!("super:{hash}")), "{name}: {id}");
+        assert_eq!(security.super_digest, Some(id));
+    }
+}
+
+#[test]
 fn enforced_schemes_must_be_usable() {
     for (lines, message) in [
         ("enforce.auth.enabled=true\n", "no scheme is specified"),
@@ -61,7 +87,7 @@ fn enforced_schemes_must_be_usable() {
             "java.security.auth.login.config",
         ),
         ("authProvider.2=com.example.Other\n", "com.example.Other"),
-        ("DigestAuthenticationProvider.digestAlg=SHA-256\n", "SHA1"),
+        ("DigestAuthenticationProvider.digestAlg=MD5\n", "SHA1"),
         (
             "DigestAuthenticationProvider.enabled=false\nenforce.auth.enabled=true\nenforce.auth.schemes=digest\n",
             "`digest`",
