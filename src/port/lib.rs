@@ -355,8 +355,8 @@ impl ClientPort {
     }
 
     /// Opens a port or moves it to a new address, in the background. Existing connections stay open.
-    /// If the address cannot be bound, the old one stays in use. Without TLS settings, the TLS port
-    /// stays closed. Must be called within a `LocalSet`.
+    /// If the address cannot be bound, the old one stays in use (D66). Without TLS settings, the TLS
+    /// port stays closed. Must be called within a `LocalSet`.
     pub fn move_to(self: &Arc<Self>, kind: PortKind, mut endpoint: Endpoint) {
         if kind == PortKind::Secure && self.tls.is_none() {
             return;
