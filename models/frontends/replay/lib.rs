@@ -8,6 +8,7 @@
 //! Spec: `spec/server/server.md`.
 
 mod error;
+mod message;
 mod observer;
 mod page;
 mod read;
@@ -28,17 +29,15 @@ use explore::trace_file;
 use observer::Observer;
 use recorder::Recorder;
 use server::{MessageId, Server};
-use service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
+use service::{Input, Msg, PeerMsg, Replica};
 use stateright::actor::{Command, Out};
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use timeline::StepInfo;
 use trace::Trace;
 use types::ServerId;
 use types::small::VecMap;
-use zab::{Difference, ElectionReason, Entry, Message, StepOutcome};
-use znode::Txn;
+use zab::{ElectionReason, StepOutcome};
 
 /// The range of steps to save or draw.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -61,7 +60,11 @@ pub fn run(dirs: &[PathBuf], window: &Window, output: &OutputFiles) -> Result<bo
     let mut run = Run::open(dirs)?;
     let steps = window.from.unwrap_or(1)..=window.to.unwrap_or(u64::MAX);
     if output.are_wanted() {
-        run.trace = Some(Trace::new(run.servers.keys().copied(), steps));
+        run.trace = Some(Trace::new(
+            run.servers.keys().copied(),
+            steps,
+            message::Detail::Operations,
+        ));
     }
     let conclusion = run.replay()?;
     let mut report = run.report();
@@ -183,8 +186,10 @@ impl Run {
             *self.unsent.entry((message_id.from, id)).or_default() += 1;
             if self.has_ended(message_id.from) {
                 self.observer.lose(message_id.from);
-                let entries = entries(&server.next.as_ref()?.input);
-                self.observer.window.propose_given(entries.iter());
+                if let Input::Peer(_, message) = &server.next.as_ref()?.input {
+                    let entries = message::entries(message);
+                    self.observer.window.propose_given(entries.iter());
+                }
             }
         }
         sent_in
@@ -207,8 +212,8 @@ impl Run {
             Input::Links(ref links) => Some(links.clone()),
             _ => None,
         };
-        let is_wanted = self.trace.as_ref().is_some_and(|trace| trace.wants(number));
-        let step = is_wanted.then(|| trace::Step::begin(number, id, &record, sent_in));
+        let trace = self.trace.as_ref();
+        let step = trace.and_then(|it| it.begin(number, id, at, &record.input, sent_in));
 
         let out = server.step(record)?;
         let outgoing: Vec<_> = outgoing(id, &out).collect();
@@ -374,26 +379,4 @@ fn check_same_ensemble(a: &Server, b: &Server) -> Result<(), Error> {
     }
     let memberships = format!("{:?} and {:?}", one.membership, other.membership);
     Err(Error::DifferentEnsembles(a.id(), b.id(), memberships))
-}
-
-/// Returns the transactions that an input from another server contains.
-fn entries(input: &Input) -> &[Entry<Arc<Txn>>] {
-    let Input::Peer(_, PeerMsg::Zab(message)) = input else {
-        return &[];
-    };
-    match message {
-        Message::Propose(zab::Proposal { batch, .. })
-        | Message::Inform(zab::Proposal { batch, .. }) => batch,
-        Message::Sync(sync) => entries_of(&sync.step),
-        Message::AckEpoch(ack) => ack.newer.as_deref().map_or(&[], entries_of),
-        Message::RepairResponse(response) => response.step.as_ref().map_or(&[], entries_of),
-        _ => &[],
-    }
-}
-
-fn entries_of(step: &Difference<ZooKeeper>) -> &[Entry<Arc<Txn>>] {
-    match step {
-        Difference::Diff { entries, .. } | Difference::Snap { entries, .. } => entries,
-        Difference::Trunc { .. } => &[],
-    }
 }

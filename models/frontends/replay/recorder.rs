@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::message::Detail;
 use super::timeline::{StepInfo, Timeline};
 use super::trace::Trace;
 use types::ServerId;
@@ -44,7 +45,7 @@ impl Recorder {
         self.timeline.on_step(info);
         match (&trace, self.timeline.has_leader()) {
             (None, false) if self.leaderless.len() < MAX_DIAGRAMS => {
-                *trace = Some(Trace::new(servers, info.step + 1..=u64::MAX));
+                *trace = Some(Trace::new(servers, info.step + 1..=u64::MAX, Detail::Zxids));
                 self.since = info.at;
             }
             (Some(kept), true) => {

@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::message::{Detail, describe};
 use super::observer::Observer;
-use super::read::JournalRecord;
 use super::server::MessageId;
 use explore::display::messages::{Messages, short};
 use explore::display::svg::{Arrow, Diagram, LaneState, Mark, Row};
@@ -32,6 +32,8 @@ pub struct Trace {
     steps: Vec<Step>,
     #[serde(skip)]
     window: RangeInclusive<u64>,
+    #[serde(skip)]
+    detail: Detail,
     /// The messages sent in the steps that fit in a diagram.
     #[serde(skip)]
     messages: Messages<MessageId>,
@@ -71,32 +73,6 @@ struct Received {
 }
 
 impl Step {
-    /// Builds the part of a step that is known before it runs. `sent` is the step that sent the
-    /// input, if it is a message.
-    pub fn begin(number: u64, server: ServerId, record: &JournalRecord, sent: Option<u64>) -> Self {
-        let mut step = Self {
-            number,
-            at: record.at,
-            server: server.0,
-            description: record.input.describe(server),
-            ..Self::default()
-        };
-        match &record.input {
-            Input::Peer(from, message) => {
-                step.received = Some(Received {
-                    from: from.0,
-                    sent,
-                    message: message.to_string(),
-                });
-            }
-            Input::Timeout(Timer::Zab(zab::Timer::Establish | zab::Timer::Peer(_))) => {
-                step.mark = Some(Mark::Timeout);
-            }
-            _ => {}
-        }
-        step
-    }
-
     /// Adds the state after the step. `is_last` is true if the server's journal file ends here.
     pub fn finish(mut self, observer: &Observer, is_last: bool) -> Self {
         if is_last {
@@ -115,20 +91,56 @@ impl Step {
 
 impl Trace {
     /// Creates an empty trace for the steps in `window`.
-    pub fn new(servers: impl Iterator<Item = ServerId>, window: RangeInclusive<u64>) -> Self {
+    pub fn new(
+        servers: impl Iterator<Item = ServerId>,
+        window: RangeInclusive<u64>,
+        detail: Detail,
+    ) -> Self {
         Self {
             format: "keepright journal trace",
             version: VERSION,
             servers: servers.map(|id| id.0).collect(),
             steps: Vec::new(),
             window,
+            detail,
             messages: Messages::default(),
         }
     }
 
-    /// Returns whether step `number` is in the trace's window.
-    pub fn wants(&self, number: u64) -> bool {
-        self.window.contains(&number)
+    /// Builds the part of a step that is known before it runs, or returns `None` if the step is
+    /// outside the window. `sent` is the step that sent the input, if it is a message.
+    pub fn begin(
+        &self,
+        number: u64,
+        server: ServerId,
+        at: u64,
+        input: &Input,
+        sent: Option<u64>,
+    ) -> Option<Step> {
+        if !self.window.contains(&number) {
+            return None;
+        }
+        let mut step = Step {
+            number,
+            at,
+            server: server.0,
+            ..Step::default()
+        };
+        if let Input::Peer(from, message) = input {
+            let message = describe(message, self.detail);
+            step.description = format!("server {server} receives {message} from server {from}");
+            step.received = Some(Received {
+                from: from.0,
+                sent,
+                message,
+            });
+        } else {
+            step.description = input.describe(server);
+        }
+        if let Input::Timeout(Timer::Zab(zab::Timer::Establish | zab::Timer::Peer(_))) = input {
+            step.mark = Some(Mark::Timeout);
+        }
+        Some(step)
     }
 
     /// Appends a step.
@@ -142,7 +154,7 @@ impl Trace {
         if let (Some(from), Some(to)) = (self.lane(message_id.from.0), self.lane(message_id.to.0))
             && row < MAX_ROWS
         {
-            let label = || message.to_string();
+            let label = || describe(message, self.detail);
             self.messages
                 .record_in_flight(message_id, row, from, to, label);
         }
@@ -248,9 +260,54 @@ mod tests {
     use super::*;
 
     #[test]
+    fn diagram_shows_paths_only_on_request() {
+        let servers = [1, 2].map(ServerId);
+        let epoch = types::Epoch(1);
+        let txn = znode::Txn {
+            session: znode::SessionId(1),
+            cxid: 0,
+            time: 0,
+            body: znode::TxnBody::Delete {
+                path: "/private".to_owned(),
+            },
+            digest: None,
+        };
+        let entry = zab::Entry {
+            zxid: types::Zxid::new(epoch, 7),
+            txn: txn.into(),
+        };
+        let proposal = zab::Proposal {
+            epoch,
+            after: types::Zxid::ZERO,
+            batch: zab::Batch::new(vec![entry]).unwrap(),
+            disks: None,
+        };
+        let input = Input::Peer(servers[0], PeerMsg::Zab(zab::Message::Propose(proposal)));
+        let draw = |detail| {
+            let mut trace = Trace::new(servers.into_iter(), 1..=1, detail);
+            let step = trace.begin(1, servers[1], 0, &input, None).unwrap();
+            trace.push(Step {
+                states: vec![role_label::<service::ZooKeeper>(None); 2],
+                ..step
+            });
+            trace.svg()
+        };
+        assert!(draw(Detail::Operations).contains("/private"));
+        let shared = draw(Detail::Zxids);
+        assert!(
+            shared.contains("Propose(1.7)") && !shared.contains("/private"),
+            "{shared}"
+        );
+    }
+
+    #[test]
     fn broadcast_that_reaches_one_recipient_is_drawn_as_lost_to_the_other() {
         let [first, second, third] = [1, 2, 3].map(ServerId);
-        let mut trace = Trace::new([first, second, third].into_iter(), 1..=2);
+        let mut trace = Trace::new(
+            [first, second, third].into_iter(),
+            1..=2,
+            Detail::Operations,
+        );
         trace.push(Step {
             number: 1,
             server: 1,
