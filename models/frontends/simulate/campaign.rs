@@ -74,6 +74,10 @@ impl Campaign<'_> {
                 let mut behaviours = outcome.behaviours;
                 behaviours.retain(|it| !stats.behaviours.contains(it));
                 let is_kept = !behaviours.is_empty() && outcome.violation.is_none();
+                if outcome.violation.is_some() && stats.failures.len() + 1 < self.max_failures {
+                    // The report may be hours away, and a killed process prints none.
+                    console::errln!("A run failed. To repeat it, use --plan '{plan}'");
+                }
                 stats.add(Stats {
                     runs: 1,
                     steps: outcome.steps,
