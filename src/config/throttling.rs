@@ -14,6 +14,8 @@ pub struct Throttling {
     /// The number of threads that serve connections (`clientThreads`). With 0, the event loop's
     /// thread serves them.
     pub threads: usize,
+    /// Whether the event loop polls instead of sleeping between frequent writes (`busyPolling`).
+    pub busy_polling: bool,
     /// The number of outstanding requests beyond which each connection is limited to one
     /// (`globalOutstandingLimit`).
     pub outstanding: usize,
@@ -52,8 +54,12 @@ pub struct Weights {
 
 impl Default for Throttling {
     fn default() -> Self {
+        // This number respects the CPU limit of a container.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            threads: default_threads(),
+            // The event loop and the log writer need two processors.
+            threads: processors.saturating_sub(2).min(8),
+            busy_polling: processors >= 2,
             outstanding: 1000,
             max_concurrent_requests: 0,
             large_request_bytes: 100 << 20,
@@ -78,11 +84,4 @@ impl Parser {
         let is_weighted = self.get_or("connection_throttle_weight_enabled", false);
         is_weighted.then_some(weights)
     }
-}
-
-/// Returns the default number of client threads: one per processor, minus two for the event loop
-/// and the log writer, and at most 8.
-fn default_threads() -> usize {
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    processors.saturating_sub(2).min(8)
 }
