@@ -102,6 +102,9 @@ impl<P: Payload> Step<'_, '_, P> {
             // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
             // election.
             self.set_timer(Timer::Establish);
+            // Like a new leader, it gets time to finish before a returning voter can interrupt it.
+            self.leader_mut().is_overdue = false;
+            self.set_timer(Timer::Overdue);
             self.watch_disk_during_rollover();
             self.propose_epoch(self.state.storage.accepted_epoch);
         }
