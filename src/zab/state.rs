@@ -247,7 +247,8 @@ pub struct Repair<P: Payload> {
     /// The peers that have none of the missing parts, each with the last transaction of this
     /// history that it may have logged.
     pub without_copy: VecMap<ServerId, Zxid>,
-    /// Those of them that have certainly not acknowledged the first missing transaction.
+    /// Those of them that have not acknowledged the first missing transaction, and never will in
+    /// its epoch.
     pub behind: ServerSet,
     /// Whether `storage` has changed since the last save.
     pub has_unsaved_parts: bool,

@@ -8,8 +8,8 @@
 //! 1. **A repairing server takes part in no phase.** To the protocol, it is still down.
 //! 2. It asks its peers for the missing parts. Any peer responds, even one that has gaps itself.
 //!    Two histories that share a transaction are equal up to it, so one copy is enough.
-//! 3. It discards a part only if the history of a later epoch lacks it, or if its leader has stopped
-//!    before a quorum had logged it.
+//! 3. It discards a part only if the history of a later epoch lacks it, or if no quorum has logged it
+//!    in its own epoch, and none ever will.
 //! 4. It saves the history when it is complete. If no peer has more, it saves the parts that it has
 //!    received, so that an operator who accepts the loss keeps them.
 //!
@@ -164,6 +164,7 @@ impl<P: Payload> Step<'_, '_, P> {
             // transaction and had restarted. An earlier response would prove nothing.
             Some(Difference::Trunc { from, .. }) if from == end => {
                 self.has_never_passed_prefix(peer, &response, &repair.storage)
+                    && self.has_left_epoch(peer, &response, &repair.storage)
             }
             Some(_) => return StepOutcome::Ignored(Ignored::Duplicate),
         };
@@ -215,6 +216,19 @@ impl<P: Payload> Step<'_, '_, P> {
                 .is_ok()
     }
 
+    /// Returns whether `peer` cannot acknowledge anything in the current epoch of `own` after sending
+    /// `response`. Either the leader of that epoch has stopped, or `peer` has accepted a later one.
+    fn has_left_epoch(
+        &self,
+        peer: ServerId,
+        response: &RepairResponse<P>,
+        own: &Storage<P>,
+    ) -> bool {
+        let leader = own.lineage.last().map(|epoch| epoch.id.leader);
+        leader.is_some_and(|it| it == self.me || it == peer)
+            || response.accepted_epoch > own.current_epoch
+    }
+
     /// Returns the readable prefix, if no member has the next transaction and its leader has not
     /// committed it. With an even number of voters, the servers that lack that transaction can
     /// prevent its commit, and still be too few to start the epoch that would truncate it.
@@ -226,17 +240,11 @@ impl<P: Payload> Step<'_, '_, P> {
         let epoch = own.lineage.last().filter(|it| {
             it.epoch == own.current_epoch && it.after <= prefix && it.id != EpochId::NONE
         })?;
-        // A response counts only if that leader had already stopped. Otherwise the peer could have
-        // logged the transaction afterwards, and the leader could have committed it.
-        let behind = match epoch.id.leader {
-            leader if leader == self.me => repair.behind.clone(),
-            leader => repair.behind.intersection(&ServerSet::of(leader)),
-        };
         let config = self.zab.voter_config_of(&own.history);
         let has_same_voters = own.history.has_membership() || epoch.voters == config.voters();
         let mut memberships = config.memberships();
-        let is_uncommitted =
-            has_same_voters && memberships.all(|it| !it.is_quorum(&it.voters.difference(&behind)));
+        let is_uncommitted = has_same_voters
+            && memberships.all(|it| !it.is_quorum(&it.voters.difference(&repair.behind)));
         let servers = self
             .known_members(repair)
             .union(&self.repair_sources(repair));
@@ -328,8 +336,13 @@ impl<P: Payload> Step<'_, '_, P> {
         let mut steps = steps.into_iter().flatten();
         // A TRUNC that is not allowed by itself may still show that a tail is uncommitted.
         let is_shorter = storage.end() < request.history.last_zxid;
-        let is_evidence =
-            |step: &Difference<P>| is_shorter && matches!(step, Difference::Trunc { .. });
+        // The requester relies on a later accepted epoch, so a crash must not revoke it.
+        let is_binding = storage.accepted_epoch <= request.history.current_epoch
+            || (self.state.pending.is_empty()
+                && self.state.storage.accepted_epoch > request.history.current_epoch);
+        let is_evidence = |step: &Difference<P>| {
+            is_shorter && is_binding && matches!(step, Difference::Trunc { .. })
+        };
         response.step = steps.find(|step| request.allows(&response, step) || is_evidence(step));
         self.send(peer, Message::RepairResponse(Box::new(response)));
         StepOutcome::Handled

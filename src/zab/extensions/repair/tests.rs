@@ -241,10 +241,29 @@ fn tail_is_discarded_only_if_its_stopped_leader_lacked_a_quorum() {
     assert!(discards(4, 1, &[2, 3], |_| ()));
     assert!(!discards(4, 1, &[2], |_| ()));
     assert!(!discards(4, 3, &[2, 3], |_| ()));
+    assert!(discards(4, 3, &[2, 3], |it| it.accepted_epoch = Epoch(2)));
+    assert!(!discards(4, 3, &[2], |it| it.accepted_epoch = Epoch(2)));
     assert!(!discards(2, 1, &[2], |it| it.disk_state = DiskState::Wiped));
     assert!(!discards(2, 1, &[2], |it| {
         it.lineage = it
             .lineage
             .with_disks([(PEER, DiskId(5))].into_iter().collect());
     }));
+}
+
+#[test]
+fn later_epoch_is_evidence_only_when_it_is_durable() {
+    let server = corrupt(intact(&[1]));
+    let request = RepairRequest::of(&server.state.storage, Zxid::ZERO);
+    let sends_step = |peer: &mut TestServer| {
+        let _ = peer.step().on_repair_request(PEER, request.clone());
+        peer.sent()
+            .any(|it| matches!(it, Message::RepairResponse(it) if it.step.is_some()))
+    };
+    let mut peer = start(intact(&[]));
+    peer.state.to_mut().storage.accepted_epoch = Epoch(2);
+    peer.step().save();
+    assert!(!sends_step(&mut peer));
+    let _ = peer.step().on_saved(1);
+    assert!(sends_step(&mut peer));
 }
