@@ -120,20 +120,6 @@ fn replaced_disk_does_not_serve_in_place_of_its_successor() {
 }
 
 #[test]
-fn returning_voter_does_not_interrupt_a_counter_rollover() {
-    assert_passes(
-        "16024446/3/Links,1107,0,2209,1,274,9412/Power,1459,1,1470,1,372,62395/\
-         Links,2046,1,1178,4,215,53707/Power,2365,1,984,1,175,22420/\
-         SilentClient,9089,0,17085,1,190,32126/Power,9413,0,1048,6,371,2206/\
-         Links,11648,1,1518,15,21,57030/Reconfiguration,16244,0,88,1,24,26274/\
-         SilentClient,19172,1,4493,1,399,56251/Power,21727,0,1633,1,11,26836/\
-         Reconfiguration,22451,0,7628,1,335,44062/SilentClient,22896,0,12054,1,13,3703/\
-         Power,24571,0,3101,1,71,19361/Reconfiguration,29518,0,720,1,976,61952/\
-         HungDisk,30401,1,18000,1,60,34479/Kill,30432,0,18000,1,115,64104",
-    );
-}
-
-#[test]
 fn follower_discards_a_tail_that_the_peers_can_no_longer_acknowledge() {
     assert_passes(
         "17001124/3/Corruption,957,1,3938,1,243,38684/Corruption,1337,0,1380,1,1278,13864/\

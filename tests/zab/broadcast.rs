@@ -86,7 +86,7 @@ fn counter_rollover_has_a_timeout() {
     cluster.flush(s(1), 1);
     let last = cluster.input(s(1), Msg::Propose(vec![7]));
     let limit = cluster.zab.config.establish_timeout;
-    assert_eq!(last.timers, [(Timer::Establish, Some(limit))]);
+    assert!(last.timers.contains(&(Timer::Establish, Some(limit))));
 }
 
 #[test]

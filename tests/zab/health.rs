@@ -338,6 +338,23 @@ fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
 }
 
 #[test]
+fn returning_voter_interrupts_only_an_overdue_rollover() {
+    let mut config = config(3, 0);
+    config.max_counter = 1;
+    let mut cluster = Sim::established(config, 1).cluster;
+    cluster.fire(s(3), Timer::Overdue);
+    let last = cluster.input(s(3), Msg::Propose(vec![1]));
+    let gives_way = |cluster: &mut Cluster| {
+        let vote = asking(Round::first(Epoch(1)));
+        starts(&send(cluster, 1, 3, vote), Timer::Abandon)
+    };
+    assert!(!gives_way(&mut cluster));
+    assert!(starts(&last, Timer::Overdue));
+    cluster.fire(s(3), Timer::Overdue);
+    assert!(gives_way(&mut cluster));
+}
+
+#[test]
 fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
     let gives_way = |cluster: &mut Cluster, has_membership| {
         let vote = Vote {
