@@ -101,6 +101,11 @@ DEBIAN = {
     "postgresql": {"/usr/share/doc/postgresql": "postgresql"},
     "solvers": {"z3": "z3", "cvc5": "cvc5"},
     "valgrind": {"valgrind": "valgrind"},
+    "zookeeper-tests": {
+        "/usr/share/java/bcpkix.jar": "libbcpkix-java",
+        "/usr/share/java/commons-collections4.jar": "libcommons-collections4-java",
+        "/usr/share/java/logback-classic.jar": "liblogback-java",
+    },
     "zookeeper": {"/usr/share/zookeeper/bin/zkCli.sh": "zookeeper default-jre-headless"},
 }
 # The distributions of Spark and Flink contain ZooKeeper and its libraries. Each entry names one,
@@ -120,6 +125,8 @@ ZOOKEEPER = {
         curator-* guava-*""",
     ),
 }
+# The release of Debian whose source package has ZooKeeper's tests, and the version in it.
+ZOOKEEPER_TESTS = ("trixie", "3.9.3")
 PIP = ["-m", "pip", "--quiet", "--disable-pip-version-check"]
 
 
@@ -214,6 +221,35 @@ def zookeeper(version):
     directory = "lib" if _is_from_flink(version) else "jars"
     patterns = [f"*/{directory}/{jar}" for jar in jars.split()]
     return f"{source('zookeeper', requirement, 3, patterns)}/*"
+
+
+def zookeeper_tests():
+    """Return the directory with the Java tests from Debian's source package `zookeeper`."""
+    release, version = ZOOKEEPER_TESTS
+
+    def unpack(directory):
+        query = ["apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian"]
+        mirrors = subprocess.check_output(query, text=True).split()
+        if not mirrors:
+            raise RuntimeError("apt has no mirror of Debian; add one, and run `apt-get update`")
+        # A separate list of sources leaves the configuration of the system unchanged.
+        with tempfile.TemporaryDirectory(dir=CACHE) as work:
+            keys = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg]"
+            Path(work, "sources.list").write_text(f"deb-src {keys} {mirrors[0]} {release} main\n")
+            Path(work, "lists/partial").mkdir(parents=True)
+            apt = ["apt-get", "-qq", f"-oDir::Cache={work}", f"-oDir::State::Lists={work}/lists"]
+            apt += [f"-oDir::Etc::SourceList={work}/sources.list", "-oDir::Etc::SourceParts=-"]
+            _run(*apt, "update")
+            _run(*apt, "source", "--download-only", "zookeeper", cwd=work)
+            archive = Path(work, f"zookeeper_{version}.orig.tar.gz")
+            if not archive.exists():
+                raise RuntimeError(f"{release} has no ZooKeeper {version}; update ZOOKEEPER_TESTS")
+            selection = ["--strip-components=4", "--wildcards", "*/zookeeper-server/src/test"]
+            _run("tar", "-xzf", archive, "-C", directory, *selection)
+
+    debian("junit")
+    debian("zookeeper-tests")
+    return cached("zookeeper-tests", version, unpack)
 
 
 def zookeeper_class(version, name):

@@ -1,105 +1,167 @@
-"""Runs those tests of Apache ZooKeeper 3.9.5 that use only the client port against keepright.
+"""Runs Apache ZooKeeper's client-level tests against keepright, and against ZooKeeper as a control.
 
-Exactly the tests in EXPECTED must fail. The source comes from GitHub, or from the Git repository in
-the variable ZOOKEEPER_SOURCE.
+suite/README.md describes the selection and the adapter. Exactly the tests that suite/expected.toml
+lists must fail.
 """
 
-import os
+import re
 import shutil
-import xml.etree.ElementTree as xml
+import tomllib
+from collections import Counter
 from pathlib import Path
 
-from harness import packages
+import pytest
+
+from harness import ROOT, packages
 from harness.ensemble import SUPERUSER
 from harness.process import run
 
-HERE = Path(__file__).parent
-TAG = "release-3.9.5"
-# The other tests inspect the server's internals or need Java-only components.
-CLASSES = """
-    GetAllChildrenNumberTest GetEphemeralsTest ZKUtilTest ZooKeeperTest test.ACLRootTest
-    test.AsyncOpsTest test.AuthTest test.CheckTest test.ChrootTest test.ClientTest test.CreateTest
-    test.DigestAuthDisabledTest test.EnforceQuotaTest test.EnsembleAuthTest test.FourLetterWordsTest
-    test.FourLetterWordsWhiteListTest test.GetChildren2Test test.KeyAuthClientTest
-    test.MultiAsyncTransactionTest test.MultiOperationTest test.NullDataTest
-    test.PersistentRecursiveWatcherTest test.PersistentWatcherACLTest test.PersistentWatcherTest
-    test.ServerCnxnTest test.SessionInvalidationTest test.SessionTimeoutTest test.StatTest
-    test.SyncCallTest test.WatcherFuncTest test.WatcherTest
-"""
+ADAPTER = Path(__file__).parent / "suite"
+EXPECTED = tomllib.loads((ADAPTER / "expected.toml").read_text())
+PACKAGES = ["org.apache.zookeeper", "org.apache.zookeeper.test"]
+FIXTURES = r"\b(ClientBase|QuorumBase|QuorumUtil|QuorumPeerTestBase)\b"
+ROLES = {"leader": "LEADING", "follower": "FOLLOWING", "observer": "OBSERVING"}
+# The changes to the tests' source. They are the same for both servers.
+EDITS = {
+    # Start the members of an ensemble in other processes.
+    "new QuorumPeer(peers": "new suite.ExternalPeer(peers",
+    "new TestQPMain();": "new suite.ExternalMain();",
+    # Read roles, metrics and watches through the client port.
+    **{
+        f".{role} {old} null": f".getPeerState() {new} suite.ExternalPeer.ServerState.{state}"
+        for role, state in ROLES.items()
+        for old, new in [("!=", "=="), ("==", "!=")]
+    },
+    "MetricsUtils.currentServerMetrics(": "org.apache.zookeeper.Queries.metrics(",
+    "isServerSessionWatcher(zk.getSessionId(),": "Queries.hasWatch(zk,",
+    # The other providers need a native library that the client's class path lacks.
+    "SslProvider.values()": "new SslProvider[] {SslProvider.JDK}",
+    # This class does not exist. ZooKeeper ignores it, and keepright would not start (D48).
+    "org.apache.zookeeper.test.InvalidAuthProvider": "",
+}
 JARS = """
     junit-jupiter-api junit-jupiter-engine junit-jupiter-params junit-platform-commons
-    junit-platform-console junit-platform-engine junit-platform-launcher junit-platform-reporting
-    apiguardian-api opentest4j opentest4j-reporting-events opentest4j-reporting-schema picocli
-    univocity-parsers mockito-core byte-buddy byte-buddy-agent objenesis hamcrest
+    junit-platform-engine junit-platform-launcher apiguardian-api opentest4j univocity-parsers
+    mockito-core byte-buddy byte-buddy-agent objenesis hamcrest bcprov bcpkix bcutil
+    slf4j-api logback-core logback-classic commons-collections4 junit4 junit-vintage-engine
 """
-
-INSIDE = "looks into the server's process"
-JAVA = "expects the Java version in `envi`"
-EXPECTED = {
-    "CheckTest.testCluster": INSIDE,
-    "CheckTest.testClusterDatabaseReloadAfterCheck": INSIDE,
-    "ClientTest.testNonExistingOpCode": "D37 in spec/deviations.toml",
-    "ClientTest.testPathValidation": INSIDE,
-    "FourLetterWordsTest.testFourLetterWords": JAVA,
-    "FourLetterWordsTest.testSetTraceMask": "there is no trace mask",
-    "FourLetterWordsWhiteListTest.testFourLetterWordsEnableAllCommandsThroughAsterisk": JAVA,
-    "FourLetterWordsWhiteListTest.testFourLetterWordsEnableAllCommandsThroughExplicitList": JAVA,
-    "WatcherTest.testWatcherCount": INSIDE,
-    "KeyAuthClientTest.testAuth": "the provider of the scheme `key`, an example, is not supported",
-}
-if os.geteuid() == 0:
-    EXPECTED["ZKUtilTest.testUnreadableFileInput"] = "root may read every file"
+JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+# The tests mostly wait, so several JVMs share them.
+JVMS = 6
+SERVERS = ["keepright", "control"]
 
 
-def clone(directory):
-    site = "https://github.com/apache/zookeeper"
-    run("git", "clone", "--quiet", "--depth=1", "--branch", TAG, site, directory)
+@pytest.mark.parametrize("server", SERVERS)
+def test_apache_suite(server, request, options, classes, environment, spawn, tmp_path):
+    if server == "keepright":
+        environment = environment | {"SERVER_PROGRAM": request.getfixturevalue("keepright")}
+    runners = {}
+    for index in range(min(JVMS, len(classes))):
+        directory = tmp_path / str(index)
+        shutil.copytree(packages.zookeeper_tests() / "resources/data", directory / "data")
+        properties = [
+            f"-Dzookeeper.{SUPERUSER}",
+            f"-Dbuild.test.dir={directory}",
+            f"-Dtest.data.dir={directory}/data",
+            # Each JVM of both runs has its own range of ports.
+            f"-Dtest.junit.threads={2 * JVMS}",
+            f"-Dzookeeper.junit.threadid={SERVERS.index(server) * JVMS + index + 1}",
+            "-Djunit.jupiter.execution.timeout.default=15m",
+            # In this mode, which is its default, the client of 3.9.5 does not use DIGEST-MD5.
+            "-Dzookeeper.fips-mode=false",
+            # The tests expect the host name checks of ZooKeeper 3.9.3 and Netty 4.1.
+            "-Dzookeeper.ssl.allowReverseDnsLookup=true",
+            "-Dio.netty.handler.ssl.defaultEndpointVerificationAlgorithm=NONE",
+        ]
+        command = ["java", "-ea", *properties, "suite.Runner", *classes[index::JVMS]]
+        log = directory / "tests.log"
+        runners[directory] = spawn(*command, cwd=directory, env=environment, log=log)
+
+    results = []
+    for directory, runner in runners.items():
+        runner.wait(3600)
+        *lines, last = (directory / "results.tsv").read_text().splitlines()
+        assert last == "end", f"the JVM ended early; see {directory}/tests.log"
+        results += [line.split("\t") for line in lines]
+    reported = {test.split(".")[0] for test, _, _ in results}
+    assert reported == {name.split(".")[-1] for name in classes}, "a class has run no test"
+    check_results(server, results, options.suite_filter.split())
 
 
-def test_apache_suite(keepright, classpath, options, tmp_path):
-    packages.debian("junit")
-    source = os.environ.get("ZOOKEEPER_SOURCE") or packages.cached("zookeeper-source", TAG, clone)
-    archive = tmp_path / "tests.tar"
-    run("git", "-C", source, "archive", "-o", archive, TAG, "zookeeper-server/src/test/java")
-    run("tar", "-xf", archive, "--strip-components=4")
-    # Replace the class that reads the server's state through JMX.
-    shutil.copy(HERE / "JMXEnv.java", "org/apache/zookeeper/test")
+def check_results(server, results, only_classes):
+    """Compare the rows (test, outcome, error) with the expected failures and with the README."""
+    expected = {
+        test: error
+        for group in EXPECTED["failure"]
+        for test, error in group["tests"].items()
+        if server in group["servers"] and (not only_classes or test.split(".")[0] in only_classes)
+    }
+    varying = {test for it in EXPECTED["failure"] if it.get("varies") for test in it["tests"]}
+    failed = {test: error for test, outcome, error in results if outcome == "failed"}
+    stale = expected.keys() - failed.keys() - (varying & {test for test, _, _ in results})
+    problems = [f"{test} is listed, but did not fail" for test in stale]
+    for test, error in failed.items():
+        if test not in expected or expected[test] not in error:
+            problems.append(f"{test} failed with an unlisted error: {error}")
 
-    jars = ":".join(["classes", classpath, *(f"/usr/share/java/{jar}.jar" for jar in JARS.split())])
-    classes = [f"org.apache.zookeeper.{name}" for name in (options.suite_filter or CLASSES).split()]
-    files = [HERE / "Keepright.java", *(name.replace(".", "/") + ".java" for name in classes)]
-    run("javac", "-nowarn", "-proc:none", "-d", "classes", "-cp", jars, "-sourcepath", ".", *files)
-
-    properties = [
-        "-Dzookeeper.serverCnxnFactory=Keepright",
-        "-Dzookeeper.4lw.commands.whitelist=*",
-        f"-Dzookeeper.{SUPERUSER}",
-        f"-Dbuild.test.dir={tmp_path}",
-        f"-Dtest.data.dir={tmp_path}",
-    ]
-    junit = [
-        "org.junit.platform.console.ConsoleLauncher",
-        "--disable-banner",
-        "--disable-ansi-colors",
-        "--details=tree",
-        "--reports-dir=reports",
-        *(f"--select-class={name}" for name in classes),
-    ]
-    variables = {"KEEPRIGHT": keepright, "KEEPRIGHT_LOG": tmp_path / "keepright.log"}
-    run("java", *properties, "-cp", jars, *junit, env=variables, check=False)
-    check_reports()
+    counts = Counter("failed" if test in expected else outcome for test, outcome, _ in results)
+    print(f"{server}: {dict(counts)}")
+    assert not problems, "\n".join(sorted(problems))
+    if not only_classes:
+        count = f"{counts['passed']} of {counts['passed'] + counts['failed']}"
+        assert count in (ROOT / "README.md").read_text(), f"README.md lacks the count {count}"
 
 
-def check_reports():
-    passed, failed = set(), set()
-    for report in Path("reports").glob("*.xml"):
-        for case in xml.parse(report).iter("testcase"):
-            name = f"{case.get('classname').rsplit('.')[-1]}.{case.get('name').partition('(')[0]}"
-            has_failed = case.find("failure") is not None or case.find("error") is not None
-            (failed if has_failed else passed).add(name)
-    print(f"{len(passed)} tests have passed, {len(failed)} have failed")
-    for name in sorted(failed & EXPECTED.keys()):
-        print(f"  {name}: {EXPECTED[name]}")
-    assert passed
-    assert not failed - EXPECTED.keys()
-    assert not passed & EXPECTED.keys()
+@pytest.fixture(scope="module")
+def classes(options):
+    """The full names of the selected test classes."""
+    names, texts = {}, {}
+    for package in PACKAGES:
+        for file in packages.zookeeper_tests().glob(f"java/{package.replace('.', '/')}/*Test.java"):
+            names[file.stem] = f"{package}.{file.stem}"
+            texts[file.stem] = file.read_text()
+
+    def has_fixture(name):
+        parent = re.search(rf"class {name} extends (\w+Test)\b", texts[name])
+        return re.search(FIXTURES, texts[name]) or (parent and has_fixture(parent[1]))
+
+    candidates = set(filter(has_fixture, names))
+    omitted = {name for group in EXPECTED["omitted"] for name in group["classes"]}
+    chosen = set(options.suite_filter.split())
+    unknown = (omitted | chosen) - candidates
+    assert not unknown, f"expected.toml or --suite-filter names unknown classes: {unknown}"
+    return [names[name] for name in sorted(chosen or candidates - omitted)]
+
+
+@pytest.fixture(scope="module")
+def environment(classes, classpath, tmp_path_factory):
+    """Compile the tests and the adapter, and return the variables with which they run."""
+    build = tmp_path_factory.mktemp("build")
+    sources = shutil.copytree(packages.zookeeper_tests() / "java", build / "java")
+    for file in sources.rglob("*.java"):
+        text = file.read_text()
+        for old, new in EDITS.items():
+            text = text.replace(old, new)
+        file.write_text(text)
+
+    jars = [f"/usr/share/java/{jar}.jar" for jar in JARS.split()]
+    zookeeper = ":".join(map(str, Path(classpath).parent.glob("zookeeper-*.jar")))
+    variables = {
+        "JAVA_TOOL_OPTIONS": f"{JVM} -Dfile.encoding=UTF-8",
+        "CLASSPATH": ":".join([f"{build}/classes", *jars, classpath]),
+        "SERVER_CLASSES": f"{build}/classes:{zookeeper}",
+        "TEST_CLASSES": ":".join([f"{build}/listeners", f"{build}/classes", zookeeper, *jars]),
+    }
+    javac = ["javac", "-g", "-nowarn", "-proc:none", "-d"]
+    files = [*ADAPTER.glob("*.java"), *(name.replace(".", "/") + ".java" for name in classes)]
+    run(*javac, build / "classes", "-sourcepath", ".", *files, cwd=sources, env=variables)
+    # Finding the source line of each log message is expensive.
+    logging = (packages.zookeeper_tests() / "resources/logback.xml").read_text()
+    (build / "classes/logback.xml").write_text(logging.replace("%C{1}@%L", "%logger{0}"))
+
+    # These classes hide ZooKeeper's own from the tests, but not from the control's servers.
+    for name in ("NIOServerCnxnFactory", "NettyServerCnxnFactory"):
+        declaration = f"public class {name} extends suite.ExternalListener {{}}"
+        (build / f"{name}.java").write_text(f"package org.apache.zookeeper.server; {declaration}")
+    run(*javac, build / "listeners", *build.glob("*.java"), env=variables)
+    return variables
