@@ -131,6 +131,15 @@ fn follower_discards_a_tail_that_the_peers_can_no_longer_acknowledge() {
 }
 
 #[test]
+fn vote_for_an_unknown_server_ends_when_that_server_withdraws() {
+    assert_passes(
+        "18000612/1/Reconfiguration,2175,0,70,1,97,20941/KillAll,5664,0,488,1,1335,32066/\
+         KillAll,16284,0,4111,1,209,3588/KillAll,25957,1,81,1,279,205/\
+         Reconfiguration,26550,0,651,1,345,40257",
+    );
+}
+
+#[test]
 fn replaced_disk_does_not_win_an_election() {
     assert_passes(
         "4031594/0/EmptyDisk,3106,0,1749,1,73,41167/\

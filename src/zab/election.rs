@@ -114,8 +114,11 @@ impl<P: Payload> Step<'_, '_, P> {
         match peer_state {
             PeerState::Looking(vote) => self.on_vote(peer, round, vote),
             // The peer is not a candidate, but it can support one if both are in the same round.
-            // Join the peer's round.
-            PeerState::Asking if self.is_voter(peer) && round > own_round => {
+            // Join the peer's round. This also discards a vote for the peer, which this server may
+            // have adopted without knowing it as a voter.
+            PeerState::Asking
+                if (self.is_voter(peer) || peer == candidate) && round > own_round =>
+            {
                 self.change_vote(round, self.own_vote());
                 StepOutcome::Handled
             }
