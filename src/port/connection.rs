@@ -66,10 +66,14 @@ const YIELD_AFTER_BYTES: usize = 16 << 10;
 const MAX_COPY_BYTES: usize = 256 << 10;
 /// A connection whose events take more memory than this takes turns with others to write them.
 const MANY_EVENTS_BYTES: usize = 16 << 10;
-/// The number of connections that have such a turn at once.
-pub(super) const MAX_EVENT_WRITERS: usize = 8;
-/// The minimum size of a turn.
+/// The minimum size of such a turn.
 const EVENT_TURN_BYTES: usize = 256 << 10;
+/// Eight connections have such a turn at once.
+pub(super) const EVENT_BYTES_PER_POLL: usize = 8 * EVENT_TURN_BYTES;
+/// A connection that has received more than this takes turns with others to decode it.
+const MANY_REQUESTS_BYTES: usize = 8 << 10;
+/// The total size of those turns between two polls of the sockets.
+pub(super) const REQUEST_BYTES_PER_POLL: usize = 256 << 10;
 
 /// Serves a connection until it closes. `kind` is the port that accepted it.
 pub(super) async fn serve(
@@ -341,11 +345,16 @@ impl Connection<'_> {
             let (first, reservation) = if length > LARGE_REQUEST_BYTES {
                 max_requests = 1;
                 let reservation = Box::pin(self.port.reserve_memory(length)).await;
+                self.port.request_turns.wait(length).await;
                 let message = self.with_stall_timeout(frames.take(length), Direction::Request);
                 (Box::pin(message).await?, Some(reservation))
             } else {
                 (frames.take(length).await?, None)
             };
+            let received = length + frames.buffered_bytes().min(MANY_REQUESTS_BYTES);
+            if received > MANY_REQUESTS_BYTES {
+                self.port.request_turns.wait(received).await;
+            }
             let mut batch = InputBatch::default();
             let expected = 1 + frames.buffered_bytes() / (LENGTH_PREFIX_BYTES + length);
             batch.inputs.reserve(expected.min(max_requests));
@@ -559,9 +568,7 @@ impl Connection<'_> {
     /// Without turns, a response would wait until thousands of watchers had filled their sockets.
     /// A turn grows with the queue, so that the turns do not make a fast reader fall behind.
     async fn wait_for_turn(&self) -> usize {
-        // The semaphore is never closed.
-        let _permit = self.port.event_writers.acquire().await;
-        yield_now().await;
+        self.port.event_turns.wait(EVENT_TURN_BYTES).await;
         EVENT_TURN_BYTES.max(self.handle.event_bytes() / 64)
     }
 

@@ -50,6 +50,7 @@ mod threads;
 mod throttle;
 mod tls_records;
 mod trace_mask;
+mod turns;
 mod usage;
 mod view_slot;
 mod watch_listing;
@@ -88,6 +89,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use trace_mask::TraceMask;
 use traces::Traces;
+use turns::Turns;
 use types::Zxid;
 use view_slot::ViewSlot;
 
@@ -169,7 +171,9 @@ pub struct ClientPort {
     lists: Arc<list_cache::ListCache>,
     event_memory: Arc<event_queue::EventMemory>,
     /// Limits the connections that write many events between two polls of the sockets.
-    event_writers: Semaphore,
+    event_turns: Turns,
+    /// Likewise limits the connections that read and decode many bytes.
+    request_turns: Turns,
     throttle: Mutex<Throttle>,
     rate_limits: rate_limit::RateLimits,
     sampler: usage::Sampler,
@@ -280,7 +284,8 @@ impl ClientPort {
             deferred_memory: Semaphore::new(scheduler::MAX_TOTAL_UNREAD_BYTES),
             lists: Arc::default(),
             event_memory: Arc::default(),
-            event_writers: Semaphore::new(connection::MAX_EVENT_WRITERS),
+            event_turns: Turns::new(connection::EVENT_BYTES_PER_POLL),
+            request_turns: Turns::new(connection::REQUEST_BYTES_PER_POLL),
             throttle: Mutex::new(throttle),
             rate_limits: rate_limit::RateLimits::new(),
             sampler: usage::Sampler::default(),
