@@ -85,6 +85,14 @@ fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {
     assert_passes(plan);
 }
 
+#[test]
+fn short_session_keeps_its_connection_during_a_counter_rollover() {
+    assert_passes(
+        "20000035/4/EmptyDisk,2786,0,3913,1,293,64111/Connections,4493,1,384,17,89,44491/\
+         StaleFile,7371,0,537,1,82,25958",
+    );
+}
+
 /// A server gets a copy from its time as the sole voter.
 #[test]
 fn server_that_knows_none_of_the_other_voters_finds_the_leader() {

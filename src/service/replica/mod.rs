@@ -654,6 +654,7 @@ impl<'a> ActorStep<'a> {
             self.update_limit();
         }
         self.request_read_index();
+        self.restart_interrupted_renewals();
         let due = self.review_renewals();
         self.send_touches(&due);
         // The effects follow Zab's commands from the same step, so a response never precedes the

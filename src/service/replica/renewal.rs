@@ -37,8 +37,9 @@ pub(super) struct Renewals {
     review: Option<Review>,
     /// The sessions whose renewal a later slice must request.
     queued: OrdSet<SessionId>,
-    /// On the leader, the renewals that wait for confirmations of an epoch.
-    open: OrdMap<(Epoch, RenewalId), Open>,
+    /// On the leader, the renewals that wait for confirmations of an epoch. Those that have arrived
+    /// during a counter rollover have no epoch yet.
+    open: OrdMap<(Option<Epoch>, RenewalId), Open>,
 }
 
 /// A pass over the sessions that are due or have been active, in the order of their ids.
@@ -227,7 +228,7 @@ impl ActorStep<'_> {
         let Some(leading) = self.service.leader_state() else {
             return;
         };
-        let key = (self.service.epoch, touch.id);
+        let key = (self.established_epoch(), touch.id);
         let open = self.renewals.open.entry(key).or_default();
         open.received_ms = self.service.now_ms();
         let sessions = touch.sessions.into_iter();
@@ -240,6 +241,30 @@ impl ActorStep<'_> {
                 self.send_to_peer(peer, PeerMsg::Renewal(touch.id, RenewalStep::Query));
             }
         }
+    }
+
+    /// Leader: restarts the renewals that a counter rollover has interrupted, as if their Touch had
+    /// been delayed. The origin's next tick could be too late for a short session.
+    pub(super) fn restart_interrupted_renewals(&mut self) {
+        while let Some(&(key @ (opened_in, id), ref open)) = self.renewals.open.get_min()
+            && let Some(epoch) = self.established_epoch()
+            && opened_in < Some(epoch)
+            && (self.env.budget).take(Job::Renew, cost::SESSION * open.sessions.len())
+        {
+            let touch = Touch {
+                id,
+                epoch,
+                sessions: open.sessions.iter().copied().collect(),
+            };
+            self.renewals.open.remove(&key);
+            self.on_touch(self.replication.me, touch);
+        }
+    }
+
+    /// Returns the epoch that this server leads, if a quorum has joined it.
+    fn established_epoch(&self) -> Option<Epoch> {
+        let broadcast = self.replication.state.broadcast()?;
+        broadcast.established.then_some(broadcast.epoch)
     }
 
     /// Handles a step of a renewal from the server `from`, which may be this server.
@@ -266,7 +291,7 @@ impl ActorStep<'_> {
     /// Leader: grants a renewal if a quorum has confirmed the epoch in which its Touch arrived.
     fn count_confirmation(&mut self, from: ServerId, id: RenewalId, epoch: Epoch) {
         let state = &*self.replication.state;
-        let open = self.renewals.open.get_mut(&(epoch, id));
+        let open = self.renewals.open.get_mut(&(Some(epoch), id));
         let Some(open) = open.filter(|_| state.epoch() == Some(epoch)) else {
             return;
         };
@@ -274,7 +299,7 @@ impl ActorStep<'_> {
         let zab = self.replication.actor;
         let index = zab.read_index(self.replication.me, state, open.confirmed.clone());
         let is_confirmed = index.is_some();
-        if is_confirmed && let Some(open) = self.renewals.open.remove(&(epoch, id)) {
+        if is_confirmed && let Some(open) = self.renewals.open.remove(&(Some(epoch), id)) {
             let step = RenewalStep::Grant(open.sessions.into_iter().collect());
             self.send_to_peer(id.origin, PeerMsg::Renewal(id, step));
         }
