@@ -6,8 +6,8 @@
 //! 1. A candidate with a healthy disk beats any candidate with a slow disk.
 //! 2. A server with a stalled disk is not a candidate, and it steps down if it is a prospective
 //!    leader that still has to save its epoch. A server with a slow disk is not a candidate until it
-//!    has saved the epoch of the previous attempt, and it steps down if a counter rollover waits
-//!    for that disk.
+//!    has saved the epoch of the previous attempt, and it steps down if a counter rollover or a
+//!    candidate with a healthy disk waits for that disk.
 //! 3. After discovery, a leader with a stalled disk steps down if the others could commit without
 //!    it.
 //! 4. An established leader steps down if it commits nothing for
@@ -30,6 +30,7 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
+use crate::vote::{Notification, PeerState};
 use types::ServerId;
 use types::quorum::ServerSet;
 
@@ -76,6 +77,25 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.set_timer(Timer::Disk);
         StepOutcome::Handled
+    }
+
+    /// Leader: returns whether discovery waits for its slow disk, while `peer` is a candidate
+    /// with a healthy disk that this server would support. Such a peer has missed the election.
+    pub(crate) fn delays_faster_candidate(
+        &self,
+        peer: ServerId,
+        notification: &Notification,
+    ) -> bool {
+        let PeerState::Looking(vote) = notification.peer_state else {
+            return false;
+        };
+        self.state.broadcast().is_none()
+            && self.zab.declines_for_disk(self.me, self.state)
+            && !vote.penalty.slow_disk
+            && vote.leader == peer
+            && self.is_voter(peer)
+            && self.may_support(peer)
+            && !self.state.withholds_vote_from(peer)
     }
 
     /// Leader: limits the time for which a counter rollover waits for its slow disk. The followers

@@ -195,6 +195,9 @@ impl<P: Payload> Step<'_, '_, P> {
             {
                 self.set_timer(Timer::Abandon);
             }
+            Role::Leading(_) if self.delays_faster_candidate(peer, notification) => {
+                self.give_way_to(peer, false);
+            }
             Role::Leading(leader) if round > leader.round => {
                 // A vote that this server would ignore cannot bring both into the same election.
                 let is_usable = match &notification.peer_state {
