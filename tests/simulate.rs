@@ -178,6 +178,23 @@ fn server_that_has_missed_its_promotion_joins_an_earlier_round() {
 }
 
 #[test]
+fn slow_prospective_leader_gives_way_to_a_healthy_candidate() {
+    assert_passes(
+        "21001206/0/HungDisk,7910,1,5726,8,214,37202/HungDisk,18069,0,3451,4,108,41063/\
+         Power,21644,0,13723,1,84,19127/Links,27084,0,1466,4,186,688",
+    );
+}
+
+#[test]
+fn election_waits_for_an_observer_that_has_been_promoted() {
+    assert_passes(
+        "21004226/0/Restart,2380,0,29,9,834,2496/KillAll,4406,0,3918,1,39,53608/\
+         Reconfiguration,5793,0,472,1,62,58249/Reconfiguration,6427,0,3480,1,82,7245/\
+         KillAll,8260,1,4308,1,91,57426/Kill,10744,1,18000,1,87,47036",
+    );
+}
+
+#[test]
 fn simulation_that_reaches_its_time_limit_is_incomplete() {
     let (text, code) = check("simulate --runs 1000000000 --max-time 1 --threads 1");
     assert!(text.contains("INCOMPLETE: "), "{text}");

@@ -299,7 +299,9 @@ impl<P: Payload> Step<'_, '_, P> {
         // A link to a non-member may lead to a voter that this server does not know yet.
         let members = self.voter_config();
         let peers = self.state.links.clone().unwrap_or(members.voters());
-        let missing = peers.difference(&members.observers().union(&supporters));
+        // This server may also have missed the promotion of an observer.
+        let observers = members.observers().difference(&self.state.voting_peers());
+        let missing = peers.difference(&observers.union(&supporters));
         // If the candidate has a different membership, this server may not know all voters.
         let knows_all_voters = vote.change == self.state.storage.history.last_change();
         if missing.is_empty() && knows_all_voters {

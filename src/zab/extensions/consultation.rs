@@ -145,6 +145,13 @@ impl<P: Payload> State<P> {
         stalled.map(|(peer, _)| *peer).collect()
     }
 
+    /// Returns the peers that are voters according to their own summaries.
+    pub(crate) fn voting_peers(&self) -> ServerSet {
+        let summaries = self.consultation.summaries.iter();
+        let voting = summaries.filter(|(peer, it)| it.voters.contains(**peer));
+        voting.map(|(peer, _)| *peer).collect()
+    }
+
     /// Returns the leaders that the peers report in their summaries.
     pub(crate) fn reported_leaders(&self) -> ServerSet {
         let summaries = self.consultation.summaries.values();
