@@ -34,6 +34,8 @@ EDITS = {
     },
     "MetricsUtils.currentServerMetrics(": "org.apache.zookeeper.Queries.metrics(",
     "isServerSessionWatcher(zk.getSessionId(),": "Queries.hasWatch(zk,",
+    # JUnit's timeout cannot interrupt this wait.
+    "expired.join()": "expired.get(20, TimeUnit.SECONDS)",
     # The other providers need a native library that the client's class path lacks.
     "SslProvider.values()": "new SslProvider[] {SslProvider.JDK}",
     # This class does not exist. ZooKeeper ignores it, and keepright would not start (D48).
