@@ -9,8 +9,14 @@ use types::ServerId;
 
 /// The largest number of servers with which an ensemble starts.
 const MAX_SERVERS: u8 = 9;
-/// The keys that the ensemble derives from the options of a server, or the prefixes of such keys.
-const DERIVED_KEYS: [&str; 4] = ["clientPort", "dataDir", "dynamicConfigFile", "myid"];
+/// The keys that the ensemble derives from the options of a server.
+const DERIVED_KEYS: [&str; 5] = [
+    "clientPort",
+    "clientPortAddress",
+    "dataDir",
+    "dynamicConfigFile",
+    "myid",
+];
 /// The other keys and prefixes that cannot be set for all servers.
 const INDIVIDUAL_KEYS: [&str; 3] = ["admin.serverPort", "dataLogDir", "server."];
 
@@ -130,10 +136,12 @@ impl ServerOptions {
     }
 }
 
-/// Returns the first key of `settings` that begins with one of `prefixes`.
-pub(crate) fn find_key<'a>(settings: &'a [String], prefixes: &[&str]) -> Option<&'a str> {
+/// Returns the first key of `settings` that is in `names`. A name that ends in a dot is a prefix.
+pub(crate) fn find_key<'a>(settings: &'a [String], names: &[&str]) -> Option<&'a str> {
     let mut keys = settings.iter().map(|it| split(it).0);
-    keys.find(|key| prefixes.iter().any(|prefix| key.starts_with(prefix)))
+    let selects =
+        |name: &str, key: &str| key == name || name.ends_with('.') && key.starts_with(name);
+    keys.find(|key| names.iter().any(|name| selects(name, key)))
 }
 
 /// Returns the key and the value of a setting, without the prefix of a Java system property.

@@ -150,6 +150,23 @@ class KitTest {
     }
 
     @Test
+    void propertiesWithoutAnEffectUnderCuratorAreIgnored() throws Exception {
+        var names = List.of("server.port", "group.id", "maxSessionTimeout", "ssl.client.enable");
+        var builder = InstanceSpec.builder().withTickTime(100)
+                .withCustomProperties(Map.of("clientPortListenBacklog", "10"));
+        var port = String.valueOf(InstanceSpec.getRandomPort());
+        names.forEach(name -> System.setProperty("zookeeper." + name, port));
+        try (var cluster = new TestingCluster(builder.build(), builder.build())) {
+            cluster.start();
+            try (var client = connect(cluster.getConnectString())) {
+                assertEquals(2000, handle(client).getSessionTimeout());
+            }
+        } finally {
+            names.forEach(name -> System.clearProperty("zookeeper." + name));
+        }
+    }
+
+    @Test
     void aTestingClusterSurvivesKillsAndRestarts() throws Exception {
         try (var cluster = new TestingCluster(3)) {
             cluster.start();

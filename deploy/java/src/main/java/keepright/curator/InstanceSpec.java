@@ -85,6 +85,11 @@ public class InstanceSpec {
         return new InstanceSpec(null, -1, -1, -1, true, -1);
     }
 
+    /** Returns a builder with the defaults of {@link #newInstanceSpec}. */
+    public static InstanceSpecBuilder builder() {
+        return new InstanceSpecBuilder();
+    }
+
     /** Makes the automatic ids start at 1 again. */
     public static void reset() {
         LAST_ID.set(0);

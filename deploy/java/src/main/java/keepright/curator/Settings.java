@@ -19,10 +19,20 @@ final class Settings {
             "zookeeper\\..+|znode\\.container\\..+|jute\\.maxbuffer|readonlymode\\.enabled"
                     + "|java\\.security\\.(auth\\.login\\.config|krb5\\.(conf|realm))");
 
-    /** The properties among them that configure only clients or the JVM. */
+    /** The properties among them that configure only clients, such as Kafka's, or the JVM. */
     private static final Pattern CLIENT_PROPERTY = Pattern.compile(
-            "zookeeper\\.(sasl\\.client.*|server\\.(principal|realm)|client\\.secure"
+            "zookeeper\\.(sasl\\.client.*|client\\.secure|ssl\\.(client\\.)?enabled?"
                     + "|clientCnxnSocket|disableAutoWatchReset|request\\.timeout|kinit|jmx\\..+)");
+
+    /**
+     * The keys that ZooKeeper reads only from its file. A property with such a name belongs to a
+     * client or to the application, as {@code zookeeper.server.port} does.
+     */
+    private static final Pattern FILE_KEY = Pattern.compile(
+            "(server|group|weight|autopurge|metricsProvider|quorum\\.auth)\\..+|myid|peerType"
+                    + "|dataLogDir|dynamicConfigFile|(c|secureC)lientPort.*|(init|sync)Limit"
+                    + "|maxSessionTimeout|maxClientCnxns|localSessions.+|standaloneEnabled"
+                    + "|sslQuorum|portUnification|quorumListenOnAllIPs");
 
     private Settings() {}
 
@@ -32,14 +42,17 @@ final class Settings {
         Map<String, String> keys = new HashMap<>();
         // Tests that were written for ZooKeeper expect an election to disconnect their clients.
         keys.put("holdConnectionsDuringElection", "false");
-        keys.put("4lw.commands.whitelist", "*");
         keys.put("reconfigEnabled", String.valueOf(QuorumPeerConfig.isReconfigEnabled()));
         for (String name : System.getProperties().stringPropertyNames()) {
             if (ZOOKEEPER_PROPERTY.matcher(name).matches()
-                    && !CLIENT_PROPERTY.matcher(name).matches()) {
+                    && !CLIENT_PROPERTY.matcher(name).matches()
+                    && !FILE_KEY.matcher(withoutPrefix(name)).matches()) {
                 keys.put(withoutPrefix(name), System.getProperty(name, ""));
             }
         }
+        // Curator overrides these two properties.
+        keys.put("4lw.commands.whitelist", "*");
+        keys.put("admin.enableServer", "false");
         putSpec(keys, spec);
         if (members.size() > 1) {
             members.forEach(member -> keys.put("server." + member.getServerId(), line(member)));
