@@ -11,8 +11,9 @@ use client::{Connector, RequestError, Session};
 use console::{errln, outln};
 use jute::{Reconfiguration, Request, Response};
 use members::{Endpoint, Members};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 use znode::{CONFIG, ErrorCode};
 
 pub const HELP: &str = "\
@@ -41,6 +42,10 @@ pub struct Options {
     /// edit their files.
     #[arg(long)]
     remove_only: bool,
+    /// A file that lists the currently deployed servers. If it does not exist or has the same
+    /// members, --remove-only succeeds without a quorum.
+    #[arg(long, value_name = "FILE", requires = "remove_only")]
+    deployed: Option<PathBuf>,
     /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
     /// input.
     #[arg(long, value_name = "FILE")]
@@ -56,6 +61,14 @@ pub fn run(options: &Options) -> Result<()> {
     let mut servers = wanted.servers().iter();
     if let Some((id, _)) = servers.find(|(_, line)| line.client.is_none()) {
         bail!("server.{id} has no client port; append ;PORT to its line");
+    }
+    if let Some(file) = &options.deployed {
+        let deployed = read_deployed(file)
+            .map_err(|error| anyhow!("cannot read the members in {}: {error}", file.display()))?;
+        if deployed.is_none_or(|it| it.lines() == wanted.lines()) {
+            outln!("no deployed server is leaving");
+            return Ok(());
+        }
     }
     let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
     let addresses: Vec<_> = client_addresses(&wanted).map(|(_, at)| at).collect();
@@ -87,6 +100,14 @@ pub fn run(options: &Options) -> Result<()> {
             errln!("waiting: {reported}");
         }
         std::thread::sleep(RETRY_DELAY);
+    }
+}
+
+/// Returns the members in `file`, or `None` if it does not exist.
+fn read_deployed(file: &Path) -> Result<Option<Members>> {
+    match fs::read_to_string(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        text => Ok(Some(Members::parse(&text?)?)),
     }
 }
 

@@ -34,8 +34,8 @@ backup:
   keep: 48
 
 rollout:
-  # Rejects a rollout while the quorum needs every running server. The policy is a cluster-wide
-  # resource, so disable it if your permissions are limited to a namespace.
+  # Rejects `kubectl scale`, and a rollout while the quorum needs every running server. The policies
+  # are cluster-wide resources, so disable them if your permissions are limited to a namespace.
   admissionPolicy: true
   # How long a deleted pod continues to serve. A new pod has a new address, so this delay keeps a
   # rollout from replacing all addresses in the DNS caches of the clients.

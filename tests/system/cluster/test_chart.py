@@ -102,7 +102,31 @@ def test_invalid_changes_reach_no_server(writer):
     assert "did you mean" in kubectl("logs job/keepright-check")
     upgrade("image.tag=missing,checkTimeoutSeconds=10", error="keepright-check")
     upgrade("clusterDomain=wrong,reconfigTimeoutSeconds=1", error="keepright-remove-members")
+    upgrade("replicas=1,storage.size=20Gi", error="cannot change")
+    assert "helm upgrade" in attempt(*"kubectl scale sts keepright --replicas=1".split()).stdout
+    settle()
     assert pods() == before
+
+
+def test_helm_repairs_a_release_without_a_running_server():
+    upgrade("replicas=1")
+    kubectl("exec keepright-1 -- keepright shell localhost create /kept")
+    upgrade("resources.requests.cpu=1000 --no-hooks")
+    wait_for(lambda: "Pending" in kubectl("get pods") and not ready(), "no node has room")
+    helm("rollback keepright")
+    upgrade("maintenance=true --wait")
+    wait_for(lambda: not pods(), "all pods are gone")
+    helm("rollback keepright")
+    settle(1)
+    for count in (0, 1):
+        kubectl(f"scale statefulset keepright --replicas={count}")
+
+    helm("uninstall keepright")
+    wait_for(lambda: not pods(), "all pods are gone")
+    command = f"upgrade --install {RELEASE} --set {VALUES}"
+    helm(f"{command},config.maxClientCnxns=many", error="keepright-check")
+    helm(command)
+    assert all("kept" in children(pod) for pod in settle())
 
 
 def test_a_broken_rollout_is_undone(writer):

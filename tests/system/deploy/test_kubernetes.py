@@ -33,6 +33,12 @@ def test_manifests_match_the_schemas(version):
     run(validate, "--strict", "--kubernetes-version", version, *files)
 
 
+def test_a_numeric_tag_keeps_its_digits():
+    assert '"keepright:20260101"' in output(
+        "helm", "template", CHART, "--set-json=image.tag=20260101"
+    )
+
+
 @pytest.mark.parametrize(
     "value",
     [
@@ -41,6 +47,7 @@ def test_manifests_match_the_schemas(version):
         "backup.keep=0",
         "resources.limits.memory=512m",
         "config.tickTime=soon",
+        "config.tickTime=2",
         "config.dataDir=/tmp",
         "config.secureClientPort=8080",
     ],

@@ -9,6 +9,11 @@
 {{ .Values.existingSecret | default (include "keepright.name" .) }}
 {{- end }}
 
+{{/* Prints a value. Helm reads numbers as floats, and would print a million as 1e+06. */}}
+{{- define "keepright.text" -}}
+{{ kindIs "float64" . | ternary (int64 .) . }}
+{{- end }}
+
 {{/* The labels of all resources, including the pods of the jobs. */}}
 {{- define "keepright.labels" -}}
 app.kubernetes.io/name: keepright
@@ -52,8 +57,7 @@ metricsProvider.httpPort=7000
 {{- if has (trimPrefix "zookeeper." $key) $reserved }}
 {{- fail (printf "the chart depends on the value of %s; remove this key from `config`" $key) }}
 {{- end }}
-{{- /* Helm reads numbers as floats, and would print a million as 1e+06. */}}
-{{ $key }}={{ kindIs "float64" $value | ternary (int64 $value) $value }}
+{{ $key }}={{ include "keepright.text" $value }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -86,7 +90,8 @@ priorityClassName: {{ quote . }}
 
 {{- define "keepright.container" -}}
 name: keepright
-image: {{ printf "%s:%v" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+{{- $tag := .Values.image.tag | default .Chart.AppVersion | include "keepright.text" }}
+image: {{ printf "%s:%s" .Values.image.repository $tag | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false
@@ -134,6 +139,21 @@ keepright/members: {{ include "keepright.members" . | trim | quote }}
       - {path: zoo.cfg, fieldRef: {fieldPath: "metadata.annotations['keepright/settings']"}}
       - {path: members, fieldRef: {fieldPath: "metadata.annotations['keepright/members']"}}
 {{ include "keepright.secretVolumes" . }}
+{{- end }}
+
+{{/* Limits an admission policy to the updates of the StatefulSet, or of one of its subresources. */}}
+{{- define "keepright.updates" -}}
+namespaceSelector:
+  matchLabels: {kubernetes.io/metadata.name: {{ quote .root.Release.Namespace }}}
+objectSelector: {}
+matchPolicy: Equivalent
+resourceRules:
+  - apiGroups: [apps]
+    apiVersions: [v1]
+    resources: [{{ .resource }}]
+    resourceNames: [{{ include "keepright.name" .root }}]
+    operations: [UPDATE]
+    scope: Namespaced
 {{- end }}
 
 {{/* A Job that Helm runs as a hook. The caller continues with the fields of the container. */}}

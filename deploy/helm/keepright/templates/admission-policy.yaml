@@ -15,17 +15,7 @@ metadata:
   labels: {{- include "keepright.labels" . | nindent 4 }}
 spec:
   matchConstraints:
-    namespaceSelector:
-      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
-    objectSelector: {}
-    matchPolicy: Equivalent
-    resourceRules:
-      - apiGroups: [apps]
-        apiVersions: [v1]
-        resources: [statefulsets]
-        resourceNames: [{{ $name }}]
-        operations: [UPDATE]
-        scope: Namespaced
+    {{- include "keepright.updates" (dict "root" . "resource" "statefulsets") | nindent 4 }}
   matchConditions:
     # An operator can remove the annotation, and the next upgrade restores it.
     - name: enabled
@@ -60,12 +50,30 @@ spec:
         this change is the repair, repeat it after `kubectl annotate statefulset {{ $name }}
         keepright/admission-policy-`
 ---
+# `kubectl scale` would delete the pods of servers that remain members. Helm does not use this
+# subresource.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $policy }}.scale
+  labels: {{- include "keepright.labels" . | nindent 4 }}
+spec:
+  matchConstraints:
+    {{- include "keepright.updates" (dict "root" . "resource" "statefulsets/scale") | nindent 4 }}
+  validations:
+    - expression: object.spec.?replicas.orValue(0) in [0, {{ .Values.replicas }}]
+      message: >-
+        this command does not change the membership; run `helm upgrade` with another value of
+        `replicas`
+{{- range $policy := list $policy (print $policy ".scale") }}
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
   name: {{ $policy }}
-  labels: {{- include "keepright.labels" . | nindent 4 }}
+  labels: {{- include "keepright.labels" $ | nindent 4 }}
 spec:
   policyName: {{ $policy }}
   validationActions: [Deny]
+{{- end }}
 {{- end }}

@@ -1,3 +1,5 @@
+{{- /* The deployed servers. In maintenance mode, there are none. */}}
+{{- if not .Values.maintenance }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,3 +8,4 @@ metadata:
 data:
   members: |
     {{- include "keepright.members" . | trim | nindent 4 }}
+{{- end }}

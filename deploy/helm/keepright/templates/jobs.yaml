@@ -2,8 +2,9 @@
 Two jobs keep the membership equal to `replicas`.
 
 The first runs before the resources change, and removes the servers whose pods are about to be
-deleted. It needs a quorum, so an upgrade omits it if the members stay the same or the servers are
-stopped. A rollback uses the hooks as they were rendered earlier, so it always has the job.
+deleted. If the current ConfigMap is missing or has the same members, it needs no quorum, so that Helm
+can repair an ensemble that is down. The job reads that ConfigMap itself, because a rollback uses the
+hooks as they were rendered earlier.
 
 The second runs afterwards. It waits until any new servers are ready, and then sets the members. An
 installation needs it too, because old volumes may hold another list. It also stores the list in the
@@ -12,12 +13,7 @@ data, so that a server that restarts during an upgrade does not take its quorum 
 {{- if not .Values.maintenance }}
 {{- $name := include "keepright.name" . }}
 {{- $members := include "keepright.members" . | trim }}
-{{- $listed := lookup "v1" "ConfigMap" .Release.Namespace $name | dig "data" "members" "" | trim }}
-{{- $pods := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" -1 | int }}
 {{- $hooks := dict "remove" "pre-upgrade,pre-rollback" "set" "post-install,post-upgrade,post-rollback" }}
-{{- if or (eq $pods 0) (and (eq $listed $members) (eq $pods (int .Values.replicas))) }}
-{{- $_ := set $hooks "remove" "pre-rollback" }}
-{{- end }}
 {{- range $step, $events := $hooks }}
 ---
 {{ include "keepright.hook" (dict "root" $ "name" (print $step "-members") "weight" 2
@@ -28,12 +24,17 @@ data, so that a server that restarts during an upgrade does not take its quorum 
             - --timeout={{ $.Values.reconfigTimeoutSeconds }}
             {{- if eq $step "remove" }}
             - --remove-only
+            - --deployed=/conf/members
             {{- end }}
             {{- range splitList "\n" $members }}
             - {{ quote . }}
             {{- end }}
           volumeMounts:
             - {name: secret, mountPath: /secret, readOnly: true}
-      volumes: {{- include "keepright.superuserVolume" $ | nindent 8 }}
+            - {name: config, mountPath: /conf, readOnly: true}
+      volumes:
+        {{- include "keepright.superuserVolume" $ | nindent 8 }}
+        - name: config
+          configMap: {name: {{ $name }}, optional: true}
 {{- end }}
 {{- end }}

@@ -1,4 +1,10 @@
 {{- $name := include "keepright.name" . -}}
+{{- /* Kubernetes would reject other storage too, but only after a job has removed members. */}}
+{{- $storage := printf "size=%s className=%s" (include "keepright.text" .Values.storage.size) (.Values.storage.className | default "") }}
+{{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "keepright/storage" $storage }}
+{{- if ne $current $storage }}
+{{- fail (printf "the value `storage` cannot change after the installation; keep %s" $current) }}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -6,6 +12,7 @@ metadata:
   labels: {{- include "keepright.labels" . | nindent 4 }}
   annotations:
     keepright/admission-policy: {{ quote .Values.rollout.admissionPolicy }}
+    keepright/storage: {{ quote $storage }}
 spec:
   serviceName: {{ $name }}-servers
   replicas: {{ ternary 0 .Values.replicas .Values.maintenance }}
