@@ -104,16 +104,25 @@ fn encode_body<'w>(body: &TxnBody, writer: &'w mut Writer) -> &'w mut Writer {
     }
 }
 
+/// The most bytes that the paths in the record of a closed session take.
+const MAX_LISTED_BYTES: usize = 512 << 10;
+
+/// Returns whether the record of a closed session is so full that it may omit ephemerals. This misses
+/// only a list that ends before a path of more than 64 KiB.
+pub fn may_omit_ephemerals(listed: &[String]) -> bool {
+    let bytes = listed.iter().map(|path| size_of::<i32>() + path.len());
+    bytes.sum::<usize>() > MAX_LISTED_BYTES - (64 << 10)
+}
+
 /// Returns the ephemerals that the record of a closed session lists. ZooKeeper does not start on a
 /// record above `jute.maxbuffer`, and servers of both kinds also delete those that are not listed.
 fn listed(ephemerals: &[String]) -> &[String] {
-    const MAX_BYTES: usize = 512 << 10;
-    let bytes = ephemerals.iter().map(|path| size_of::<i32>() + path.len());
-    if bytes.sum::<usize>() > MAX_BYTES {
-        &[]
-    } else {
-        ephemerals
-    }
+    let mut bytes = 0;
+    let fitting = ephemerals.iter().take_while(|path| {
+        bytes += size_of::<i32>() + path.len();
+        bytes <= MAX_LISTED_BYTES
+    });
+    &ephemerals[..fitting.count()]
 }
 
 /// Encodes one operation of a multi: its type, and then its record as a buffer.

@@ -96,9 +96,10 @@ impl Scope {
             TxnBody::Multi(bodies) => bodies.iter().flat_map(|it| self.changes(it)).collect(),
             TxnBody::CloseSession { ephemerals } => {
                 let paths = ephemerals.iter().filter(|path| self.contains(path));
-                paths
-                    .map(|path| json!({"operation": "delete", "path": path}))
-                    .collect()
+                let deletions = paths.map(|path| json!({"operation": "delete", "path": path}));
+                let rest = jute::txnlog::may_omit_ephemerals(ephemerals)
+                    .then(|| json!({"operation": "closeSession", "path": self.path}));
+                deletions.chain(rest).collect()
             }
             _ => {
                 let path = target(body).filter(|path| self.contains(path));
