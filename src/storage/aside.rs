@@ -35,6 +35,13 @@ pub(crate) fn copy_aside(disk: &Disk, path: &Path) {
     }
 }
 
+/// Removes the files that were set aside in `dir`.
+pub(crate) fn remove_all(disk: &Disk, dir: &Path) -> Result<(), StorageError> {
+    list(dir)?
+        .iter()
+        .try_for_each(|(_, path)| disk.remove(path))
+}
+
 /// Passes the next free name to `store`, and then removes the oldest files.
 fn keep(
     disk: &Disk,

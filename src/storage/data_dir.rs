@@ -8,7 +8,7 @@ use crate::metadata::{Metadata, MetadataFile};
 use crate::recovery::{self, LoadStats, OnCorruption, Recovered};
 use crate::space::{SpaceMonitor, Usage};
 use crate::store::Store;
-use crate::{files, pairing, purge};
+use crate::{files, pairing, purge, retired};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use types::storage::DiskSpace;
@@ -213,6 +213,7 @@ impl Layout {
                 let from = entry.path();
                 let to = partial.join(entry.file_name());
                 let is_large = large.iter().any(|(_, path)| *path == from)
+                    || retired::end(&from).is_some()
                     || entry
                         .file_name()
                         .as_encoded_bytes()

@@ -305,9 +305,14 @@ impl Disk {
 
     /// Renames a file within its directory.
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
-        self.call(Call::Rename(from, to), |_| platform::fs::rename(from, to))
-            .map_err(StorageError::io("rename", from))?;
+        self.rename_unflushed(from, to)?;
         self.sync_parent(to)
+    }
+
+    /// Like [`Self::rename`], but the new name is durable only after [`Self::sync_dir`].
+    pub(crate) fn rename_unflushed(&self, from: &Path, to: &Path) -> Result<(), StorageError> {
+        self.call(Call::Rename(from, to), |_| platform::fs::rename(from, to))
+            .map_err(StorageError::io("rename", from))
     }
 
     /// Removes a file if it exists.

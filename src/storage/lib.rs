@@ -66,6 +66,7 @@ mod recovery;
 mod replacement;
 mod replay;
 mod retention;
+mod retired;
 mod save;
 mod scrub;
 mod segment;

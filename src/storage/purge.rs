@@ -13,7 +13,7 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::purge_lock::PurgeLock;
 use crate::space::Usage;
-use crate::{metadata, retention, snapshots};
+use crate::{aside, metadata, retention, retired, snapshots};
 use std::io;
 use types::Zxid;
 use types::storage::{Purge, Retention};
@@ -57,7 +57,7 @@ pub(crate) fn reclaim<P: Payload>(
         let has_old_log = logs
             .get(1)
             .is_some_and(|(first, _)| *first <= snapshots[0].0);
-        if retain < snapshots.len() || has_old_log {
+        if retain < snapshots.len() || has_old_log || usage.has_retired_files {
             tracing::warn!(kept_snapshots = retain, "purging early: disk space is low");
             purge_or_log(
                 &Layout {
@@ -97,11 +97,12 @@ pub(crate) fn purge<P: Payload>(
         tracing::warn!(dir = %dir.display(), "skipped purge: directory is locked, probably by a backup");
         return Ok(());
     };
+    let expendable = retention::trim(layout, disk)?;
     let mut snapshots = layout.list_snapshots()?;
     let Some(oldest) = snapshots.len().checked_sub(layout.retain) else {
         return Ok(());
     };
-    let oldest = oldest.min(retention::expendable(layout, disk, &snapshots));
+    let oldest = oldest.min(expendable);
     let intact = snapshots.iter().rposition(|(zxid, path)| {
         snapshots::verify(codec, *zxid, path)
             .inspect_err(|error| tracing::error!(%error, "found corrupt snapshot"))
@@ -147,6 +148,12 @@ pub(crate) fn purge_all<P: Payload>(
     // This file is about to become the only copy, so it is read from the device.
     crate::files::evict(&path);
     snapshots::verify(codec, snapshot.zxid, &path)?;
+    for path in retired::list(layout)? {
+        disk.remove_large(&path)?;
+    }
+    for dir in layout.dirs() {
+        aside::remove_all(disk, &dir)?;
+    }
     for (zxid, path) in layout.list_snapshots()? {
         if zxid < snapshot.zxid {
             disk.remove_large(&path)?;

@@ -16,6 +16,7 @@ use crate::layout::{Layout, file_name, zxid_of};
 use crate::log_reader::{Bounds, LogReader, Part};
 use crate::metadata::{self, Metadata};
 use crate::replay::Replay;
+use crate::retired;
 use crate::snapshots::{self, Newest};
 use std::path::{Path, PathBuf};
 use types::Zxid;
@@ -152,15 +153,30 @@ pub(crate) fn finish_replacement(
             problem: "the file does not exist".to_owned(),
         });
     }
-    for (_, path) in [layout.list_logs()?, layout.list_snapshots()?].concat() {
+    for path in retired::list(layout)? {
+        if retired::end(&path) > metadata.retired {
+            disk.remove(&path)?;
+        }
+    }
+    let ensemble = metadata.lineage.ensemble();
+    for (zxid, path) in [layout.list_logs()?, layout.list_snapshots()?].concat() {
         if path == snapshot || Some(&path) == log.as_ref() {
             continue;
         }
         if is_corrupt(&path) {
             set_aside(disk, &path)?;
+        } else if let Some(end) = metadata.retired.filter(|end| zxid <= *end) {
+            disk.check_pinned(&path)?;
+            disk.rename_unflushed(&path, &retired::path(&path, ensemble, end))?;
         } else {
             disk.remove(&path)?;
         }
+    }
+    if metadata.retired.is_some() {
+        layout
+            .dirs()
+            .iter()
+            .try_for_each(|dir| disk.sync_dir(dir))?;
     }
     fetched::remove(layout, disk)
 }

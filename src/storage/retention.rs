@@ -7,9 +7,10 @@
 
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::layout::Layout;
+use crate::layout::{Layout, zxid_of};
+use crate::retired::{self, Name};
 use crate::space::{Usage, file_bytes};
-use crate::{compress, files};
+use crate::{compress, files, metadata};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -42,8 +43,84 @@ impl Start {
     }
 }
 
+/// The retired and the current files with their zxids, oldest first.
+pub(crate) struct AllFiles {
+    pub(crate) snapshots: Vec<(Zxid, PathBuf)>,
+    pub(crate) logs: Vec<(Zxid, PathBuf)>,
+    /// The retired files of another history, which remain if an operator replaces the current ones.
+    unrelated: Vec<PathBuf>,
+}
+
+impl AllFiles {
+    pub(crate) fn list(layout: &Layout) -> Result<Self, StorageError> {
+        let retired = retired::list(layout)?;
+        let mut all = Self {
+            snapshots: layout.list_snapshots()?,
+            logs: layout.list_logs()?,
+            unrelated: Vec::new(),
+        };
+        if retired.is_empty() {
+            return Ok(all);
+        }
+        let metadata = metadata::read(layout)?.filter(|it| !it.is_replacing);
+        let (Some(metadata), Some(&(oldest, _))) = (metadata, all.snapshots.first()) else {
+            return Ok(all);
+        };
+        let ensemble = metadata.lineage.ensemble().to_string();
+        for file in retired {
+            let name = Name::of(&file).filter(|it| it.ensemble == ensemble && it.end <= oldest);
+            let zxid = |prefix| zxid_of(name.as_ref()?.original, prefix);
+            match (zxid("snapshot."), zxid("log.")) {
+                (Some(zxid), _) => all.snapshots.push((zxid, file)),
+                (_, Some(zxid)) => all.logs.push((zxid, file)),
+                (None, None) => all.unrelated.push(file),
+            }
+        }
+        all.snapshots.sort();
+        all.logs.sort();
+        Ok(all)
+    }
+
+    /// Iterates over the logs, each with the first zxid at which a snapshot makes it obsolete.
+    fn obsolete_at(&self) -> impl Iterator<Item = (Zxid, &Path)> {
+        self.logs
+            .iter()
+            .enumerate()
+            .filter_map(|(index, (_, path))| {
+                let next = self.logs.get(index + 1).map(|(first, _)| *first);
+                Some((
+                    next.into_iter().chain(retired::end(path)).min()?,
+                    path.as_path(),
+                ))
+            })
+    }
+
+    /// Removes the retired files that a history without the oldest `count` snapshots does not need.
+    /// Returns how many of those snapshots remain, because they are not retired.
+    fn purge_retired(&self, disk: &Disk, count: usize) -> Result<usize, StorageError> {
+        let start = self.snapshots.get(count).map_or(Zxid(u64::MAX), |it| it.0);
+        let snapshots = self.snapshots[..count].iter().map(|it| it.1.as_path());
+        let logs = self.obsolete_at().filter(|it| it.0 <= start).map(|it| it.1);
+        let unrelated = self.unrelated.iter().map(PathBuf::as_path);
+        for file in snapshots.clone().chain(logs).chain(unrelated) {
+            if retired::end(file).is_some() {
+                disk.remove_large(file)?;
+            }
+        }
+        Ok(snapshots.filter(|it| retired::end(it).is_none()).count())
+    }
+}
+
+/// Removes the retired files that the history does not need or cannot afford. Returns the number of
+/// other snapshots for which that is true. No backup reads retired files, so this needs no lock.
+pub(crate) fn trim(layout: &Layout, disk: &Disk) -> Result<usize, StorageError> {
+    let files = AllFiles::list(layout)?;
+    files.purge_retired(disk, expendable(layout, disk, &files))
+}
+
 /// Returns the number of oldest snapshots that the history does not need or cannot afford.
-pub(crate) fn expendable(layout: &Layout, disk: &Disk, snapshots: &[(Zxid, PathBuf)]) -> usize {
+fn expendable(layout: &Layout, disk: &Disk, files: &AllFiles) -> usize {
+    let snapshots = &files.snapshots;
     if layout.history.hours == 0 {
         return snapshots.len();
     }
@@ -60,20 +137,20 @@ pub(crate) fn expendable(layout: &Layout, disk: &Disk, snapshots: &[(Zxid, PathB
         .saturating_sub(1);
     let surplus = snapshots.len().saturating_sub(MAX_SNAPSHOTS);
     // A failed measurement, as without free file descriptors, must not destroy the history.
-    let unaffordable = unaffordable(layout, disk, snapshots).unwrap_or(0);
+    let unaffordable = unaffordable(layout, disk, files).unwrap_or(0);
     expired.max(surplus).max(unaffordable)
 }
 
 /// Returns the number of oldest snapshots without which the files fit into their share.
-fn unaffordable(layout: &Layout, disk: &Disk, snapshots: &[(Zxid, PathBuf)]) -> Option<usize> {
+fn unaffordable(layout: &Layout, disk: &Disk, files: &AllFiles) -> Option<usize> {
+    let snapshots = &files.snapshots;
     let usage = Usage::measure(layout, disk.max_volume_bytes.or(Some(u64::MAX)))?;
-    let logs = layout.list_logs().ok()?;
-    let mut logs = logs.windows(2).peekable();
+    let mut logs = files.obsolete_at().peekable();
     let mut snapshot_bytes = 0;
     let mut log_bytes = 0;
     for (count, (zxid, path)) in snapshots.iter().enumerate() {
-        while let Some(pair) = logs.next_if(|pair| pair[1].0 <= *zxid) {
-            log_bytes += file_bytes(&pair[0].1);
+        while let Some((_, log)) = logs.next_if(|(at, _)| at <= zxid) {
+            log_bytes += file_bytes(log);
         }
         if usage.fits_without(snapshot_bytes, log_bytes, layout.history.disk_percent) {
             return Some(count);

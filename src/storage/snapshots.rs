@@ -14,7 +14,7 @@ use crate::format::Codec;
 use crate::layout::Layout;
 use crate::pacing::LogProgress;
 use crate::purge::{free_space, purge_or_log, reclaim};
-use crate::retention::Start;
+use crate::retention::{self, AllFiles, Start};
 use crate::space::GuardedFile;
 use crate::worker::Worker;
 use metrics::Distribution;
@@ -191,7 +191,9 @@ pub(crate) struct Status {
 
 impl Status {
     pub(crate) fn update_start(&self, layout: &Layout) {
-        let start = layout.list_snapshots().ok().and_then(|all| Start::of(&all));
+        let start = AllFiles::list(layout)
+            .ok()
+            .and_then(|all| Start::of(&all.snapshots));
         *self.start.lock().unwrap_or_else(PoisonError::into_inner) = start;
     }
 
@@ -225,6 +227,8 @@ enum Job {
     Write,
     /// Purges if the space is tight.
     Reclaim,
+    /// Applies the retention to the files that a replacement has retired.
+    Trim,
     /// Runs a function while no snapshot is written and no purge runs.
     Run(Box<dyn FnOnce() + Send>),
     /// Signals when all earlier jobs are done.
@@ -267,6 +271,11 @@ impl<S: Send + 'static> SnapshotWriter<S> {
         if !self.status.is_reclaiming.swap(true, Ordering::Relaxed) {
             self.worker.send(Job::Reclaim);
         }
+    }
+
+    /// Queues the work that follows a truncation or a replacement.
+    pub(crate) fn trim(&self) {
+        self.worker.send(Job::Trim);
     }
 
     /// Queues a function that changes snapshots or closed logs.
@@ -328,6 +337,13 @@ fn work<P: Payload, C: Codec<P>>(
             Ok(Job::Reclaim) => {
                 reclaim(layout, codec, disk);
                 status.is_reclaiming.store(false, Ordering::Relaxed);
+            }
+            Ok(Job::Trim) => {
+                if layout.purge == Purge::WithSnapshots
+                    && let Err(error) = retention::trim(layout, disk)
+                {
+                    tracing::error!(%error, "failed to purge old snapshots and logs");
+                }
             }
             Ok(Job::Run(function)) => function(),
             // The receiver may have been dropped.

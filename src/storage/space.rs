@@ -11,7 +11,8 @@
 //! Spec: `spec/service/admission.md`.
 
 use crate::files;
-use crate::layout::{Layout, file_name};
+use crate::layout::Layout;
+use crate::retired;
 use platform::fs::{FileId, allocated_bytes};
 use std::io::{self, Write};
 use std::path::Path;
@@ -81,6 +82,7 @@ pub(crate) struct Usage {
     /// Whether both are the same volume.
     is_shared: bool,
     snapshot_files: usize,
+    pub(crate) has_retired_files: bool,
     log_bytes: u64,
 }
 
@@ -94,13 +96,15 @@ impl Usage {
         let free_before = dirs.each_ref().map(|dir| free_bytes(dir));
         let mut used = [0; 2];
         let mut snapshot_files = 0;
+        let mut has_retired_files = false;
         let mut log_bytes = 0;
         for (dir, used) in layout.dirs().iter().zip(&mut used) {
             for path in files::list(dir).ok()? {
-                let name = file_name(&path);
+                let name = retired::original_name(&path);
                 if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
                     let bytes = file_bytes(&path);
                     *used += bytes;
+                    has_retired_files |= retired::end(&path).is_some();
                     snapshot_files += usize::from(name.starts_with("snapshot."));
                     log_bytes += if name.starts_with("log.") { bytes } else { 0 };
                 }
@@ -123,6 +127,7 @@ impl Usage {
             logs,
             is_shared,
             snapshot_files,
+            has_retired_files,
             log_bytes,
         })
     }
@@ -206,7 +211,9 @@ impl SpaceMonitor {
         let mut usage = Usage::measure(layout, max_bytes);
         let pause = start.elapsed() * PAUSE_FACTOR;
         let was_low = self.reported.is_some_and(|it| it.is_log_space_low);
-        let can_release = |it: Usage| it.logs.is_low() && it.snapshot_files > layout.retain;
+        let can_release = |it: Usage| {
+            it.logs.is_low() && (it.has_retired_files || it.snapshot_files > layout.retain)
+        };
         if layout.history.hours > 0 && !was_low && usage.is_some_and(can_release) {
             reclaim();
             usage = Usage::measure(layout, max_bytes);
@@ -318,6 +325,7 @@ mod tests {
                 logs,
                 is_shared: false,
                 snapshot_files: 1,
+                has_retired_files: false,
                 log_bytes: 0,
             };
             usage.idle_interval().as_secs()

@@ -18,9 +18,9 @@
 //! 1. The snapshot is written and flushed under a name that recovery ignores.
 //! 2. The metadata records the replacement. This is the commit point. The same update stores the
 //!    new lineage, because the old lineage would misidentify the new history.
-//! 3. The snapshot is renamed, the old logs and snapshots are removed, and finally the metadata
-//!    records the completion. Recovery first completes a recorded replacement, so no old log tail
-//!    survives.
+//! 3. The snapshot is renamed, the old logs and snapshots are removed or [retired], and finally the
+//!    metadata records the completion. Recovery first completes a recorded replacement, so it never
+//!    reads an old log tail.
 //!
 //! The save that completes a corrupt history is also such a [replacement](crate::replacement).
 //!
@@ -45,10 +45,11 @@ use crate::metadata::{Metadata, MetadataFile};
 use crate::replacement::{finish_replacement, stage_log};
 use crate::save::Save;
 use crate::segment::Segment;
-use crate::{fetched, files, snapshots};
+use crate::{fetched, files, retired, snapshots};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use types::Zxid;
+use zab::lineage::HistoryId;
 use zab::{DiskState, Entry, History, Payload, Snapshot, Storage};
 
 /// Writes saves to a recovered data directory.
@@ -481,7 +482,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     }
 
     /// Commits the staged files, which contain `next` up to `end`, together with `change`. Then
-    /// removes the old files.
+    /// removes or retires the old files.
     fn commit_replacement(
         &mut self,
         next: &Storage<P>,
@@ -490,17 +491,37 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
     ) -> Result<(), StorageError> {
         let snapshot = next.history.snapshot().zxid;
         let name = file_name(&self.layout.snapshot(snapshot));
+        let retired = self.retained_end(next);
         self.record(&|metadata| {
             metadata.set_lineage(next);
             metadata.end = end;
             metadata.end_file.clone_from(&name);
             metadata.snapshot = snapshot;
             metadata.is_replacing = true;
+            metadata.retired = retired;
             change(metadata);
         })?;
         self.end = end;
         finish_replacement(&self.layout, &self.disk, self.metadata.content())?;
         self.record(&Metadata::end_replacement)
+    }
+
+    /// Returns the zxid up to which the files remain readable after `next` has replaced them.
+    fn retained_end(&self, next: &Storage<P>) -> Option<Zxid> {
+        // A provisional snapshot does not prove that the transactions before it are committed.
+        if self.layout.history.hours == 0 || self.provisional_snapshots {
+            return None;
+        }
+        let corruption = self.saved.corruption.as_ref();
+        let old = HistoryId {
+            lineage: &self.metadata.content().lineage,
+            last: corruption.map_or(self.end, |it| it.end),
+        };
+        let new = HistoryId {
+            lineage: &next.lineage,
+            last: next.history.snapshot().zxid,
+        };
+        retired::shared_end(old, new)
     }
 }
 

@@ -396,8 +396,7 @@ fn write_log<P: Payload, C: Codec<P>>(
             snapshots.write(snapshot);
         }
         if has_removed_files {
-            // After each job, that thread looks for the start of the history.
-            snapshots.run(Box::new(|| ()));
+            snapshots.trim();
         }
         start_demanded_purge(store, snapshots);
         let suspicions = scrub.suspicions().take();

@@ -12,7 +12,8 @@ mod window;
 
 use crate::error::StorageError;
 use crate::format::{Codec, HEADER, RECORD_HEADER_BYTES};
-use crate::layout::{file_name, zxid_of};
+use crate::layout::zxid_of;
+use crate::retired::original_name;
 use records::Tail;
 use std::io;
 use std::ops::Range;
@@ -97,7 +98,7 @@ impl<'a, T> LogReader<'a, T> {
     ) -> Result<Self, StorageError> {
         let mut file = Window::open(path).map_err(StorageError::io("read", path))?;
         let has_header = file.get(0..HEADER.len()) == HEADER;
-        let first = zxid_of(&file_name(path), "log.").unwrap_or_default();
+        let first = zxid_of(&original_name(path), "log.").unwrap_or_default();
         Ok(Self {
             path,
             decode,

@@ -46,9 +46,11 @@ impl Metadata {
             ("logs", self.logs.clone()),
             ("lineage", lineage),
         ];
+        let retired = self.retired.map(|zxid| format!("{:x}", zxid.0));
         let optional = [
             ("repaired", self.repaired_log.clone()),
             ("corrupt", self.corrupt.join(" ")),
+            ("retired", retired.unwrap_or_default()),
         ];
         let optional = optional.into_iter().filter(|(_, value)| !value.is_empty());
         let fields = fields.into_iter().chain(optional);
@@ -111,6 +113,7 @@ fn parse(fields: &str) -> Option<Metadata> {
         is_replacing: field("replacing")?.parse().ok()?,
         repaired_log: field("repaired").unwrap_or_default().to_owned(),
         corrupt: corrupt.map(str::to_owned).collect(),
+        retired: hexadecimal("retired").map(Zxid),
         is_open: field("open")?.parse().ok()?,
         is_migrating: field("migrating")?.parse().ok()?,
         pair: hexadecimal("pair")?,

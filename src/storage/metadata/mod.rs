@@ -61,6 +61,9 @@ pub(crate) struct Metadata {
     pub(crate) repaired_log: String,
     /// The names of the old files that the replacement keeps aside.
     pub(crate) corrupt: Vec<String>,
+    /// The zxid up to which the replacement [retires](crate::retired) the old files. Without one,
+    /// it removes them.
+    pub(crate) retired: Option<Zxid>,
     /// Whether a server has started and has not shut down cleanly.
     pub(crate) is_open: bool,
     /// Whether the server takes part in a migration from ZooKeeper.
@@ -123,6 +126,7 @@ impl Metadata {
     pub(crate) fn end_replacement(&mut self) {
         self.is_replacing = false;
         self.corrupt.clear();
+        self.retired = None;
         if !self.repaired_log.is_empty() {
             self.end_file = std::mem::take(&mut self.repaired_log);
         }

@@ -17,10 +17,11 @@ pub use point::Point;
 
 use crate::dump::date;
 use crate::error::StorageError;
-use crate::layout::Layout;
+use crate::layout::{Layout, file_name};
 use crate::log_reader::{Bounds, LogReader, Part};
 use crate::metadata::{self, Metadata};
-use crate::retention::unix_ms;
+use crate::retention::{AllFiles, unix_ms};
+use crate::retired;
 use crate::sequence::follows;
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{compress, files};
@@ -44,7 +45,7 @@ pub enum PastError {
     Storage(#[from] StorageError),
     /// The point is before the start of the history.
     #[error(
-        "{0} has been purged: the history of this server starts at {1}. Try another server, or a backup"
+        "{0} has been purged: the history of this server starts at {1}; use a later point, or a backup"
     )]
     Purged(Point, Start),
     /// The point is after this last zxid.
@@ -52,7 +53,7 @@ pub enum PastError {
     Future(Point, Zxid),
     /// Transactions are missing.
     #[error(
-        "the transactions after zxid {:#x} are corrupt or have been purged: try another server, or start at zxid {:#x}",
+        "this server lacks the history after zxid {:#x}, because {cause}; it continues at zxid {:#x}",
         after.0, resume.0
     )]
     Gap {
@@ -60,6 +61,8 @@ pub enum PastError {
         after: Zxid,
         /// The next snapshot, or the end of the history.
         resume: Zxid,
+        /// The reason, which names a corrupt file.
+        cause: String,
     },
     /// The only snapshot before the point has some of the changes up to this zxid.
     #[error("the history starts with a fuzzy snapshot of ZooKeeper: choose zxid {:#x} or a later one", .0.0)]
@@ -114,8 +117,11 @@ impl Past {
     /// # Errors
     /// Fails if the directory cannot be read, or if a snapshot from the leader replaces it.
     pub fn open(layout: &Layout, end: Zxid) -> Result<Self, PastError> {
-        let mut snapshots = layout.list_snapshots()?;
-        let logs = layout.list_logs()?;
+        let AllFiles {
+            mut snapshots,
+            logs,
+            ..
+        } = AllFiles::list(layout)?;
         let metadata = metadata::read(layout)?.unwrap_or_default();
         let start = Start::of(&snapshots).filter(|it| it.zxid <= end && !metadata.is_replacing);
         let start = start.ok_or(PastError::Empty)?;
@@ -153,16 +159,33 @@ impl Past {
                 && first_time(path).is_some_and(|it| it <= time)
         };
         let mut found = self.logs.iter().rfind(is_early).map(|(first, _)| *first);
-        let mut cursor = Cursor::after(found.unwrap_or(self.start.zxid));
-        self.read(&mut cursor, self.end, &mut |zxid, txn| {
-            // A transaction without a time does not show that the history reaches back far enough.
-            if txn.time != 0 && txn.time <= time {
-                found = Some(zxid);
+        loop {
+            let from = found.unwrap_or(self.start.zxid);
+            let read = self.read(&mut Cursor::after(from), self.end, &mut |zxid, txn| {
+                // A transaction without a time does not show that the history reaches back far enough.
+                if txn.time != 0 && txn.time <= time {
+                    found = Some(zxid);
+                }
+                txn.time <= time
+            });
+            match read {
+                Err(PastError::Gap { resume, .. })
+                    if resume > from && self.was_written_by(resume, time) =>
+                {
+                    found = Some(resume);
+                }
+                read => break read?,
             }
-            txn.time <= time
-        })?;
+        }
         let is_covered = self.start.time <= time || self.start.zxid == Zxid::ZERO;
         Ok(found.or(is_covered.then_some(self.start.zxid)))
+    }
+
+    /// Returns whether a snapshot with this zxid existed at `time`.
+    fn was_written_by(&self, zxid: Zxid, time: i64) -> bool {
+        let file = self.snapshots.iter().find(|it| it.0 == zxid);
+        let written = file.and_then(|(_, path)| path.metadata().ok()?.modified().ok());
+        written.is_some_and(|it| unix_ms(it) <= time)
     }
 
     /// Passes the transactions after `cursor` and up to `through` to `visit`, until that returns
@@ -185,6 +208,8 @@ impl Past {
         let mut last = base.map_or(self.start.zxid, |(zxid, _)| *zxid);
         // A corrupt record may have been the last of its epoch, which the zxids would not show.
         let mut is_interrupted = false;
+        // The first invalid bytes after `last`.
+        let mut flaw = None;
         let codec = ZooKeeperCodec::default();
         let first = self.logs.iter().rposition(|(zxid, _)| *zxid <= from);
         for (index, (_, path)) in self.logs.iter().enumerate().skip(first.unwrap_or(0)) {
@@ -196,10 +221,25 @@ impl Past {
             if let Some(offset) = cursor.offset.filter(|_| Some(index) == first) {
                 log.skip_to(offset, from);
             }
-            while let Some(part) = log.next()? {
-                let Part::Record(bytes, entry) = part else {
-                    is_interrupted |= matches!(part, Part::Corrupt { .. });
-                    continue;
+            // The rest of a retired log may never have been committed.
+            let end = retired::end(path).unwrap_or(Zxid(u64::MAX));
+            while last < end
+                && let Some(part) = log.next()?
+            {
+                let (bytes, entry) = match part {
+                    Part::Record(_, entry) if entry.zxid > end => break,
+                    Part::Record(bytes, entry) => (bytes, entry),
+                    Part::Torn { offset, problem }
+                    | Part::Corrupt {
+                        offset, problem, ..
+                    } => {
+                        is_interrupted |= matches!(part, Part::Corrupt { .. });
+                        let name = file_name(path);
+                        flaw.get_or_insert(format!(
+                            "{name} is corrupt at offset {offset} ({problem})"
+                        ));
+                        continue;
+                    }
                 };
                 let zxid = entry.zxid;
                 let is_successor = zxid.0.checked_sub(1) == Some(last.0);
@@ -212,7 +252,7 @@ impl Past {
                     || !is_interrupted
                         && follows(last, zxid, &self.metadata.lineage, &self.snapshots);
                 if zxid > from && !is_next {
-                    return Err(self.gap(last));
+                    return Err(self.gap(last, flaw));
                 }
                 if zxid > through {
                     *cursor = Cursor::after(through);
@@ -220,6 +260,7 @@ impl Past {
                 }
                 last = zxid;
                 is_interrupted = false;
+                flaw = None;
                 if zxid > from {
                     *cursor = Cursor {
                         zxid,
@@ -231,13 +272,26 @@ impl Past {
                 }
             }
         }
-        Err(self.gap(last))
+        Err(self.gap(last, flaw))
     }
 
-    fn gap(&self, after: Zxid) -> PastError {
+    fn gap(&self, after: Zxid, flaw: Option<String>) -> PastError {
         let next = self.snapshots.iter().find(|(zxid, _)| *zxid > after);
         let resume = next.map_or(self.end, |(zxid, _)| *zxid);
-        PastError::Gap { after, resume }
+        let is_replaced = self
+            .snapshots
+            .iter()
+            .any(|it| retired::end(&it.1) == Some(after));
+        let cause = match flaw {
+            Some(flaw) => flaw,
+            None if is_replaced => "it has caught up from a snapshot".to_owned(),
+            None => "a log was purged or lost".to_owned(),
+        };
+        PastError::Gap {
+            after,
+            resume,
+            cause,
+        }
     }
 
     /// Returns a tree with the znode at `path`, its ancestors, and its descendants down to `depth`.
@@ -283,7 +337,10 @@ impl Past {
                 }
                 Ok((tree, last_change)) if last_change <= zxid => return Ok(tree),
                 Ok((_, last_change)) => PastError::Fuzzy(last_change),
-                Err(_) => self.gap(*name),
+                Err(error) => {
+                    let flaw = format!("{} is corrupt or unreadable ({error})", file_name(file));
+                    self.gap(*name, files::exists(file).then_some(flaw))
+                }
             };
         }
         Err(error)

@@ -5,11 +5,12 @@ use crate::purge::{purge, purge_all};
 use crate::snapshots::write_and_purge;
 use crate::space::SpaceMonitor;
 use crate::store::Store;
+use crate::testing::{Fault, Faults, Plan};
 use crate::tests::{layout, scratch};
-use crate::{Compression, DataDir, backup};
+use crate::{Compression, DataDir, ExaminedDir, OnCorruption, backup};
 use proptest::prelude::*;
 use service::ZooKeeper;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,12 +25,14 @@ const SESSION: SessionId = SessionId(7);
 
 /// A server's directory, and the expected result of each transaction in its history.
 struct Server {
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
     store: Store<ZooKeeper, ZooKeeperCodec>,
     storage: Storage<ZooKeeper>,
     /// The time and the tree after each transaction.
     states: BTreeMap<Zxid, (i64, Tree)>,
     committed: Zxid,
+    /// The transactions that the server has received only as a part of a snapshot.
+    skipped: BTreeSet<Zxid>,
     clock: i64,
 }
 
@@ -49,11 +52,12 @@ impl Server {
             .store;
         store.disk.limits.max_segment_bytes = 400;
         let mut server = Self {
-            _dir: dir,
+            dir,
             storage: store.saved().clone(),
             store,
             states: [(Zxid::ZERO, (0, Tree::default()))].into(),
             committed: Zxid::ZERO,
+            skipped: BTreeSet::new(),
             clock: 0,
         };
         server.elect();
@@ -122,6 +126,11 @@ impl Server {
 
     /// Starts an epoch whose leader lacks the uncommitted transactions.
     fn elect(&mut self) {
+        self.begin_epoch();
+        self.save();
+    }
+
+    fn begin_epoch(&mut self) {
         let after = self.committed;
         self.states.retain(|zxid, _| *zxid <= after);
         let epoch = self.storage.accepted_epoch.next().unwrap();
@@ -140,7 +149,6 @@ impl Server {
         });
         self.storage.accepted_epoch = epoch;
         self.storage.current_epoch = epoch;
-        self.save();
     }
 
     fn committed_state(&self) -> Snapshot<Tree> {
@@ -157,13 +165,23 @@ impl Server {
         self.save();
     }
 
-    /// Receives a snapshot with a transaction that the log lacks.
-    fn replace(&mut self) {
-        self.elect();
-        self.propose(&[(0, 1)]);
-        self.committed = self.storage.history.last_zxid();
-        self.storage.history = History::from_snapshot(self.committed_state());
+    /// Misses two transactions, and receives a snapshot. After an election, the log keeps a tail that
+    /// was never committed.
+    fn replace(&mut self, has_election: bool) {
+        self.prepare_replacement(has_election);
         self.save();
+    }
+
+    fn prepare_replacement(&mut self, has_election: bool) {
+        if has_election {
+            self.begin_epoch();
+        }
+        for _ in 0..2 {
+            self.propose(&[(0, 1)]);
+            self.committed = self.storage.history.last_zxid();
+            self.skipped.insert(self.committed);
+        }
+        self.storage.history = History::from_snapshot(self.committed_state());
     }
 
     /// Makes the oldest snapshots older than the retention, and purges.
@@ -175,7 +193,7 @@ impl Server {
             ..
         } = &self.store;
         let time = SystemTime::now() - Duration::from_secs(25 * 3600);
-        for (_, path) in layout.list_snapshots().unwrap().iter().take(count) {
+        for (_, path) in AllFiles::list(layout).unwrap().snapshots.iter().take(count) {
             let file = fs::File::options().write(true).open(path).unwrap();
             file.set_modified(time).unwrap();
         }
@@ -254,7 +272,7 @@ fn check_reads(server: &Server, top: &str) {
     let past = server.past();
     assert_eq!(
         past.start.zxid,
-        server.store.layout.list_snapshots().unwrap()[0].0
+        AllFiles::list(&server.store.layout).unwrap().snapshots[0].0
     );
     for (&zxid, (time, expected)) in &server.states {
         let read = |depth| past.subtree(top, Point::Zxid(zxid), depth);
@@ -263,7 +281,13 @@ fn check_reads(server: &Server, top: &str) {
             assert!(matches!(read(Depth::All), Err(PastError::Future(..))));
         } else if zxid < past.start.zxid {
             assert!(matches!(read(Depth::All), Err(PastError::Purged(..))));
-            assert!(matches!(by_time, Err(PastError::Purged(..))));
+            assert!(matches!(
+                by_time,
+                Err(PastError::Purged(..) | PastError::Gap { .. })
+            ));
+        } else if server.skipped.contains(&zxid) && past.snapshots.iter().all(|it| it.0 != zxid) {
+            assert!(matches!(read(Depth::All), Err(PastError::Gap { .. })));
+            assert!(by_time.is_err());
         } else {
             let tree = read(Depth::All).unwrap();
             assert_eq!(
@@ -275,8 +299,13 @@ fn check_reads(server: &Server, top: &str) {
                 (tree.node(top), tree.children(top)),
                 (expected.node(top), expected.children(top))
             );
-            // The time of the first state is unknown if its log is gone.
-            assert_eq!(by_time.unwrap_or(past.start.zxid), zxid);
+            // The time of the first state is unknown if its log is gone, and so is that of a gap.
+            let mut around = server.states.range(zxid..).take(2);
+            let is_at_gap = around.any(|it| server.skipped.contains(it.0));
+            assert_eq!(
+                by_time.unwrap_or(if is_at_gap { zxid } else { past.start.zxid }),
+                zxid
+            );
         }
     }
 }
@@ -293,6 +322,12 @@ fn check_feed(server: &Server, cursor: &mut Cursor, top: &str) {
     }
     let states = Vec::from_iter(server.states.range(cursor.zxid..=server.committed));
     for pair in states.windows(2) {
+        if server.skipped.contains(pair[1].0) {
+            let read = past.read(cursor, Zxid(u64::MAX), &mut |_, _| panic!("after a gap"));
+            assert!(matches!(read, Err(PastError::Gap { .. })));
+            *cursor = Cursor::after(*pair[1].0);
+            continue;
+        }
         let mut check = |zxid, txn: &Txn| {
             let has_changed = below(&pair[0].1.1, top) != below(&pair[1].1.1, top);
             let is_listed = Scope::new(top, Depth::All).describe(zxid, txn).is_some();
@@ -320,7 +355,7 @@ proptest! {
         let mut cursor = Cursor::after(Zxid::ZERO);
         for (kind, operations) in steps {
             match kind {
-                0 => server.replace(),
+                0 | 58 | 59 => server.replace(operations.len() > 1),
                 1 => server.purge_on_demand(),
                 2..5 => server.expire(operations.len()),
                 5..10 => server.elect(),
@@ -347,14 +382,162 @@ fn a_lost_part_of_a_log_is_an_error_and_does_not_affect_other_states() {
         let past = server.past();
         let mut bytes = fs::read(&past.logs[1].1).unwrap();
         fault(&mut bytes);
-        fs::write(&past.logs[1].1, bytes).unwrap();
+        fs::write(&past.logs[1].1, &bytes).unwrap();
         let read = |from| past.read(&mut Cursor::after(from), past.end, &mut |_, _| true);
-        let Err(PastError::Gap { resume, .. }) = read(Zxid::ZERO) else {
+        let Err(PastError::Gap { resume, cause, .. }) = read(Zxid::ZERO) else {
             panic!("the gap was skipped");
         };
         assert_eq!(resume, Zxid(0x2_0000_0003));
+        assert!(
+            bytes.is_empty() || cause.starts_with("log.200000001 is corrupt at"),
+            "{cause}"
+        );
         read(resume).unwrap();
     }
+}
+
+#[test]
+fn the_committed_history_survives_a_power_loss_at_any_step_of_a_replacement() {
+    for step in 0.. {
+        let mut server = Server::with_rounds(2);
+        server.propose(&[(1, 0)]);
+        server.commit();
+        let shared = server.committed;
+        server.propose(&[(2, 0)]);
+        server.save();
+        server.prepare_replacement(true);
+        let faults = Arc::new(Faults::new(
+            server.dir.path(),
+            Plan::Last(step, Fault::Fails),
+        ));
+        server.store.disk.faults = Some(Arc::clone(&faults));
+        let is_saved = server.store.apply(server.storage.clone()).is_ok();
+
+        let left = scratch();
+        let mut rng = types::rng::Rng::new(step as u64);
+        faults.power_cut(
+            &mut |count| rng.below(count as u64) as usize,
+            true,
+            left.path(),
+        );
+        server.store = DataDir::open(layout(&left), server.store.codec)
+            .unwrap()
+            .store;
+        let layout = &server.store.layout;
+        if is_saved || server.store.saved().history.last_zxid() == server.committed {
+            assert_eq!(
+                (
+                    layout.list_snapshots().unwrap().len(),
+                    layout.list_logs().unwrap().len()
+                ),
+                (1, 0)
+            );
+        } else {
+            server.committed = shared;
+        }
+        assert_eq!(server.past().start.zxid, Zxid::ZERO, "step {step}");
+        check_reads(&server, "/");
+        check_feed(&server, &mut Cursor::after(Zxid::ZERO), "/");
+        if is_saved {
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_repair_keeps_the_history_until_a_purge_on_demand() {
+    let mut server = Server::with_rounds(3);
+    (0..3).for_each(|_| server.propose(&[(1, 1)]));
+    server.commit();
+    let layout = server.store.layout.clone();
+    fs::write(layout.list_logs().unwrap().pop().unwrap().1, [7; 99]).unwrap();
+    let examined = ExaminedDir::read(layout.clone(), server.store.codec).unwrap();
+    server.store = examined.open_with(OnCorruption::Repair).unwrap().store;
+    assert!(server.store.saved().corruption.is_some());
+    server.save();
+    assert_eq!(server.past().start.zxid, Zxid::ZERO);
+    check_reads(&server, "/");
+    check_feed(&server, &mut Cursor::after(Zxid::ZERO), "/");
+
+    server.snapshot();
+    server.purge_on_demand();
+    assert_eq!(files::list(&layout.logs()).unwrap(), layout.metadata()[..1]);
+    assert_eq!(server.past().snapshots.len(), 1);
+}
+
+#[test]
+fn a_history_that_may_differ_is_not_kept() {
+    let doubts: [fn(&mut Server); 3] = [
+        |it| it.store.provisional_snapshots = true,
+        |it| it.storage.lineage = it.storage.lineage.newest(0),
+        |it| {
+            let mut other = it.storage.lineage.ensemble();
+            other.founder.incarnation += 1;
+            it.storage.lineage = it.storage.lineage.with_ensemble(other);
+        },
+    ];
+    for doubt in doubts {
+        let mut server = Server::with_rounds(2);
+        server.replace(false);
+        server.prepare_replacement(true);
+        doubt(&mut server);
+        server.save();
+        assert!(retired::list(&server.store.layout).unwrap().is_empty());
+    }
+}
+
+#[test]
+fn retired_files_expire_and_yield_their_space() {
+    let mut server = Server::with_rounds(3);
+    server.replace(true);
+    let count = |server: &Server| retired::list(&server.store.layout).unwrap().len();
+    assert_eq!(count(&server), 7);
+    server.expire(3);
+    assert_eq!(count(&server), 4);
+    check_release(&mut server);
+    assert_eq!(count(&server), 1);
+}
+
+#[test]
+fn a_time_after_a_replacement_needs_no_later_transaction() {
+    let mut server = Server::with_rounds(1);
+    server.replace(true);
+    let soon = Point::Time(unix_ms(SystemTime::now()) + 1000);
+    assert_eq!(server.past().resolve(soon).unwrap(), server.committed);
+}
+
+#[test]
+fn a_feed_reports_a_closed_session_whose_record_omits_ephemerals() {
+    let mut server = Server::new();
+    let ephemerals = Vec::from_iter((0..600).map(|it| format!("/{it:01000}")));
+    let scope = Scope::new(&ephemerals[599], Depth::All);
+    let body = TxnBody::CloseSession { ephemerals };
+    let txn = Txn {
+        session: SESSION,
+        cxid: 0,
+        time: 1,
+        body,
+        digest: None,
+    };
+    server
+        .storage
+        .history
+        .append(Zxid(0x1_0000_0001), Arc::new(txn));
+    server.commit();
+    let mut lines = Vec::new();
+    let mut describe = |zxid, txn: &Txn| {
+        lines.extend(scope.describe(zxid, txn));
+        true
+    };
+    server
+        .past()
+        .read(
+            &mut Cursor::after(Zxid::ZERO),
+            server.committed,
+            &mut describe,
+        )
+        .unwrap();
+    assert_eq!(lines[0]["changes"][0]["operation"], "closeSession");
 }
 
 #[test]
@@ -426,6 +609,12 @@ fn a_purge_keeps_the_period_within_the_share_of_the_volume() {
 #[test]
 fn the_history_is_released_before_low_space_is_reported() {
     let mut server = Server::with_rounds(6);
+    check_release(&mut server);
+    assert_eq!(server.past().snapshots.len(), 5);
+}
+
+/// Fills the volume with the oldest log, and checks that this causes no report of low space.
+fn check_release(server: &mut Server) {
     let mut ballast = vec![0; 3 << 20];
     getrandom::fill(&mut ballast).unwrap();
     fs::write(&server.past().logs[0].1, ballast).unwrap();
@@ -441,7 +630,6 @@ fn the_history_is_released_before_low_space_is_reported() {
     monitor
         .poll(layout, disk.max_volume_bytes, 0, &reclaim)
         .unwrap();
-    assert_eq!(server.past().snapshots.len(), 5);
 }
 
 #[test]
