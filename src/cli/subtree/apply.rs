@@ -17,6 +17,8 @@ use znode::{Data, ErrorCode, Lifetime, Stat, path};
 const BATCH_BYTES: usize = 128 << 10;
 /// The size of the requests for one change, apart from paths, data and ACL entries.
 const CHANGE_BYTES: usize = 128;
+/// A multi for this many changes is exempt from the limit on the work of checking long ACLs.
+const FEW_CHANGES: usize = 40;
 /// With the default `jute.maxbuffer`, data of this size may fit into a setData, but not a multi.
 const BARELY_FITTING_BYTES: RangeInclusive<usize> = 1_040_000..=1 << 20;
 
@@ -30,12 +32,17 @@ pub fn apply(session: &Session, changes: &[Change]) -> Result<()> {
     };
     let total = changes.len();
     let mut done = 0;
+    let mut max_count = total;
     while done < total {
-        let count = batch_length(&changes[done..]);
+        let count = batch_length(&changes[done..total.min(done + max_count)]);
         for change in &changes[done..done + count] {
             batch.add(change);
         }
         let sent = batch.send(session);
+        if batch.has_exceeded_limit && count > FEW_CHANGES {
+            max_count = FEW_CHANGES;
+            continue;
+        }
         sent.map_err(|error| anyhow!("{error}; at least {done} of {total} changes were applied"))?;
         done += count;
     }
@@ -81,6 +88,8 @@ fn size(change: &Change) -> usize {
 struct Batch<'a> {
     /// Whether the servers have the operations checkStat and raiseSequence.
     has_extensions: bool,
+    /// Whether a quota or a limit on work has made the last multi fail on keepright.
+    has_exceeded_limit: bool,
     multi: Vec<Request>,
     /// The requests that a multi cannot contain. They follow if the multi succeeds.
     singles: Vec<Request>,
@@ -192,6 +201,8 @@ impl<'a> Batch<'a> {
     /// Sends the requests, and leaves the batch empty.
     fn send(&mut self, session: &Session) -> Result<()> {
         let mut multi = std::mem::take(&mut self.multi);
+        let singles = std::mem::take(&mut self.singles);
+        self.has_exceeded_limit = false;
         // A counter rises in the multi that creates its znode, before any client can use it.
         while self.has_extensions
             && let Some((at, Shortfall { wanted, missing })) = self.shortfalls.pop_first()
@@ -202,11 +213,12 @@ impl<'a> Batch<'a> {
         if let Response::Multi(results) = session.call(Request::Multi(multi.clone()))? {
             for (request, result) in multi.iter().zip(results) {
                 if let MultiResult::Error(Some(code)) = result {
+                    self.has_exceeded_limit =
+                        self.has_extensions && code == ErrorCode::QuotaExceeded;
                     return Err(failure(request, RequestError::Rejected(code)));
                 }
             }
         }
-        let singles = std::mem::take(&mut self.singles);
         for (request, result) in singles.iter().zip(session.call_all(singles.clone())) {
             result.map_err(|error| failure(request, error))?;
         }

@@ -75,7 +75,8 @@ pub enum Action<'a> {
 }
 
 /// Returns the changes that turn `from` into `to`, in an order in which they can be applied: the
-/// deletions with children first, and then the others depth first. No change lowers a counter.
+/// deletions with children first, the updates that free space in a quota, and then the others depth
+/// first. No change lowers a counter.
 pub fn changes<'a>(from: &'a Subtree, to: &'a Subtree) -> Vec<Change<'a>> {
     // No request changes the kind of a znode, so it is created again, with its descendants.
     let mut deleted = BTreeSet::new();
@@ -100,6 +101,8 @@ pub fn changes<'a>(from: &'a Subtree, to: &'a Subtree) -> Vec<Change<'a>> {
         changes.push(Change { path, action });
     }
     changes[deleted.len()..].sort_by(|one, other| one.path.split('/').cmp(other.path.split('/')));
+    let shrinks = |it: &Change| matches!(it.action, Action::Update { old, new } if new.data.len() < old.data.len());
+    changes[deleted.len()..].sort_by_key(|it| !shrinks(it));
     changes
 }
 
