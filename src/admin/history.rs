@@ -13,7 +13,7 @@ use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use port::{ClientPort, audit};
-use serde_json::json;
+use serde_json::{Value, json};
 use service::stats::Mode;
 use std::cell::Cell;
 use std::io;
@@ -124,7 +124,7 @@ impl History {
             }
             (&Method::POST, "purge") => {
                 authorize("purgeHistory")?;
-                self.purge().await
+                self.purge(query.point).await
             }
             _ => Err((StatusCode::NOT_FOUND, "page not found".to_owned())),
         }
@@ -173,14 +173,12 @@ impl History {
         .await?;
         let (sender, stream) = Stream::channel(lease);
         spawn_local(async move {
-            let mut cursor = Cursor::after(from);
-            let last = match send_changes(&port, &query, &mut cursor, end, &sender).await {
-                Ok(()) => {
-                    let zxid = Point::Zxid(cursor.zxid).to_string();
-                    json!({"zxid": zxid, "changes": [], "is_current": cursor.zxid >= end})
-                }
-                Err((_, reason)) => json!({ "error": reason }),
-            };
+            // A client that continues elsewhere needs a zxid, because `now` would have moved.
+            let _ = sender
+                .send(Ok(format!("{}\n", position(from)).into()))
+                .await;
+            let last = send_changes(&port, &query, from, end, &sender).await;
+            let last = last.unwrap_or_else(|(_, reason)| json!({ "error": reason }));
             let _ = sender.send(Ok(format!("{last}\n").into())).await;
             drop(permit);
         });
@@ -211,8 +209,17 @@ impl History {
         Ok(stream.into_response("application/octet-stream"))
     }
 
-    async fn purge(&self) -> Result<AnyResponse, Rejection> {
-        let through = readable_end(&self.port).await?;
+    async fn purge(&self, at_least: Option<Point>) -> Result<AnyResponse, Rejection> {
+        let mut through = readable_end(&self.port).await?;
+        // The snapshot of a lagging server would still contain the deleted data.
+        let mut polls = 0..MAX_POLLS;
+        while matches!(at_least, Some(Point::Zxid(zxid)) if zxid > through) {
+            polls
+                .next()
+                .ok_or_else(|| unavailable("this server lags behind; try again"))?;
+            sleep(POLL_INTERVAL).await;
+            through = readable_end(&self.port).await?;
+        }
         // A log that continues after one snapshot becomes obsolete only with the next one.
         for _ in 0..MAX_POLLS {
             let purged = (self.purge)(through).await.unwrap_or(Ok(false));
@@ -226,13 +233,16 @@ impl History {
 }
 
 /// Sends batches of changes for [`RESPONSE_DURATION`]. Stops at `end`, unless the query is a feed.
+/// Returns the last line.
 async fn send_changes(
     port: &ClientPort,
     query: &Query,
-    cursor: &mut Cursor,
+    from: Zxid,
     mut end: Zxid,
     sender: &Sender,
-) -> Result<(), Rejection> {
+) -> Result<Value, Rejection> {
+    let mut cursor = Cursor::after(from);
+    let requested_end = end;
     let start = Instant::now();
     while start.elapsed() < RESPONSE_DURATION && !sender.is_closed() {
         if cursor.zxid >= end {
@@ -244,8 +254,8 @@ async fn send_changes(
             continue;
         }
         let scope = query.scope.clone();
-        let mut next = *cursor;
-        let (lines, read) = with_past(port, end, move |past| {
+        let mut next = cursor;
+        let (lines, next, read) = with_past(port, end, move |past| {
             let mut lines = String::new();
             let mut count = 0;
             let read = past.read(&mut next, end, &mut |zxid, txn| {
@@ -253,13 +263,30 @@ async fn send_changes(
                 count += 1;
                 count < MAX_BATCH_TXNS && lines.len() < MAX_BATCH_BYTES
             });
-            Ok((lines, read.map(|()| next)))
+            Ok((lines, next, read))
         })
         .await?;
         let _ = sender.send(Ok(lines.into())).await;
-        *cursor = read.map_err(reject)?;
+        cursor = next;
+        match read {
+            Ok(()) => {}
+            // The next request gets the error, and another server then needs only the rest.
+            Err(_) if cursor.zxid > from => break,
+            Err(error @ PastError::Gap { resume, .. }) => {
+                let resume = Point::Zxid(resume).to_string();
+                return Ok(json!({"error": error.to_string(), "resume": resume}));
+            }
+            Err(error) => return Err(reject(error)),
+        }
     }
-    Ok(())
+    let mut last = position(cursor.zxid);
+    last["is_current"] = (cursor.zxid >= requested_end).into();
+    Ok(last)
+}
+
+/// Returns the line that states that all changes up to `zxid` have been sent.
+fn position(zxid: Zxid) -> Value {
+    json!({"zxid": Point::Zxid(zxid).to_string(), "changes": []})
 }
 
 /// Returns the last applied zxid, as soon as it is also in this server's files.

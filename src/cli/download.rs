@@ -1,19 +1,34 @@
 //! Sends authenticated requests to the AdminServer of a running server.
 
 use crate::tls_options::TlsOptions;
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use jute::Request;
 use kerberos::Initiator;
 use std::io::Read;
 use std::time::Duration;
 use ureq::Agent;
-use ureq::http::Uri;
+use ureq::http::{StatusCode, Uri};
 
 /// The time limit for connecting, and for the start of the response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum length of an error message from the server.
 const MAX_MESSAGE_BYTES: u64 = 500;
+
+/// An error that an AdminServer has returned.
+#[derive(Debug)]
+pub struct Rejection {
+    pub status: StatusCode,
+    pub message: String,
+}
+
+impl std::fmt::Display for Rejection {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Rejection {}
 
 /// Returns the value of the `Authorization` header for the AdminServer at `url`, if there are
 /// credentials.
@@ -83,5 +98,6 @@ pub fn request(
     } else {
         ""
     };
-    bail!("{url} responded with {status}: {}{hint}", message.trim())
+    let message = format!("{url} responded with {status}: {}{hint}", message.trim());
+    Err(Rejection { status, message }.into())
 }

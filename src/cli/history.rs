@@ -1,19 +1,19 @@
 //! `keepright history` and `keepright purge-history`.
 
-use crate::past::{self, Archive, Depth, Point};
+use crate::past::{Archive, Depth, Point};
 use crate::tenants::credentials::Credentials;
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use client::ConnectString;
-use client::status::discover;
 use console::{errln, outln};
 use serde_json::Value;
 
 pub const HELP: &str = "\
 The command needs the credentials of a superuser. It prints the time, zxid, session, operation and
-path of each change. If a part of the requested history has been purged, it fails.
+path of each change. It reads from any member that has the requested history, or fails.
 
-A JSON line has one transaction, including its data and ACLs. To resume a feed on any server, pass
-the zxid of the last line to --from. A line without changes only advances that zxid.
+A JSON line has one transaction, including its data and ACLs. If a server fails, a feed continues on
+another one. To resume a feed later, pass the zxid of the last line to --from. A line without
+changes only advances that zxid.
 
 Examples:
   keepright history /app --server one --from 10m --auth super.txt
@@ -61,23 +61,31 @@ pub struct Source {
 }
 
 impl Source {
-    /// Returns the history of one of the servers. `auth` is the content of `--auth`.
+    /// Returns the history of the ensemble. `auth` is the content of `--auth`.
     pub fn archive(&self, auth: Option<jute::Request>) -> Result<Archive> {
-        let Credentials { kerberos, tls, .. } = &self.credentials;
         let chroot = &self.server.chroot;
         if !chroot.is_empty() {
             bail!("the history has absolute paths; move {chroot} from --server to the path");
         }
-        let url = match &self.admin {
-            Some(url) => url.clone(),
-            None => past::admin_url(&self.server.servers, &tls.connector()?)?,
-        };
-        Archive::new(&url, auth, kerberos, tls)
+        self.find(auth)
+    }
+
+    fn find(&self, auth: Option<jute::Request>) -> Result<Archive> {
+        let Credentials { kerberos, tls, .. } = &self.credentials;
+        Archive::find(
+            self.admin.as_deref(),
+            &self.server.servers,
+            auth,
+            kerberos,
+            tls,
+        )
     }
 }
 
 /// Prints the changes.
 pub fn run(options: &Options) -> Result<()> {
+    let path = &options.path;
+    znode::path::validate(path).map_err(|error| anyhow!("{path}: {error}"))?;
     let archive = options.source.archive(options.source.credentials.auth()?)?;
     let depth = if options.no_descendants {
         Depth::Znode
@@ -95,34 +103,15 @@ pub fn run(options: &Options) -> Result<()> {
             outln!("{time}  {zxid}  session {session:18}  {operation:7}  {path}");
         }
     };
-    archive.changes(
-        &options.path,
-        depth,
-        options.from,
-        options.follow,
-        &mut print,
-    )?;
+    archive.changes(path, depth, options.from, options.follow, &mut print)?;
     Ok(())
 }
 
 /// Purges the history of each server, and continues after a failure.
 pub fn purge(source: &Source) -> Result<()> {
-    let Credentials { kerberos, tls, .. } = &source.credentials;
-    let auth = source.credentials.auth()?;
-    let urls = match &source.admin {
-        Some(url) => vec![Ok(url.clone())],
-        None => {
-            let connector = tls.connector()?.with_kerberos(kerberos.initiator()?);
-            let ensemble = discover(&source.server.servers, &past::query_options(&connector))?;
-            ensemble.servers.iter().map(past::url_of).collect()
-        }
-    };
-    let purge = |url: String| -> Result<()> {
-        let zxid = Archive::new(&url, auth.clone(), kerberos, tls)?.purge()?;
-        outln!("{url}: purged the history up to zxid {zxid}");
-        Ok(())
-    };
-    let errors = urls.into_iter().filter_map(|url| url.and_then(purge).err());
+    let archive = source.find(source.credentials.auth()?)?;
+    let print = |(url, zxid)| outln!("{url}: purged the history up to zxid {zxid}");
+    let errors = archive.purge().filter_map(|it| it.map(print).err());
     match errors.inspect(|error| errln!("{error}")).count() {
         0 => Ok(()),
         count => bail!("servers that still have their history: {count}"),

@@ -1,49 +1,89 @@
-//! Reads the retained history of a server through its AdminServer.
+//! Reads the retained history of an ensemble through its AdminServers.
+//!
+//! Each server has its own range and its own gaps, so a request that fails goes to the next one.
 //!
 //! Spec: `spec/server/history.md`.
 
-use crate::download;
+use crate::download::{self, Rejection};
 use crate::kerberos_options::KerberosOptions;
 use crate::tls_options::TlsOptions;
-use anyhow::{Result, anyhow, bail};
-use client::Connector;
-use client::status::{QueryOptions, ServerStatus, query};
+use anyhow::{Error, Result, anyhow, bail, ensure};
+use client::status::{QueryOptions, Role, ServerStatus, discover, query};
+use console::errln;
 use jute::Request;
 use members::Endpoint;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::io::{self, BufRead, BufReader, Read};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 pub use storage::past::{Depth, Point};
 use types::Zxid;
+use ureq::http::StatusCode;
 use znode::Tree;
 
 /// The time limit for one response with changes, which a server ends after 20 s.
-const CHANGES_TIMEOUT: Duration = Duration::from_secs(120);
+const CHANGES_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time limit for a subtree or a purge.
 const TIMEOUT: Duration = Duration::from_secs(600);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time for which a feed waits while no server can continue it, and the pause between attempts.
+const MAX_OUTAGE: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
-/// The retained history of one server.
+/// The retained history of an ensemble.
 pub struct Archive {
-    url: String,
+    /// The servers, starting with those that the user has named. One without a client address is
+    /// known only by its URL, or not at all.
+    servers: Vec<ServerStatus>,
+    options: QueryOptions,
     auth: Option<Request>,
     kerberos: KerberosOptions,
     tls: TlsOptions,
 }
 
+/// The state of a listing or a feed.
+struct Listing<'a> {
+    path: &'a str,
+    depth: Depth,
+    follows: bool,
+    /// The point up to which all changes have been visited.
+    position: Option<Point>,
+    /// Whether a server has accepted a request.
+    has_started: bool,
+    visit: &'a mut dyn FnMut(&Value),
+}
+
 impl Archive {
-    /// Prepares requests to the AdminServer at `url`.
-    pub fn new(
-        url: &str,
+    /// Finds the members of the ensemble of the `named` servers. With `admin`, it uses only the
+    /// AdminServer at that URL.
+    pub fn find(
+        admin: Option<&str>,
+        named: &[Endpoint],
         auth: Option<Request>,
         kerberos: &KerberosOptions,
         tls: &TlsOptions,
     ) -> Result<Self> {
-        if !url.starts_with("http://") && !url.starts_with("https://") {
-            bail!("{url} is not the URL of an AdminServer; use http://HOST:PORT");
-        }
+        let mut options = QueryOptions::from(STATUS_TIMEOUT);
+        let mut servers = match admin {
+            Some(url) if url.starts_with("http://") || url.starts_with("https://") => {
+                vec![ServerStatus {
+                    admin_url: Some(url.to_owned()),
+                    ..ServerStatus::default()
+                }]
+            }
+            Some(url) => bail!("{url} is not the URL of an AdminServer; use http://HOST:PORT"),
+            None => {
+                options.connector = tls.connector()?.with_kerberos(kerberos.initiator()?);
+                discover(named, &options)?.servers
+            }
+        };
+        servers.sort_by_key(|it| {
+            let index = named.iter().position(|at| it.address.as_ref() == Some(at));
+            index.unwrap_or(usize::MAX)
+        });
         Ok(Self {
-            url: url.to_owned(),
+            servers,
+            options,
             auth,
             kerberos: kerberos.clone(),
             tls: tls.clone(),
@@ -53,90 +93,183 @@ impl Archive {
     /// Returns an earlier state, as [`storage::past::Past::subtree`] describes it.
     pub fn subtree(&self, path: &str, at: Point, depth: Depth) -> Result<Tree> {
         let resource = format!("subtree?{}", parameters(path, depth, Some(at)));
-        let mut body = self.request(&resource, None, TIMEOUT)?;
-        let mut zxid = [0; 8];
-        body.read_exact(&mut zxid)
-            .map_err(|error| self.error(error))?;
-        jute::read_snapshot(body, Zxid(u64::from_be_bytes(zxid))).map_err(|error| self.error(error))
+        let read = |url: &str| {
+            let mut body = self.request(url, &resource, None, TIMEOUT)?;
+            let mut zxid = [0; 8];
+            body.read_exact(&mut zxid).map_err(|it| error(url, it))?;
+            jute::read_snapshot(body, Zxid(u64::from_be_bytes(zxid))).map_err(|it| error(url, it))
+        };
+        self.on_any(&mut self.candidates(), read)
+            .map_err(|it| combine(&it))
     }
 
-    /// Passes each transaction after `from` that changes the subtree to `visit`. The default is the
-    /// start of the history. With `follow`, it waits for new transactions, and also reports its
-    /// progress as transactions without changes. Returns the zxid up to which it has read.
+    /// Passes each transaction after `from` that changes the subtree to `visit`, exactly once. The
+    /// default is the start of the longest history. If it `follows`, it waits for new transactions,
+    /// and also reports its progress as transactions without changes. Returns the zxid up to which
+    /// it has read.
     pub fn changes(
         &self,
         path: &str,
         depth: Depth,
-        mut from: Option<Point>,
-        follow: bool,
+        from: Option<Point>,
+        follows: bool,
         visit: &mut dyn FnMut(&Value),
     ) -> Result<Point> {
+        let mut servers = self.candidates();
+        if from.is_none() {
+            servers.sort_by_key(|it| (!it.role.serves(), &it.history_since));
+        }
+        let mut listing = Listing {
+            path,
+            depth,
+            follows,
+            position: from,
+            has_started: false,
+            visit,
+        };
+        let mut outage = None;
         loop {
-            let resource = format!("changes?{}&follow={follow}", parameters(path, depth, from));
-            let body = self.request(&resource, None, CHANGES_TIMEOUT)?;
-            let before = from;
-            let mut lines = BufReader::new(body).lines();
-            loop {
-                let line = match lines
-                    .next()
-                    .unwrap_or(Err(io::ErrorKind::UnexpectedEof.into()))
-                {
-                    Ok(line) => line,
-                    // The server closes the connection of a slow consumer.
-                    Err(_) if from != before => break,
-                    Err(error) => return Err(self.error(error)),
-                };
-                let txn: Value = serde_json::from_str(&line).map_err(|error| self.error(error))?;
-                let Some(Ok(position)) = txn["zxid"].as_str().map(str::parse) else {
-                    return Err(self.error(txn["error"].as_str().unwrap_or("invalid response")));
-                };
-                let is_current = txn["is_current"].as_bool();
-                if from.replace(position) != Some(position) && (follow || is_current.is_none()) {
-                    visit(&txn);
+            let before = listing.position;
+            match self.on_any(&mut servers, |url| self.read_changes(url, &mut listing)) {
+                Ok(Some(end)) => return Ok(end),
+                // A server that has failed may have the changes after the new position.
+                Err(errors) if listing.position == before => {
+                    let is_gone = errors.iter().all(|it| has_status(it, StatusCode::GONE));
+                    let error = combine(&errors);
+                    ensure!(follows && listing.has_started && !is_gone, error);
+                    let since = outage.get_or_insert_with(|| {
+                        errln!("warning: retrying for {} s: {error}", MAX_OUTAGE.as_secs());
+                        Instant::now()
+                    });
+                    ensure!(since.elapsed() < MAX_OUTAGE, error);
+                    std::thread::sleep(RETRY_PAUSE);
                 }
-                match is_current {
-                    Some(true) if !follow => return Ok(position),
-                    Some(_) => break,
-                    None => {}
-                }
+                Ok(None) | Err(_) => outage = None,
             }
         }
     }
 
-    /// Purges the whole history. Returns the zxid up to which all transactions are gone.
-    pub fn purge(&self) -> Result<Point> {
-        let body = self.request("purge", Some(String::new()), TIMEOUT)?;
-        let text = io::read_to_string(body).map_err(|error| self.error(error))?;
-        text.trim()
-            .parse()
-            .map_err(|_| self.error("invalid response"))
+    /// Purges the history of each server. Yields its URL, and the zxid up to which all transactions
+    /// are gone.
+    pub fn purge(&self) -> impl Iterator<Item = Result<(String, Point)>> {
+        // The leader has the latest deletion, and the others wait until they have it too.
+        let mut servers = Vec::from_iter(&self.servers);
+        servers.sort_by_key(|it| it.role != Role::Leader);
+        let mut through = Point::Now;
+        servers.into_iter().map(move |server| {
+            let url = self.url_of(server)?;
+            let resource = format!("purge?point={through}");
+            let body = self.request(&url, &resource, Some(String::new()), TIMEOUT)?;
+            let text = io::read_to_string(body).map_err(|it| error(&url, it))?;
+            through = text
+                .trim()
+                .parse()
+                .map_err(|_| error(&url, "invalid response"))?;
+            Ok((url, through))
+        })
+    }
+
+    /// Reads one response. Returns the end of the listing if it is complete.
+    fn read_changes(&self, url: &str, listing: &mut Listing) -> Result<Option<Point>> {
+        let Listing {
+            path,
+            depth,
+            follows,
+            position,
+            ..
+        } = *listing;
+        let resource = format!(
+            "changes?{}&follow={follows}",
+            parameters(path, depth, position)
+        );
+        let body = self.request(url, &resource, None, CHANGES_TIMEOUT)?;
+        listing.has_started = true;
+        for line in BufReader::new(body).lines() {
+            let line = line.map_err(|it| error(url, it))?;
+            let txn: Value = serde_json::from_str(&line).map_err(|it| error(url, it))?;
+            let Some(Ok(position)) = txn["zxid"].as_str().map(str::parse) else {
+                let error = error(url, txn["error"].as_str().unwrap_or("invalid response"));
+                ensure!(txn["resume"].is_string(), error);
+                bail!(Rejection {
+                    status: StatusCode::GONE,
+                    message: error.to_string()
+                });
+            };
+            let is_new = listing.position.replace(position) != Some(position);
+            if is_new && (follows || txn["changes"][0].is_object()) {
+                (listing.visit)(&txn);
+            }
+            if let Some(is_current) = txn["is_current"].as_bool() {
+                return Ok((is_current && !follows).then_some(position));
+            }
+        }
+        Err(error(url, "the response is incomplete"))
+    }
+
+    /// Returns the servers whose addresses are known, in the order in which to try them.
+    fn candidates(&self) -> Vec<&ServerStatus> {
+        let mut servers = Vec::from_iter(&self.servers);
+        servers.retain(|it| it.address.is_some() || it.admin_url.is_some());
+        servers.sort_by_key(|it| !it.role.serves());
+        servers
+    }
+
+    /// Passes the URL of one server after another to `attempt` until that succeeds. A server that
+    /// fails moves to the end of `servers`.
+    fn on_any<T>(
+        &self,
+        servers: &mut [&ServerStatus],
+        mut attempt: impl FnMut(&str) -> Result<T>,
+    ) -> Result<T, Vec<Error>> {
+        let mut errors = Vec::new();
+        while errors.len() < servers.len() {
+            match self.url_of(servers[0]).and_then(|url| attempt(&url)) {
+                Ok(result) => return Ok(result),
+                Err(error) if has_status(&error, StatusCode::UNAUTHORIZED) => {
+                    return Err(vec![error]);
+                }
+                Err(error) => errors.push(error),
+            }
+            servers.rotate_left(1);
+        }
+        Err(errors)
+    }
+
+    /// Requests the URL of a server's AdminServer, because the server may have restarted.
+    fn url_of(&self, server: &ServerStatus) -> Result<String> {
+        let name = server.name();
+        let current = match &server.address {
+            Some(address) => &crate::runtime()?.block_on(query(address, &self.options)),
+            None => server,
+        };
+        let Some(url) = &current.admin_url else {
+            let problem = current
+                .note
+                .as_deref()
+                .unwrap_or("it has none, or the command quor is disabled");
+            bail!("cannot find the AdminServer of {name}: {problem}; specify its URL with --admin");
+        };
+        // Another ensemble has other transactions with the same zxids.
+        let ensemble = self.servers.iter().find_map(|it| it.ensemble.as_ref());
+        let ids = ensemble.zip(current.ensemble.as_ref());
+        ensure!(
+            ids.is_none_or(|(one, other)| one == other),
+            "{name} belongs to another ensemble; check its address"
+        );
+        Ok(url.clone())
     }
 
     fn request(
         &self,
+        url: &str,
         resource: &str,
         body: Option<String>,
         timeout: Duration,
     ) -> Result<impl Read + use<>> {
         // A server accepts each Kerberos token only once.
-        let header =
-            download::credentials(&self.url, self.auth.clone(), self.kerberos.initiator()?)?;
-        download::request(
-            &self.url,
-            &format!("/history/{resource}"),
-            body,
-            header,
-            &self.tls,
-            timeout,
-        )
-    }
-
-    fn error(&self, problem: impl ToString) -> anyhow::Error {
-        anyhow!(
-            "{}: {}",
-            self.url,
-            problem.to_string().replace(char::is_control, " ")
-        )
+        let header = download::credentials(url, self.auth.clone(), self.kerberos.initiator()?)?;
+        let path = format!("/history/{resource}");
+        download::request(url, &path, body, header, &self.tls, timeout)
     }
 }
 
@@ -146,41 +279,26 @@ fn parameters(path: &str, depth: Depth, point: Option<Point>) -> String {
     format!("path={path}&depth={}{point}", depth.name())
 }
 
-/// Returns the URL of the AdminServer of that server whose history reaches back farthest.
-pub fn admin_url(servers: &[Endpoint], connector: &Connector) -> Result<String> {
-    let runtime = crate::runtime()?;
-    let options = query_options(connector);
-    let all = servers
-        .iter()
-        .map(|it| runtime.block_on(query(it, &options)));
-    let best = all.min_by_key(|it| {
-        (
-            it.admin_url.is_none(),
-            !it.role.serves(),
-            it.history_since.clone(),
-        )
-    });
-    url_of(&best.unwrap_or_default())
+fn error(url: &str, problem: impl ToString) -> Error {
+    anyhow!(
+        "{url}: {}",
+        problem.to_string().replace(char::is_control, " ")
+    )
 }
 
-/// Returns the settings for finding an AdminServer.
-pub fn query_options(connector: &Connector) -> QueryOptions {
-    QueryOptions {
-        timeout: Duration::from_secs(3),
-        connector: connector.clone(),
+fn has_status(error: &Error, status: StatusCode) -> bool {
+    error
+        .downcast_ref::<Rejection>()
+        .is_some_and(|it| it.status == status)
+}
+
+fn combine(errors: &[Error]) -> Error {
+    let lines = Vec::from_iter(errors.iter().map(Error::to_string));
+    match &lines[..] {
+        [only] => anyhow!("{only}"),
+        _ => anyhow!(
+            "the request failed on all servers:\n  {}",
+            lines.join("\n  ")
+        ),
     }
-}
-
-/// Returns the URL of a server's AdminServer.
-pub fn url_of(server: &ServerStatus) -> Result<String> {
-    let problem = server
-        .note
-        .as_deref()
-        .unwrap_or("it has none, or the command quor is disabled");
-    server.admin_url.clone().ok_or_else(|| {
-        anyhow!(
-            "cannot find the AdminServer of {}: {problem}; specify its URL with --admin",
-            server.name()
-        )
-    })
 }

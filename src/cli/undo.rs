@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{io, panic, thread};
 use types::Zxid;
-use znode::{Lifetime, path};
+use znode::{ErrorCode, Lifetime, path};
 
 pub const HELP: &str = "\
 The command needs the credentials of a superuser. It shows the changes and asks before it writes.
@@ -76,7 +76,12 @@ fn undo(session: &Session, archive: &Archive, options: &Options) -> Result<()> {
     session.call(Request::Sync {
         path: Some(root.to_owned()),
     })?;
-    let describe = |error: &RequestError, at: &str| anyhow!("cannot read {at}: {error}");
+    let describe = |error: &RequestError, at: &str| match error {
+        RequestError::Rejected(ErrorCode::NoAuth) => anyhow!(
+            "cannot read {at}: permission denied; authenticate as the superuser with --auth or --kerberos"
+        ),
+        _ => anyhow!("cannot read {at}: {error}"),
+    };
     let present = Reader { session, describe }.copy(root)?;
     let now = session.last_zxid_seen();
     // Both requests may have to read a long log.
@@ -93,7 +98,13 @@ fn undo(session: &Session, archive: &Archive, options: &Options) -> Result<()> {
     let past = past?;
     let to = Point::Zxid(past.last_zxid());
     let mut wanted = subtree::copy(&past, root);
-    for (at, counter) in counters? {
+    let counters = counters.map_err(|error| {
+        anyhow!(
+            "{error}\nAn undo needs all changes since zxid {to}, so that no sequence number repeats. \
+             To restore the data without them, use `export --at` and `import` in the shell."
+        )
+    })?;
+    for (at, counter) in counters {
         wanted
             .entry(at)
             .and_modify(|znode| znode.sequence = znode.sequence.max(counter));

@@ -1,9 +1,11 @@
 //! Tests the change feed, the access to the history, and its purge on demand.
 
+use super::ensemble::Ensemble;
 use super::http::ask_with;
 use super::operators::{run, shell};
 use super::*;
 use serde_json::Value;
+use std::process::ChildStdout;
 
 const SUPER: &str = "digest super:test";
 
@@ -68,42 +70,115 @@ fn only_the_superuser_reads_the_history_and_each_request_is_audited() {
     }
 }
 
-#[test]
-fn a_feed_resumes_after_a_restart_without_a_gap_or_a_repeat() {
-    let (mut server, admin) = start("snapCount=5\n");
-    let mut from = "0x0".to_owned();
-    shell(&server, &["create", "/feed", "missed"]);
-    for round in 0..2 {
-        server.client();
-        server.wait_until(|server| server.word("quor").contains("AdminServer"));
-        let mut feed = Command::new(PROGRAM)
+/// A running `history --follow`.
+struct Feed(Child, io::Lines<io::BufReader<ChildStdout>>);
+
+impl Feed {
+    /// Starts to follow `/feed` at the present, and waits for the first position.
+    fn start(server: &Server) -> Self {
+        let mut process = Command::new(PROGRAM)
             .args([
-                "history", "/feed", "--follow", "--auth", "-", "--from", &from,
+                "history", "/feed", "--follow", "--auth", "-", "--from", "now",
             ])
-            .args(["--admin", &format!("http://127.0.0.1:{admin}")])
+            .args(["--server", &format!("127.0.0.1:{}", server.port)])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        feed.stdin
+        process
+            .stdin
             .take()
             .unwrap()
             .write_all(SUPER.as_bytes())
             .unwrap();
-        let lines = io::BufReader::new(feed.stdout.take().unwrap()).lines();
-        let all = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-        let mut txns = all.filter(|txn| txn["changes"][0].is_object());
-        assert_eq!(txns.next().unwrap()["changes"][0]["data"], "missed");
-        shell(&server, &["set", "/feed", "live"]);
-        let last = txns.next().unwrap();
-        assert_eq!(last["changes"][0]["version"], 2 * round + 1);
-        from = last["zxid"].as_str().unwrap().to_owned();
-        shell(&server, &["set", "/feed", "missed"]);
-        server.signal(Signal::SIGKILL);
-        assert_eq!(feed.wait().unwrap().code(), Some(1));
-        server.restart(Signal::SIGKILL);
+        let mut lines = io::BufReader::new(process.stdout.take().unwrap()).lines();
+        lines.next().unwrap().unwrap();
+        Self(process, lines)
     }
+
+    fn next_change(&mut self) -> Value {
+        let all = self
+            .1
+            .by_ref()
+            .map(|it| it.unwrap().parse::<Value>().unwrap());
+        all.map(|txn| txn["changes"][0].clone())
+            .find(Value::is_object)
+            .unwrap()
+    }
+}
+
+impl Drop for Feed {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_feed_resumes_after_a_restart_without_a_gap_or_a_repeat() {
+    let (mut server, _) = start("snapCount=5\n");
+    shell(&server, &["create", "/feed"]);
+    let mut feed = Feed::start(&server);
+    for round in 0..2 {
+        shell(&server, &["set", "/feed", "before"]);
+        server.restart(Signal::SIGKILL);
+        shell(&server, &["set", "/feed", "after"]);
+        assert_eq!(feed.next_change()["version"], 2 * round + 1);
+        assert_eq!(feed.next_change()["version"], 2 * round + 2);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_history_is_complete_after_each_server_has_received_a_snapshot() {
+    const WRITES: usize = 800;
+    let digest = AuthId::digest(b"super:test").id;
+    let mut ensemble = Ensemble::start_with_client_ports_and(&format!(
+        "admin.serverPort=0\ntickTime=2000\nsnapCount=100\n\
+         DigestAuthenticationProvider.superDigest={digest}\n"
+    ));
+    ensemble.all_serve();
+    let good = ensemble.servers[0]
+        .client()
+        .ask(&create("/feed", b"good"))
+        .zxid;
+    let mut feed = Feed::start(&ensemble.servers[0]);
+    for index in 0..3 {
+        ensemble.servers[index].signal(Signal::SIGKILL);
+        let other = &mut ensemble.servers[(index + 1) % 3];
+        shell(other, &["sync", "/"]);
+        let mut stream = other.client().stream.try_clone().unwrap();
+        let write = encode_request(1, &::client::requests::set_data("/feed", Data::NULL));
+        for _ in 0..WRITES / 50 {
+            stream.write_all(&write.repeat(50)).unwrap();
+            (0..50).for_each(|_| drop(read_message(&mut stream).unwrap()));
+        }
+        for version in 1..=WRITES {
+            assert_eq!(feed.next_change()["version"], index * WRITES + version);
+        }
+        ensemble.servers[index].restart(Signal::SIGKILL);
+        ensemble.servers[index].wait_until(|it| it.log().contains("history replaced"));
+        ensemble.all_serve();
+    }
+    let server = &ensemble.servers[0];
+    let (text, error, code) = tool(server, &["history", "/feed"], SUPER);
+    assert_eq!((text.lines().count(), code), (1 + 3 * WRITES, 0), "{error}");
+    // This listing crosses all gaps without a change that would advance it.
+    assert_eq!(tool(server, &["history", "/other"], SUPER).2, 0);
+    let to = format!("{:#x}", good.0);
+    let (_, error, _) = tool(server, &["undo", "/feed", "-y", "--to", &to], SUPER);
+    assert_eq!(shell(server, &["get", "/feed"]), "good", "{error}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_server_that_lacks_the_deletion_does_not_report_a_purge() {
+    let (_server, admin) = start("");
+    let header = format!("Authorization: {SUPER}\r\n");
+    assert_eq!(
+        ask_with(admin, "POST /history/purge?point=0x100001000", &header).0,
+        503
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ use super::*;
 use ::client::requests::{create_with_mode, delete, exists, get_children, set_data};
 use jute::MultiResult;
 use std::collections::BTreeMap;
+use std::net::{Shutdown, TcpListener};
 use types::rng::Rng;
 use znode::{Lifetime, path};
 
@@ -16,6 +17,12 @@ fn settings() -> String {
          admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n",
         free_port()
     )
+}
+
+fn admin_url(server: &Server) -> String {
+    let config = fs::read_to_string(server.dir.path().join("zoo.cfg")).unwrap();
+    let (_, port) = config.trim_end().rsplit_once("admin.serverPort=").unwrap();
+    format!("http://127.0.0.1:{port}")
 }
 
 /// A superuser with a session on one server.
@@ -84,6 +91,40 @@ impl Operator {
         undo.stdin.take().unwrap().write_all(b"yes\n").unwrap();
         assert_eq!(undo.wait().unwrap().code(), Some(1), "{script}");
         errors.next().unwrap().unwrap()
+    }
+
+    /// Starts an undo whose connection stalls in its third batch of 100 KB, and returns both.
+    fn stalled_undo(&self, server: &Server, to: &str) -> (Child, TcpStream) {
+        let proxy = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let undo = Command::new(PROGRAM)
+            .args(["undo", "/a", "--yes", "--to", to, "--auth", &self.auth])
+            .args(["--server", &proxy.local_addr().unwrap().to_string()])
+            .args(["--admin", &admin_url(server)])
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (client, _) = proxy.accept().unwrap();
+        let mut upstream = server.connect().unwrap();
+        let [mut source, mut sink] = [&upstream, &client].map(|it| it.try_clone().unwrap());
+        std::thread::spawn(move || io::copy(&mut source, &mut sink));
+        io::copy(&mut (&client).take(250_000), &mut upstream).unwrap();
+        (undo, client)
+    }
+
+    /// Creates a queue that needs six batches, and deletes it. Returns the state before that.
+    fn lose_queue(&mut self) -> (String, Contents) {
+        self.shell("create -c /a");
+        for _ in 0..6 {
+            self.ask(create_with_mode(
+                "/a/",
+                vec![7; 100_000],
+                CreateMode::PersistentSequential,
+            ));
+        }
+        let before = (self.zxid(), self.read().0);
+        self.shell("create -s /a/\ndeleteall /a");
+        before
     }
 
     fn zxid(&mut self) -> String {
@@ -168,9 +209,7 @@ fn check_random_history(servers: &mut [Server], seed: u64, rounds: usize) {
         let mut operator = Operator::new(&mut servers[index]);
         if round % 5 == 0 {
             for server in &mut *servers {
-                let config = fs::read_to_string(server.dir.path().join("zoo.cfg")).unwrap();
-                let (_, port) = config.trim_end().rsplit_once("admin.serverPort=").unwrap();
-                let purge = format!("purge-history --admin http://127.0.0.1:{port}");
+                let purge = format!("purge-history --admin {}", admin_url(server));
                 let (_, error, code) = Operator::new(server).run(&purge);
                 assert_eq!(code, 0, "{error}");
             }
@@ -328,4 +367,69 @@ fn counters_in_the_millions_and_kinds_survive_an_undo_and_an_import() {
         operator.shell("create -s /copy/"),
         "Created /copy/1500000000"
     );
+}
+
+#[test]
+fn an_undo_that_is_killed_can_be_resumed() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    let (to, good) = operator.lose_queue();
+    let (mut undo, _connection) = operator.stalled_undo(&server, &to);
+    undo.kill().unwrap();
+    undo.wait().unwrap();
+    assert!(operator.read().1["/a"] >= 7, "a number could repeat");
+    assert!(operator.undo(&to).contains("4 to create, 0 to update"));
+    assert!(operator.read().0 == good);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_undo_can_be_resumed_after_its_leader_has_failed() {
+    let mut ensemble = Ensemble::start(|_, _| settings());
+    ensemble.all_serve();
+    ensemble
+        .servers
+        .sort_by_key(|it| it.word("srvr").contains("leader"));
+    let mut leader = ensemble.servers.pop().unwrap();
+    let mut operator = Operator::new(&mut leader);
+    let (to, good) = operator.lose_queue();
+    let (undo, connection) = operator.stalled_undo(&leader, &to);
+    leader.signal(Signal::SIGKILL);
+    connection.shutdown(Shutdown::Both).unwrap();
+    let error = String::from_utf8(undo.wait_with_output().unwrap().stderr).unwrap();
+    assert!(error.contains("3 of 7") && error.contains(&to), "{error}");
+
+    operator.host += &format!(",127.0.0.1:{}", ensemble.servers[0].port);
+    assert!(operator.undo(&to).contains("4 to create, 0 to update"));
+    assert!(Operator::new(&mut ensemble.servers[0]).read().0 == good);
+}
+
+#[test]
+fn an_undo_frees_space_in_a_quota_before_it_uses_it() {
+    let mut server = Server::start(&format!("enforceQuota=true\n{}", settings()));
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create -p /a/z\ncreate /a/b 12345678\nsetquota -B 10 /a");
+    let to = operator.zxid();
+    operator.shell("delete /a/b\nset /a/z 12345678");
+    operator.undo(&to);
+    assert_eq!(operator.shell("get /a/b"), "12345678");
+}
+
+#[test]
+fn an_undo_restores_many_children_of_a_znode_with_a_long_acl() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    let acl = Vec::from_iter((0..999).map(|it| format!("digest:{it}:x:r")));
+    operator.shell("create /a");
+    let children = (0..400).map(|it| format!("/a/{it}"));
+    operator.ask(Request::Multi(
+        children.clone().map(|it| create(&it, b"")).collect(),
+    ));
+    operator.shell(&format!("setAcl /a {}", acl.join(",")));
+    let to = operator.zxid();
+    for some in Vec::from_iter(children.map(delete)).chunks(100) {
+        operator.ask(Request::Multi(some.to_vec()));
+    }
+    assert!(operator.undo(&to).contains("400 to create"));
+    assert!(operator.undo(&to).contains("nothing to undo"));
 }

@@ -3,7 +3,7 @@
 use super::output::{Output, failure};
 use super::transfer::record;
 use super::{NO_NODE, Shell};
-use crate::past::{self, Archive, Depth, Point};
+use crate::past::{Archive, Depth, Point};
 use crate::subtree::{self, Action, Change};
 use anyhow::{Result, anyhow};
 use jute::Response;
@@ -60,12 +60,15 @@ impl Shell {
 
     fn tree_at(&self, path: &str, at: Point, depth: Depth) -> Result<Tree> {
         let connection = &self.options.connection;
-        let url = match &self.options.admin {
-            Some(url) => url.clone(),
-            None => past::admin_url(&self.servers, &connection.tls.connector()?)?,
-        };
+        let admin = self.options.admin.as_deref();
         let auth = self.auth.borrow().clone();
-        let archive = Archive::new(&url, auth, &connection.kerberos, &connection.tls)?;
+        let archive = Archive::find(
+            admin,
+            &self.servers,
+            auth,
+            &connection.kerberos,
+            &connection.tls,
+        )?;
         archive.subtree(&self.path(path)?, at, depth)
     }
 

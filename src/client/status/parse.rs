@@ -82,12 +82,13 @@ pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
     epoch?.split(',').next()?.parse().ok()
 }
 
-/// Fills in the start of the history and the AdminServer from the response to `quor`.
+/// Fills in the ensemble, the start of its history and the AdminServer from the response to `quor`.
 pub(super) fn parse_history(server: &mut ServerStatus, quor: &str) {
     let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
+    server.ensemble = field("Ensemble: ").map(str::to_owned);
     let since = field("Retained since: ").and_then(|it| it.split_once(','));
     server.history_since = since.map(|(time, _)| time.replace(char::is_control, ""));
-    // The response cannot choose the host, because that host will receive a password.
+    // The AdminServer is on the host that has responded.
     if let Some((scheme @ ("http" | "https"), port)) =
         field("AdminServer: ").and_then(|it| it.split_once(" on port "))
         && let (Some(address), Ok(port)) = (server.address.clone(), port.parse())

@@ -43,6 +43,9 @@ pub struct ServerStatus {
     pub repairs: Option<String>,
     /// The time at which the server's retained history starts, in RFC 3339 format and UTC.
     pub history_since: Option<String>,
+    /// The id of the server's ensemble. ZooKeeper has none.
+    #[serde(skip)]
+    pub ensemble: Option<String>,
     /// The URL of the server's AdminServer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admin_url: Option<String>,
