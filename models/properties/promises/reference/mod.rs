@@ -189,6 +189,7 @@ impl ReferenceTree {
                 Response::Empty
             }
             Request::Multi(parts) => Response::Multi(self.multi(caller, parts)),
+            Request::RaiseSequence { .. } => return Err(ErrorCode::Unimplemented),
             _ => match self.operation(caller, request)? {
                 MultiResult::Create(path) | MultiResult::CreateIfNotExists(path) => {
                     Response::Path(path)
@@ -332,9 +333,43 @@ impl ReferenceTree {
                 self.check(caller, path, *version)?;
                 MultiResult::Check
             }
+            Request::RaiseSequence { path, to } => {
+                self.raise_sequence(caller, path, (*to).try_into().unwrap_or(0))?;
+                MultiResult::Done(jute::opcode::RAISE_SEQUENCE)
+            }
             Request::KeeperWrite(write) => self.keeper(caller, write)?,
             _ => return Err(ErrorCode::Unimplemented),
         })
+    }
+
+    /// Changes a znode as if children were created and deleted until its counter is `to`.
+    fn raise_sequence(&mut self, caller: Caller, path: &str, to: u32) -> Result<(), ErrorCode> {
+        validate(path)?;
+        let zxid = self.zxid;
+        let znode = self.znodes.get(path).ok_or(NoNode)?;
+        if znode.stat.czxid != zxid {
+            self.access(caller, path, Perms::ADMIN)?;
+        }
+        if znode.lifetime == Lifetime::Ephemeral {
+            return Err(ErrorCode::NoChildrenForEphemerals);
+        }
+        let child = format!("{}/.raise-sequence-{to}", path.trim_end_matches('/'));
+        if is_below(&child, "/zookeeper") {
+            return Err(BadArguments);
+        }
+        let more = to.saturating_sub(znode.created);
+        if more == 0 {
+            return Ok(());
+        }
+        if self.znodes.contains_key(&*child) {
+            return Err(NodeExists);
+        }
+        let znode = self.edit(path);
+        znode.created = to;
+        znode.stat.cversion = znode.stat.cversion.wrapping_add_unsigned(2 * more);
+        znode.stat.pzxid = zxid;
+        self.report(EventType::ChildrenChanged, path);
+        Ok(())
     }
 
     /// Returns whether a reconfiguration has stored the member list, whose version then has 16 digits.

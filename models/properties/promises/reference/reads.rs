@@ -124,6 +124,17 @@ impl ReferenceTree {
                 add(*watch, if has_data { Contents } else { Child }, path);
                 response
             }
+            Request::GetStoredStat { path } => {
+                let znode = readable(path)?;
+                let mut stat = znode.stat;
+                // These are the owners in ZooKeeper's snapshots.
+                match znode.lifetime {
+                    Lifetime::Container => stat.ephemeral_owner.0 = i64::MIN,
+                    Lifetime::Ttl(ttl) => stat.ephemeral_owner.0 = (0xff << 56) | ttl.ms(),
+                    Lifetime::Persistent | Lifetime::Ephemeral => {}
+                }
+                Response::Stat(stat)
+            }
             Request::GetAcl { path } => self.get_acl(caller, or_root(path))?,
             Request::GetAllChildrenNumber { path } => {
                 readable(path)?;
@@ -182,7 +193,6 @@ impl ReferenceTree {
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
             | Request::RaiseSequence { .. }
-            | Request::GetStoredStat { .. }
             | Request::CloseSession
             | Request::Check { .. }
             | Request::Auth { .. }

@@ -9,6 +9,7 @@ mod connections;
 mod leaders;
 mod options;
 mod responses;
+mod restoring;
 mod watches;
 
 use super::Verdict;
@@ -54,6 +55,7 @@ tests! {
     responses_identities: responses::check_identities;
     responses_authentications: responses::check_authentications;
     responses_gap: responses::check_gap;
+    restoring: restoring::check;
     watches_independence: watches::check_independence;
     watches_large_listings: watches::check_large_listings;
     watches_permissions: watches::check_permissions;

@@ -173,6 +173,7 @@ pub fn check_quorum_reads(mut alone: Alone) -> Verdict {
             Op::Children("/a", watch).request(0),
             Request::MultiRead(vec![Op::Get("/a", watch).request(0)]),
             Request::GetAcl { path: path() },
+            Request::GetStoredStat { path: path() },
             Request::GetEphemerals { prefix: path() },
             Request::GetAllChildrenNumber { path: path() },
             Request::KeeperRead(KeeperRead {
