@@ -195,6 +195,15 @@ fn election_waits_for_an_observer_that_has_been_promoted() {
 }
 
 #[test]
+fn learner_leaves_a_leader_that_cannot_reach_the_new_voters() {
+    assert_passes(
+        "22001184/0/Reconfiguration,9223,0,2790,1,1362,61126/\
+         Reconfiguration,22240,0,4316,1,304,10065/KillAll,26846,1,16914,1,63,27735/\
+         Reconfiguration,27964,0,89,1,1151,36874/Links,29556,1,18000,1,151,40063",
+    );
+}
+
+#[test]
 fn simulation_that_reaches_its_time_limit_is_incomplete() {
     let (text, code) = check("simulate --runs 1000000000 --max-time 1 --threads 1");
     assert!(text.contains("INCOMPLETE: "), "{text}");

@@ -15,7 +15,9 @@
 //! them. An established leader gives way to a prospective one if its own followers have stalled.
 //!
 //! A server that has missed its own removal can win an election, but it may not know the voters
-//! whose promises it needs. A learner leaves it if it can form a quorum with a LOOKING voter.
+//! whose promises it needs. A learner leaves it if it can form a quorum with a LOOKING voter. A
+//! leader that lacks any other change may have no links to the new voters. A learner leaves it for
+//! a candidate that has the change.
 //!
 //! A leader may also be replaced during an outage that it does not notice. Its former learners
 //! respond to its heartbeats with [`Notice::Superseded`], and it stops waiting for them.
@@ -29,12 +31,12 @@
 
 use crate::actor::Timer;
 use crate::config::Elections;
-use crate::history::Payload;
+use crate::history::{Payload, StateSummary};
 use crate::message::{Ack, AckEpoch, Message, Notice};
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, Stage};
 use crate::step::Step;
-use crate::vote::{Notification, PeerState};
+use crate::vote::{Notification, PeerState, Penalty, Vote};
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId};
@@ -195,6 +197,9 @@ impl<P: Payload> Step<'_, '_, P> {
             {
                 self.set_timer(Timer::Abandon);
             }
+            Role::Following(_) if self.knows_better_candidate(peer, notification) => {
+                self.set_timer(Timer::Abandon);
+            }
             Role::Leading(_) if self.delays_faster_candidate(peer, notification) => {
                 self.give_way_to(peer, false);
             }
@@ -227,6 +232,27 @@ impl<P: Payload> Step<'_, '_, P> {
             && self.is_voter(self.me)
             && !self.is_voter(follower.leader)
             && self.state.summary() > follower.leader_summary
+    }
+
+    /// Learner: returns whether it waits in discovery for a leader that lacks a membership change,
+    /// although this server or the candidate of the LOOKING `peer` has that change and could lead.
+    fn knows_better_candidate(&self, peer: ServerId, notification: &Notification) -> bool {
+        let PeerState::Looking(vote) = notification.peer_state else {
+            return false;
+        };
+        let follower = self.follower();
+        let is_better = |vote: Vote| {
+            vote.change > follower.leader_summary.last_zxid
+                && StateSummary::from(vote) > follower.leader_summary
+                && Some(vote.current_epoch) < follower.epoch
+                && vote.penalty == Penalty::NONE
+                && self.may_cooperate_with(vote.leader)
+                && !self.state.withholds_vote_from(vote.leader)
+        };
+        follower.epoch > Some(self.state.storage.current_epoch)
+            && !self.needs_more_time()
+            && self.is_valid_vote(peer, &vote)
+            && (is_better(vote) || is_better(self.own_vote()))
     }
 
     /// Learner: returns whether its `leader` has changed its vote to a candidate that may need this
