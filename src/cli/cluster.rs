@@ -92,9 +92,6 @@ pub struct Options {
 pub async fn run(options: &Options) -> Result<()> {
     let parent = parent_identity();
     let stop_signal = crate::stop_signal()?;
-    // The allocator requests huge pages. Clearing them takes a large part of the start, and a test
-    // needs little memory.
-    platform::process::disable_huge_pages();
     let control = Control::bind(options.control_port).await?;
     let create = || tempfile::Builder::new().prefix("keepright-").tempdir();
     let temporary = (options.dir.is_none() && !options.in_memory).then(create);

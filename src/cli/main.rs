@@ -165,6 +165,9 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    // The allocator requests huge pages. In a virtual machine, the first access to each of them can
+    // stall the event loop for milliseconds.
+    platform::process::disable_huge_pages();
     platform::process::run_main(parse_and_run)
 }
 
