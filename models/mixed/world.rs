@@ -30,7 +30,8 @@ pub struct Setup {
 
 impl Setup {
     pub fn new(zookeeper: ZooKeeper, bug: Option<Bug>) -> Self {
-        let mut config = zab::Config::new(Membership::majority(zookeeper.voters.clone()));
+        let mut config = zab::Config::new(Membership::majority(zookeeper.voters.clone()))
+            .without(zab::Feature::ALL);
         config.provisional_snapshots = true;
         if zookeeper.elects {
             config.flow_control = Some(zab::FlowControl::default());

@@ -146,7 +146,7 @@ impl Server {
         let zab = Zab::new(Config {
             peer_timeout: Duration::from_secs(1),
             establish_timeout: Duration::from_secs(2),
-            ..Config::new(Membership::majority(voters))
+            ..Config::new(Membership::majority(voters)).without(zab::Feature::ALL)
         });
         let has_timer = |_| true;
         Self { zab, has_timer }

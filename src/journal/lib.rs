@@ -312,7 +312,7 @@ pub fn read_header(content: &[u8]) -> Result<Header, serde_json::Error> {
     let settings = zab::Settings::default();
     let defaults = serde_json::to_vec(&Header {
         program: String::new(),
-        zab: zab::Config::production(Membership::default(), settings),
+        zab: zab::Config::with_settings(Membership::default(), settings),
         service: Config::new(ServerId(0), 0, settings.tick),
     })?;
     let defaults: Value = serde_json::from_slice(&defaults)?;
@@ -376,7 +376,8 @@ mod tests {
     fn header() -> Header {
         let zab = zab::Config::new(Membership::majority(
             [1, 2, 3].map(ServerId).into_iter().collect(),
-        ));
+        ))
+        .without(zab::Feature::ALL);
         let tick = Duration::from_secs(2);
         Header::of(&Replica::new(
             Zab::new(zab),

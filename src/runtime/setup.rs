@@ -29,7 +29,7 @@ pub fn zab_config(config: &Config) -> zab::Config {
         is_standalone: config.members.is_none(),
         is_migrating: config.service.is_migrating,
     };
-    zab::Config::production(config.membership(), settings)
+    zab::Config::with_settings(config.membership(), settings)
 }
 
 /// Creates the transport to the other servers.

@@ -522,7 +522,8 @@ mod tests {
         /// Starts the server. It has data if its disk is intact. `wait` is its `bootstrapWait`.
         fn start(disk_state: DiskState, wait: Option<Duration>) -> Self {
             let mut config =
-                zab::Config::new(Membership::majority((1..=3).map(ServerId).collect()));
+                zab::Config::new(Membership::majority((1..=3).map(ServerId).collect()))
+                    .without(zab::Feature::ALL);
             let listen = Duration::ZERO;
             config.bootstrap = Some(Bootstrap { listen, wait });
             let epoch = Epoch((disk_state == DiskState::Intact).into());

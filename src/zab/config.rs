@@ -82,9 +82,14 @@ impl Config {
     /// The default of [`Self::retain_bytes`].
     pub const RETAIN_BYTES: usize = 32 << 20;
 
-    /// Creates the configuration that a server runs. Every model starts from it too, so a feature
-    /// that is enabled here is checked unless a model disables it.
-    pub fn production(membership: Membership, settings: Settings) -> Self {
+    /// Creates the configuration of a server with default settings. Every model starts from it too,
+    /// so a feature is checked unless a model [disables](Self::without) it.
+    pub fn new(membership: Membership) -> Self {
+        Self::with_settings(membership, Settings::default())
+    }
+
+    /// Creates the configuration of a server with the operator's settings.
+    pub fn with_settings(membership: Membership, settings: Settings) -> Self {
         let tick = settings.tick;
         Self {
             heartbeat: MAX_HEARTBEAT.min(tick / 2),
@@ -113,22 +118,48 @@ impl Config {
         }
     }
 
-    /// Creates a simpler configuration for examples and tests, which no server runs. It is the
-    /// default [production](Self::production) configuration without the bootstrap rule, batches,
-    /// flow control, the wait before the first vote and the readiness rule for new members.
-    pub fn new(membership: Membership) -> Self {
-        Self {
-            bootstrap: None,
-            consultation_wait: Duration::ZERO,
-            max_batch_bytes: 1,
-            flow_control: None,
-            strict_reconfig: false,
-            ..Self::production(membership, Settings::default())
+    /// Disables `features`, which simplifies the protocol for a model, a test or an example.
+    pub fn without(mut self, features: &[Feature]) -> Self {
+        for feature in features {
+            match feature {
+                Feature::Batches => self.max_batch_bytes = 1,
+                Feature::Bootstrap => self.bootstrap = None,
+                Feature::Consultation => self.consultation_wait = Duration::ZERO,
+                Feature::FlowControl => self.flow_control = None,
+                Feature::Readiness => self.strict_reconfig = false,
+            }
         }
+        self
     }
 }
 
-/// The operator's settings, from which [`Config::production`] derives all timeouts and limits.
+/// An addition to the paper's protocol that [`Config::without`] can disable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// A message can carry several transactions. See [`Config::max_batch_bytes`].
+    Batches,
+    /// An empty server searches for an existing ensemble. See [`Config::bootstrap`].
+    Bootstrap,
+    /// A server consults the voters before its first vote. See [`Config::consultation_wait`].
+    Consultation,
+    /// A leader adapts to the progress of each learner. See [`Config::flow_control`].
+    FlowControl,
+    /// The servers of a new membership must be ready. See [`Config::strict_reconfig`].
+    Readiness,
+}
+
+impl Feature {
+    /// All features that can be disabled.
+    pub const ALL: &[Self] = &[
+        Self::Batches,
+        Self::Bootstrap,
+        Self::Consultation,
+        Self::FlowControl,
+        Self::Readiness,
+    ];
+}
+
+/// The operator's settings, from which [`Config::with_settings`] derives all timeouts and limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The unit of the two limits below (`tickTime`).

@@ -92,7 +92,7 @@
 //! use stateright::actor::{Actor, Command, Id};
 //! use std::{borrow::Cow, collections::VecDeque};
 //! use keepright_types::{ServerId, quorum::Membership};
-//! use keepright_zab::{Config, Msg, Out, Payload, State, Zab};
+//! use keepright_zab::{Config, Feature, Msg, Out, Payload, State, Zab};
 //!
 //! #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 //! struct Text;
@@ -117,7 +117,9 @@
 //!
 //! let servers = [1, 2, 3].map(ServerId);
 //! let ids = servers.map(Id::from);
-//! let zab = Zab::<Text>::new(Config::new(Membership::majority(servers.into_iter().collect())));
+//! let config = Config::new(Membership::majority(servers.into_iter().collect()));
+//! // This example has no timers, so the servers must not wait before they vote.
+//! let zab = Zab::<Text>::new(config.without(&[Feature::Bootstrap, Feature::Consultation]));
 //!
 //! let mut queue = Queue::new();
 //! let mut states = ids.map(|id| {
@@ -193,7 +195,7 @@ mod vote;
 mod testing;
 
 pub use actor::{Out, Timer, Zab};
-pub use config::{Bootstrap, Config, Elections, FlowControl, Settings};
+pub use config::{Bootstrap, Config, Elections, Feature, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
 pub use history::{
     Batch, Change, Corruption, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,

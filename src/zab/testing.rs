@@ -46,7 +46,9 @@ pub struct TestServer {
 impl TestServer {
     /// Starts the server with an empty history, as one of three voters.
     pub fn new() -> Self {
-        let zab = Zab::new(Config::new(Membership::majority(set(&[1, 2, 3]))));
+        let zab = Zab::new(
+            Config::new(Membership::majority(set(&[1, 2, 3]))).without(crate::Feature::ALL),
+        );
         let mut out = Out::new();
         let state = Cow::Owned(zab.on_start(ServerId(1).into(), &None, &mut out));
         Self { zab, state, out }

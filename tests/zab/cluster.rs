@@ -74,6 +74,7 @@ pub fn config(voters: u64, observers: u64) -> Config {
         establish_timeout: Duration::from_millis(2000),
         finalize_wait: Duration::from_millis(200),
         ..Config::new(Membership::majority(voters).with_observers(observers))
+            .without(zab::Feature::ALL)
     }
 }
 

@@ -100,7 +100,7 @@ impl Roles for Replicated {
         let config = zab::Config {
             retain: 0,
             learner_log_bytes: 0,
-            ..zab::Config::new(Membership::majority(voters))
+            ..zab::Config::new(Membership::majority(voters)).without(zab::Feature::ALL)
         };
         Self {
             size: bounds.servers,

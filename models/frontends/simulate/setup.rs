@@ -115,7 +115,7 @@ impl Setup {
 
     /// Draws the configuration of the protocol.
     fn protocol(&self, file: &File, rng: &mut Rng) -> zab::Config {
-        let mut zab = zab::Config::production(file.members.membership().clone(), self.settings);
+        let mut zab = zab::Config::with_settings(file.members.membership().clone(), self.settings);
         zab.max_counter = self.max_counter;
         vary(rng, &mut zab.retain, &[0, 2, 20]);
         vary(rng, &mut zab.retain_bytes, &[500]);

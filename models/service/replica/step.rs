@@ -36,12 +36,15 @@ impl Model {
             let members = self.members();
             let mut zab = zab::Config {
                 peer_timeout: Duration::from_millis(SYNC_LIMIT_TICKS.into()),
-                strict_reconfig: true,
                 bootstrap: Some(Bootstrap {
                     listen: Duration::ZERO,
                     wait: None,
                 }),
-                ..zab::Config::new(members.membership().clone())
+                ..zab::Config::new(members.membership().clone()).without(&[
+                    zab::Feature::Batches,
+                    zab::Feature::Consultation,
+                    zab::Feature::FlowControl,
+                ])
             };
             let mut config = service::Config {
                 // No search has enough ticks to reach this timeout.

@@ -8,7 +8,7 @@ use super::model::{Disks, Environment};
 use serde_json::Value;
 use std::fmt;
 use std::time::Duration;
-use zab::{Config, Settings};
+use zab::Config;
 
 impl Environment {
     /// Describes how the model differs from a server with default settings. A model that is meant
@@ -97,7 +97,7 @@ impl fmt::Display for Difference {
 
 /// Compares `config` with that of a server that has the same membership and default settings.
 fn differences(config: &Config) -> Vec<Difference> {
-    let server = Config::production(config.membership.clone(), Settings::default());
+    let server = Config::new(config.membership.clone());
     let serialize = |it| serde_json::to_value(it).expect("a configuration can be serialized");
     let mut all = Vec::new();
     compare("", &serialize(config), &serialize(&server), &mut all);
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn lists_exactly_the_fields_that_differ() {
         let membership = Bounds::new(3, 0, 0, 0).membership();
-        let mut config = Config::production(membership, Settings::default());
+        let mut config = Config::new(membership);
         config.bootstrap = None;
         config.heartbeat = Duration::from_secs(1);
         config.flow_control.as_mut().unwrap().max_fetch_ticks = 1;

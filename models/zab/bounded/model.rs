@@ -22,7 +22,7 @@ use std::time::Duration;
 use types::ServerId;
 use verification::Mutant;
 use verification::invariants::{Invariant, Record};
-use zab::{Bootstrap, Config, Elections, FlowControl, Settings, Storage, Zab};
+use zab::{Bootstrap, Config, Elections, FlowControl, Storage, Zab};
 
 pub use super::action::Action;
 
@@ -201,7 +201,7 @@ impl Environment {
             flow_control: None,
             // The environment delivers no summaries, so a server must not wait for them.
             consultation_wait: Duration::ZERO,
-            ..Config::production(bounds.membership(), Settings::default())
+            ..Config::new(bounds.membership())
         };
         if setting.flow_control {
             (config.learner_log_bytes, config.retain_bytes) = (1, 1);

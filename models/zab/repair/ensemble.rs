@@ -74,7 +74,7 @@ impl Code {
         let config = Config {
             elections: Elections::External,
             retain: 0,
-            ..Config::new(membership.clone())
+            ..Config::new(membership.clone()).without(zab::Feature::ALL)
         };
         let zab = Zab::new(config);
         Self {

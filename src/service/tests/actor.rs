@@ -17,7 +17,7 @@ fn replica_of(voters: u64, peer_timeout: Duration, tick: Duration) -> Replica {
     let voters: ServerSet = (1..=voters).map(ServerId).collect();
     let zab = zab::Config {
         peer_timeout,
-        ..zab::Config::new(Membership::majority(voters))
+        ..zab::Config::new(Membership::majority(voters)).without(zab::Feature::ALL)
     };
     let config = Config {
         session_tick: tick,

@@ -61,7 +61,7 @@ impl Ensemble {
             establish_timeout: Duration::from_millis(500),
             finalize_wait: Duration::from_millis(20),
             retain: 2,
-            ..zab::Config::new(members.membership().clone())
+            ..zab::Config::new(members.membership().clone()).without(zab::Feature::ALL)
         };
         self.starts += 1;
         let mut config = Config {

@@ -28,7 +28,8 @@ struct Server {
 
 impl Server {
     fn new(configure: fn(&mut Config)) -> Self {
-        let zab = zab::Config::new(Membership::majority(ServerSet::of(ServerId(1))));
+        let zab = zab::Config::new(Membership::majority(ServerSet::of(ServerId(1))))
+            .without(zab::Feature::ALL);
         let mut config = Config::new(ServerId(1), 7, Duration::from_secs(2));
         (config.job_budget, config.extended_types) = (BUDGET, true);
         configure(&mut config);

@@ -26,7 +26,8 @@ pub struct Server {
 impl Server {
     fn new(sid: ServerId) -> Self {
         let members = [1, 2, 3].map(ServerId).into_iter().collect();
-        let zab = Zab::new(zab::Config::new(Membership::majority(members)));
+        let zab =
+            Zab::new(zab::Config::new(Membership::majority(members)).without(zab::Feature::ALL));
         let config = Config::new(sid, sid.0, Duration::from_secs(2));
         Self {
             replica: Replica::new(zab, config),

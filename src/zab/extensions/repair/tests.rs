@@ -224,7 +224,9 @@ fn tail_is_discarded_only_if_its_stopped_leader_lacked_a_quorum() {
             disk
         };
         let mut server = corrupt(disk(&[1, 2]));
-        server.zab = Zab::new(crate::Config::new(Membership::majority(set(&voters))));
+        server.zab = Zab::new(
+            crate::Config::new(Membership::majority(set(&voters))).without(crate::Feature::ALL),
+        );
         for id in 2..=count {
             let source = if behind.contains(&id) {
                 disk(&[1])
