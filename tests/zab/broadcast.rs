@@ -1,38 +1,37 @@
 //! Tests of broadcast. Spec: `spec/protocol/broadcast.md`.
 
-use crate::cluster::{Cluster, config, s, z};
-use crate::sim::{Faults, Sim};
+use crate::cluster::{Cluster, Faults, config, s, z};
 use std::time::Duration;
 use types::{Epoch, Zxid};
 use zab::{Config, Ignored, Message, Msg, Role, StepOutcome, Timer};
 
 #[test]
 fn standalone_server_serves() {
-    let mut sim = Sim::established(config(1, 0), 1);
+    let mut cluster = Cluster::established(config(1, 0), 1);
     for number in 1..=3 {
-        assert!(sim.write(number));
+        assert!(cluster.write(number));
     }
-    sim.until("all servers have delivered everything", Sim::converged);
-    assert_eq!(sim.cluster.delivered(s(1)), [1, 2, 3]);
-    assert!(sim.sent.is_empty(), "it has no peers");
-    sim.crash(s(1), 0);
-    sim.start(s(1));
-    sim.until("all servers have delivered everything", Sim::converged);
-    assert_eq!(sim.cluster.delivered(s(1)), [1, 2, 3]);
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    assert_eq!(cluster.delivered(s(1)), [1, 2, 3]);
+    assert!(cluster.sent.is_empty(), "it has no peers");
+    cluster.crash(s(1), 0);
+    cluster.start(s(1));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    assert_eq!(cluster.delivered(s(1)), [1, 2, 3]);
 }
 
 #[test]
 fn zxid_counter_restarts_in_each_epoch() {
-    let mut sim = Sim::established(config(3, 0), 1);
+    let mut cluster = Cluster::established(config(3, 0), 1);
     for epoch in 1..=4 {
-        let leader = sim.leader().expect("all servers serve");
-        assert_eq!(sim.cluster.state(leader).next_zxid(), Some(z(epoch, 1)));
-        assert!(sim.write(epoch as u8) && sim.write(epoch as u8));
-        sim.until("all servers have delivered everything", Sim::converged);
-        assert_eq!(sim.cluster.state(leader).committed(), z(epoch, 2));
-        sim.crash(leader, 0);
-        sim.start(leader);
-        sim.until("all servers have delivered everything", Sim::converged);
+        let leader = cluster.leader().expect("all servers serve");
+        assert_eq!(cluster.state(leader).next_zxid(), Some(z(epoch, 1)));
+        assert!(cluster.write(epoch as u8) && cluster.write(epoch as u8));
+        cluster.until("all servers have delivered everything", Cluster::converged);
+        assert_eq!(cluster.state(leader).committed(), z(epoch, 2));
+        cluster.crash(leader, 0);
+        cluster.start(leader);
+        cluster.until("all servers have delivered everything", Cluster::converged);
     }
 }
 
@@ -42,33 +41,33 @@ fn counter_rollover_starts_a_new_epoch_without_an_outage() {
         max_counter: 3,
         ..config(3, 1)
     };
-    let mut sim = Sim::established(config, 1);
-    let leader = sim.leader().expect("all servers serve");
+    let mut cluster = Cluster::established(config, 1);
+    let leader = cluster.leader().expect("all servers serve");
     let mut written = 0;
     let mut waited_since = None;
     let mut longest = 0;
     while written < 31 {
-        if sim.write(written + 1) {
+        if cluster.write(written + 1) {
             written += 1;
             if let Some(since) = waited_since.take() {
-                longest = longest.max(sim.now - since);
+                longest = longest.max(cluster.now - since);
             }
         } else {
-            waited_since.get_or_insert(sim.now);
+            waited_since.get_or_insert(cluster.now);
         }
-        sim.step();
-        for id in sim.cluster.ids() {
-            let state = sim.cluster.state(id);
+        cluster.step();
+        for id in cluster.ids() {
+            let state = cluster.state(id);
             assert!(state.serving(), "{id:?} {:?}", state.role());
             assert!(!matches!(state.role(), Role::Looking(_)));
         }
-        assert_eq!(sim.leader(), Some(leader));
+        assert_eq!(cluster.leader(), Some(leader));
     }
-    sim.until("all servers have delivered everything", Sim::converged);
-    for id in sim.cluster.ids() {
-        assert_eq!(sim.cluster.delivered(id), (1..=31).collect::<Vec<_>>());
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    for id in cluster.ids() {
+        assert_eq!(cluster.delivered(id), (1..=31).collect::<Vec<_>>());
     }
-    assert_eq!(sim.cluster.state(leader).committed(), z(11, 1));
+    assert_eq!(cluster.state(leader).committed(), z(11, 1));
     assert!(0 < longest && longest < 20_000, "waited {longest} us");
 }
 
@@ -95,35 +94,35 @@ fn proposal_in_flight_at_rollover_is_committed_in_the_new_epoch() {
         max_counter: 3,
         ..config(3, 0)
     };
-    let mut sim = Sim::established(config, 1);
-    assert!(sim.write(1) && sim.write(2) && sim.write(3));
-    assert!(!sim.write(4), "the counter is full");
-    sim.until("all servers have delivered everything", Sim::converged);
-    for id in sim.cluster.ids() {
-        assert_eq!(sim.cluster.delivered(id), [1, 2, 3]);
-        assert_eq!(sim.cluster.state(id).epoch(), Some(Epoch(2)));
+    let mut cluster = Cluster::established(config, 1);
+    assert!(cluster.write(1) && cluster.write(2) && cluster.write(3));
+    assert!(!cluster.write(4), "the counter is full");
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    for id in cluster.ids() {
+        assert_eq!(cluster.delivered(id), [1, 2, 3]);
+        assert_eq!(cluster.state(id).epoch(), Some(Epoch(2)));
     }
 }
 
 #[test]
 fn proposals_are_pipelined() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    sim.faults = Faults {
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.faults = Faults {
         save: (20_000, 20_000),
         ..Faults::NONE
     };
-    sim.sent.clear();
+    cluster.sent.clear();
     for number in 1..=20 {
-        assert!(sim.write(number));
+        assert!(cluster.write(number));
     }
     let proposals = |message: &&Message<_>| matches!(message, Message::Propose(_));
-    let count = sim
+    let count = cluster
         .sent_between(s(3), s(1))
         .into_iter()
         .filter(proposals)
         .count();
     assert_eq!(count, 20, "all are sent before the first Ack");
-    let took = sim.until("all servers have delivered everything", Sim::converged);
+    let took = cluster.until("all servers have delivered everything", Cluster::converged);
     assert!(
         took < Duration::from_millis(150),
         "{took:?}, not 20 times 20 ms"
@@ -132,8 +131,8 @@ fn proposals_are_pipelined() {
 
 #[test]
 fn commits_are_in_zxid_order() {
-    let mut sim = Sim::established(config(3, 1), 1);
-    sim.faults = Faults {
+    let mut cluster = Cluster::established(config(3, 1), 1);
+    cluster.faults = Faults {
         loss: 20,
         duplicate: 20,
         delay: (100, 20_000),
@@ -141,11 +140,11 @@ fn commits_are_in_zxid_order() {
     };
     let mut committed = [Zxid::ZERO; 5];
     for number in 1..=50 {
-        sim.write(number);
+        cluster.write(number);
         for _ in 0..20 {
-            sim.step();
-            for id in sim.cluster.ids() {
-                let now = sim.cluster.state(id).committed();
+            cluster.step();
+            for id in cluster.ids() {
+                let now = cluster.state(id).committed();
                 assert!(
                     now >= committed[id.0 as usize],
                     "the commit point decreased"
@@ -154,38 +153,38 @@ fn commits_are_in_zxid_order() {
             }
         }
     }
-    sim.recover();
-    sim.until("all servers have delivered everything", Sim::converged);
+    cluster.recover();
+    cluster.until("all servers have delivered everything", Cluster::converged);
     for id in 1..=3 {
         let mut last = Zxid::ZERO;
-        for message in sim.sent_between(s(3), s(id)) {
+        for message in cluster.sent_between(s(3), s(id)) {
             if let Message::Commit(zab::Commit { zxid, .. }) = message {
                 assert!(*zxid >= last, "commits are sent in order");
                 last = *zxid;
             }
         }
     }
-    let all = sim.cluster.delivered(s(3));
+    let all = cluster.delivered(s(3));
     assert_eq!(all, (1..=50).collect::<Vec<_>>());
 }
 
 #[test]
 fn commit_needs_a_majority_of_the_voters() {
-    let mut sim = Sim::established(config(5, 2), 1);
-    let leader = sim.leader().expect("all servers serve");
+    let mut cluster = Cluster::established(config(5, 2), 1);
+    let leader = cluster.leader().expect("all servers serve");
     for id in 1..=2 {
-        sim.crash(s(id), 0);
+        cluster.crash(s(id), 0);
     }
-    assert!(sim.write(1));
-    sim.run_ms(50);
-    assert_eq!(sim.cluster.delivered(leader), [1], "three of five");
-    sim.crash(s(3), 0);
-    assert!(sim.write(2));
-    sim.run_ms(500);
-    let state = sim.cluster.state(leader);
+    assert!(cluster.write(1));
+    cluster.run_ms(50);
+    assert_eq!(cluster.delivered(leader), [1], "three of five");
+    cluster.crash(s(3), 0);
+    assert!(cluster.write(2));
+    cluster.run_ms(500);
+    let state = cluster.state(leader);
     assert!(state.is_leading(), "the leader has not timed out yet");
     assert_eq!(
-        sim.cluster.delivered(leader),
+        cluster.delivered(leader),
         [1],
         "two of five and two observers"
     );
@@ -193,24 +192,22 @@ fn commit_needs_a_majority_of_the_voters() {
 
 #[test]
 fn observers_receive_inform_instead_of_proposals() {
-    let mut sim = Sim::established(config(3, 2), 1);
+    let mut cluster = Cluster::established(config(3, 2), 1);
     for number in 1..=10 {
-        assert!(sim.write(number));
-        sim.run_ms(5);
+        assert!(cluster.write(number));
+        cluster.run_ms(5);
     }
-    sim.until("all servers have delivered everything", Sim::converged);
+    cluster.until("all servers have delivered everything", Cluster::converged);
     for observer in 4..=5 {
-        let sent = sim.sent_between(s(3), s(observer));
+        let sent = cluster.sent_between(s(3), s(observer));
         let informs = sent.iter().filter(|m| matches!(m, Message::Inform(_)));
         assert!(informs.count() >= 10);
         assert!(!sent.iter().any(|m| matches!(m, Message::Propose(_))));
-        assert_eq!(
-            sim.cluster.delivered(s(observer)),
-            (1..=10).collect::<Vec<_>>()
-        );
+        assert_eq!(cluster.delivered(s(observer)), (1..=10).collect::<Vec<_>>());
     }
     assert!(
-        !sim.sent_between(s(3), s(1))
+        !cluster
+            .sent_between(s(3), s(1))
             .iter()
             .any(|m| matches!(m, Message::Inform(_)))
     );
@@ -218,26 +215,28 @@ fn observers_receive_inform_instead_of_proposals() {
 
 #[test]
 fn observers_do_not_count_toward_the_leaders_quorum() {
-    let mut sim = Sim::established(config(3, 2), 1);
-    sim.crash(s(1), 0);
-    sim.crash(s(2), 0);
-    sim.until("the leader is LOOKING", |sim| sim.leader().is_none());
-    sim.run_ms(10_000);
-    assert_eq!(sim.leader(), None);
+    let mut cluster = Cluster::established(config(3, 2), 1);
+    cluster.crash(s(1), 0);
+    cluster.crash(s(2), 0);
+    cluster.until("the leader is LOOKING", |cluster| {
+        cluster.leader().is_none()
+    });
+    cluster.run_ms(10_000);
+    assert_eq!(cluster.leader(), None);
 }
 
 #[test]
 fn messages_of_a_stale_epoch_are_ignored() {
-    let mut sim = Sim::established(config(3, 1), 1);
+    let mut cluster = Cluster::established(config(3, 1), 1);
     for number in 1..=5 {
-        assert!(sim.write(number));
-        sim.run_ms(10);
+        assert!(cluster.write(number));
+        cluster.run_ms(10);
     }
-    sim.crash(s(3), 0);
-    sim.until("a new leader is established", Sim::all_serve);
-    sim.start(s(3));
-    sim.until("all servers have delivered everything", Sim::converged);
-    let old: Vec<_> = sim
+    cluster.crash(s(3), 0);
+    cluster.until("a new leader is established", Cluster::all_serve);
+    cluster.start(s(3));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    let old: Vec<_> = cluster
         .sent
         .iter()
         .map(|(_, envelope)| envelope.clone())
@@ -245,7 +244,7 @@ fn messages_of_a_stale_epoch_are_ignored() {
         .collect();
     assert!(old.len() > 50);
     for envelope in old {
-        let effects = sim.cluster.deliver(&envelope);
+        let effects = cluster.deliver(&envelope);
         // A former leader only reports that the epoch has ended.
         let mut sent = effects.sent.iter();
         let is_silent = sent.all(|sent| matches!(sent.message, Message::Notice(_)));
@@ -258,34 +257,34 @@ fn messages_of_a_stale_epoch_are_ignored() {
 
 #[test]
 fn proposal_after_a_gap_is_ignored_until_the_gap_is_filled() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    sim.cut(s(1), s(3));
-    assert!(sim.write(1));
-    sim.run_ms(20);
-    sim.heal();
-    assert!(sim.write(2));
-    sim.run_ms(20);
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.cut(s(1), s(3));
+    assert!(cluster.write(1));
+    cluster.run_ms(20);
+    cluster.heal();
+    assert!(cluster.write(2));
+    cluster.run_ms(20);
     assert_eq!(
-        sim.cluster.state(s(1)).storage().history.last_zxid(),
+        cluster.state(s(1)).storage().history.last_zxid(),
         Zxid::ZERO
     );
-    sim.until("all servers have delivered everything", Sim::converged);
-    assert_eq!(sim.cluster.delivered(s(1)), [1, 2]);
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    assert_eq!(cluster.delivered(s(1)), [1, 2]);
 }
 
 /// Returns a leader's messages to one follower for the transactions 1 to 5, in batches of two.
 fn five_writes_in_batches() -> (Cluster, Vec<verification::Envelope>) {
-    let mut sim = Sim::established(
+    let mut cluster = Cluster::established(
         Config {
             max_batch_bytes: 2,
             ..config(2, 0)
         },
         1,
     );
-    let leader = sim.leader().expect("all servers serve");
-    let effects = sim.cluster.input(leader, Msg::Propose((1..=5).collect()));
+    let leader = cluster.leader().expect("all servers serve");
+    let effects = cluster.input(leader, Msg::Propose((1..=5).collect()));
     assert_eq!((effects.saved.len(), effects.sent.len()), (1, 3));
-    (sim.cluster, effects.sent)
+    (cluster, effects.sent)
 }
 
 #[test]
@@ -316,14 +315,14 @@ fn follower_logs_only_the_new_part_of_a_batch() {
 
 #[test]
 fn batch_ends_with_the_last_zxid_of_the_epoch() {
-    let mut sim = Sim::established(
+    let mut cluster = Cluster::established(
         Config {
             max_counter: 2,
             ..config(1, 0)
         },
         1,
     );
-    let effects = sim.cluster.input(s(1), Msg::Propose(vec![1, 2, 3]));
+    let effects = cluster.input(s(1), Msg::Propose(vec![1, 2, 3]));
     assert_eq!(
         effects.outcome,
         StepOutcome::Ignored(Ignored::CannotPropose)

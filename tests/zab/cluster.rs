@@ -1,33 +1,93 @@
-//! A set of servers and their disks that a test drives one step at a time.
+//! The driver of all tests: an ensemble with its network, disks and timers, in virtual time.
 //!
-//! The servers run on the same runtime as in the models. The cluster has no network and no clock.
-//! It returns all effects of a step to the caller, and checks the invariants after every step. Both
-//! the timed simulation and the random walk use it.
+//! Everything that happens to a server is an [`Event`]. [`Cluster::take`] runs it on the runtime of
+//! the models, checks the invariants, and queues the resulting messages, saves and timeouts. Tests
+//! differ only in how they choose the next event:
+//!
+//! * Scripts and reaction tables name it, with methods such as [`Cluster::deliver`].
+//! * Transcripts take messages from the network with [`Cluster::intercept`].
+//! * Timed scenarios and random schedules follow the clock with [`Cluster::step`].
+//! * Random walks ignore the clock, and draw any event that is possible.
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
+mod checks;
+mod environment;
+mod queries;
+
+pub use checks::{JOINING_WITNESS, RECONFIG_WITNESSES, STANDALONE_WITNESS, witnesses_except};
+pub use environment::Faults;
+
+use crate::seeds::Random;
+use environment::Environment;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use types::quorum::{Membership, ServerSet};
 use types::{Epoch, ServerId, Zxid};
-use verification::invariants::{self, Ensemble, Invariant, Record};
+use verification::invariants::{self, Invariant, Record};
 use verification::runtime::{Input, Runtime, Step};
 use verification::{Envelope, Process, Writes, transaction};
-use zab::{Config, DurableMark, Msg, Out, Snapshot, State, StepOutcome, Storage, Timer, Zab};
+use zab::{Config, Message, Msg, Out, Snapshot, State, StepOutcome, Storage, Timer, Zab};
 
-/// The witnesses that require a reconfiguration. Only `reconfiguration.rs` and the walks reach
-/// them.
-pub const RECONFIG_WITNESSES: [&str; 2] = ["reconfiguration_delivered", "membership_activated"];
-/// The witness that requires a standalone server. Only `lineage.rs` reaches it.
-pub const STANDALONE_WITNESS: &str = "peer_rejected";
-/// The witness that only the model `joining` records.
-pub const JOINING_WITNESS: &str = "leader_dispensable";
+/// An ensemble and its environment.
+pub struct Cluster {
+    pub zab: Zab<Writes>,
+    pub nodes: BTreeMap<ServerId, Process>,
+    pub record: Record<u8>,
+    pub faults: Faults,
+    /// The source of all randomness in the environment.
+    pub random: Random,
+    /// Every message that was sent, with the time of sending.
+    pub sent: Vec<(u64, Envelope)>,
+    /// Virtual time in microseconds.
+    pub now: u64,
+    /// Whether a save completes before any other event, unless its disk hangs.
+    pub instant_saves: bool,
+    /// Whether each step must refine the abstract specification.
+    pub checks_refinement: bool,
+    /// If this is `Some`, it collects the violated invariants. Otherwise a violation fails the
+    /// test.
+    pub violated: Option<BTreeSet<&'static str>>,
+    invariants: Vec<Invariant<Writes>>,
+    environment: Environment,
+}
 
-/// Returns the transaction that proposes these servers as the voters. The ids must be 1 to 6.
-pub fn voters(ids: &[u64]) -> u8 {
-    assert!(ids.iter().all(|id| (1..=6).contains(id)), "{ids:?}");
-    transaction::proposing(ids.iter().copied().map(ServerId).collect())
+/// Something that happens to one server.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Event {
+    /// The server starts from its disk.
+    Start(ServerId),
+    /// The server crashes. This many of its oldest pending saves survive.
+    Crash(ServerId, usize),
+    /// A message arrives.
+    Deliver(Envelope),
+    /// A timer fires.
+    Fire(ServerId, Timer),
+    /// This many of the oldest pending saves become durable.
+    Flush(ServerId, usize),
+    /// The runtime passes an input.
+    Input(ServerId, Msg<Writes>),
+    /// The service takes a snapshot of everything that the server has delivered.
+    Snapshot(ServerId),
+    /// The service forbids the server to lead, or allows it again.
+    Decline(ServerId, bool),
+}
+
+impl Event {
+    /// Returns the server that takes the step.
+    pub fn server(&self) -> ServerId {
+        match self {
+            Self::Deliver(envelope) => envelope.dst,
+            Self::Start(id)
+            | Self::Crash(id, _)
+            | Self::Fire(id, _)
+            | Self::Flush(id, _)
+            | Self::Input(id, _)
+            | Self::Snapshot(id)
+            | Self::Decline(id, _) => *id,
+        }
+    }
 }
 
 /// The effects of one step.
@@ -42,15 +102,10 @@ pub struct Effects {
     pub saved: Vec<Storage<Writes>>,
 }
 
-/// The servers of an ensemble.
-pub struct Cluster {
-    pub zab: Zab<Writes>,
-    pub nodes: BTreeMap<ServerId, Process>,
-    pub record: Record<u8>,
-    /// If this is `Some`, it collects the violated invariants. Otherwise a violation fails the
-    /// test.
-    pub violated: Option<BTreeSet<&'static str>>,
-    invariants: Vec<Invariant<Writes>>,
+/// Returns the transaction that proposes these servers as the voters. The ids must be 1 to 6.
+pub fn voters(ids: &[u64]) -> u8 {
+    assert!(ids.iter().all(|id| (1..=6).contains(id)), "{ids:?}");
+    transaction::proposing(ids.iter().copied().map(ServerId).collect())
 }
 
 /// Returns the server id with this number.
@@ -96,8 +151,15 @@ impl Cluster {
             nodes: all.iter().map(|id| (id, empty_server())).collect(),
             zab,
             record: Record::default(),
+            faults: Faults::NONE,
+            random: Random(1),
+            sent: Vec::new(),
+            now: 0,
+            instant_saves: false,
+            checks_refinement: false,
             violated: None,
             invariants: invariants::general(),
+            environment: Environment::default(),
         }
     }
 
@@ -108,227 +170,165 @@ impl Cluster {
         self
     }
 
-    pub fn ids(&self) -> Vec<ServerId> {
-        self.nodes.keys().copied().collect()
+    /// Sets the seed of the environment.
+    pub fn with_seed(mut self, seed: u64) -> Self {
+        self.random = Random(seed);
+        self
     }
 
-    pub fn up(&self, id: ServerId) -> bool {
-        self.nodes[&id].state.is_some()
+    /// Creates a cluster and starts every server.
+    pub fn started(config: Config, seed: u64) -> Self {
+        let mut cluster = Self::new(config).with_seed(seed);
+        cluster.start_all();
+        cluster
     }
 
-    /// Returns the state of a running server.
-    pub fn state(&self, id: ServerId) -> &State<Writes> {
-        self.nodes[&id].state.as_ref().expect("the server is up")
+    /// Creates a cluster and runs it until all servers serve under one leader.
+    pub fn established(config: Config, seed: u64) -> Self {
+        let mut cluster = Self::started(config, seed);
+        cluster.until("all servers serve", Self::all_serve);
+        cluster
     }
 
-    /// Starts a server from its disk.
-    pub fn start(&mut self, id: ServerId) -> Effects {
-        assert!(!self.up(id), "{id:?} is up");
-        let step = self.runtime(id).start(&self.nodes[&id].disk);
-        self.conclude(id, None, step.expect("the disk is complete"), 0, true)
+    /// Returns the disk of a server for modification.
+    pub fn disk_mut(&mut self, id: ServerId) -> &mut Storage<Writes> {
+        &mut self.nodes.get_mut(&id).expect("the server exists").disk
     }
 
-    /// Crashes a server. The oldest `kept` of its pending saves survive.
-    pub fn crash(&mut self, id: ServerId, kept: usize) {
+    /// Makes an event happen now, even if it is not queued or its link is cut. The result omits the
+    /// effects of the instant saves that follow it.
+    pub fn take(&mut self, event: &Event) -> Effects {
+        let id = event.server();
         let node = self.nodes.get_mut(&id).expect("the server exists");
-        node.state = None;
-        if let Some(last) = node.unsaved.drain(..kept).next_back() {
+        if let Event::Flush(_, count) | Event::Crash(_, count) = *event
+            && let Some(last) = node.unsaved.drain(..count).next_back()
+        {
             node.disk = last;
         }
-        node.unsaved.clear();
-        self.check();
-    }
-
-    /// Delivers a message to a running server.
-    pub fn deliver(&mut self, envelope: &Envelope) -> Effects {
-        self.handle(envelope.dst, &Input::Deliver(envelope))
-    }
-
-    /// Delivers a message to a copy of its recipient, and returns that copy and its commands.
-    /// Returns `None` if the recipient is down.
-    pub fn deliver_to_copy(
-        &self,
-        envelope: &Envelope,
-    ) -> Option<(Cow<'_, State<Writes>>, Out<Writes>)> {
-        let mut state = Cow::Borrowed(self.nodes[&envelope.dst].state.as_ref()?);
-        let mut out = Out::new();
-        let _ = Input::Deliver(envelope).run(&self.zab, envelope.dst, &mut state, &mut out);
-        Some((state, out))
-    }
-
-    /// Passes an input from the runtime to a running server.
-    pub fn input(&mut self, id: ServerId, msg: Msg<Writes>) -> Effects {
-        self.handle(id, &Input::Local(msg))
-    }
-
-    /// Sets whether the service of a server forbids it to lead.
-    pub fn decline_leadership(&mut self, id: ServerId, declines: bool) -> Effects {
-        self.step(id, |zab, state, out| {
-            zab.decline_leadership(id, state, declines, out)
-        })
-    }
-
-    /// Fires a timer of a running server.
-    pub fn fire(&mut self, id: ServerId, timer: Timer) -> Effects {
-        self.handle(id, &Input::Timeout(timer))
-    }
-
-    /// Makes the oldest `count` pending saves of a server durable.
-    pub fn flush(&mut self, id: ServerId, count: usize) -> Effects {
-        let node = self.nodes.get_mut(&id).expect("the server exists");
-        node.disk = node
-            .unsaved
-            .drain(..count)
-            .next_back()
-            .expect("a save is pending");
-        self.input(id, Msg::Saved(count))
-    }
-
-    /// Takes a snapshot of everything that a server has delivered.
-    pub fn snapshot(&mut self, id: ServerId) -> Effects {
-        let state = self.state(id);
-        let snapshot = Snapshot {
-            zxid: state.committed(),
-            state: invariants::delivered(state).into_iter().cloned().collect(),
+        let before = node.state.take();
+        let pending = node.unsaved.len();
+        let process = Process {
+            unsaved: std::mem::take(&mut node.unsaved),
+            ..Process::down(node.disk.clone())
         };
-        self.input(id, Msg::Snapshot(snapshot))
-    }
-
-    /// Returns the transactions that a server has delivered, in order.
-    pub fn delivered(&self, id: ServerId) -> Vec<u8> {
-        let delivered = invariants::delivered(self.state(id));
-        delivered.iter().map(|entry| entry.txn).collect()
-    }
-
-    /// Returns a summary of a server's disk.
-    pub fn mark(&self, id: ServerId) -> DurableMark {
-        DurableMark::from(&self.nodes[&id].disk)
-    }
-
-    fn runtime(&self, id: ServerId) -> Runtime<'_> {
-        Runtime {
-            zab: &self.zab,
-            id,
-            pending_saves: true,
-            separates_notices: false,
-            checks_refinement: false,
-            on_handled: &|_, _, _| {},
-        }
-    }
-
-    fn handle(&mut self, id: ServerId, input: &Input<'_>) -> Effects {
-        self.step(id, |zab, state, out| input.run(zab, id, state, out))
-    }
-
-    fn step(
-        &mut self,
-        id: ServerId,
-        handler: impl FnOnce(&Zab<Writes>, &mut Cow<'_, State<Writes>>, &mut Out<Writes>) -> StepOutcome,
-    ) -> Effects {
-        let mut process = self.nodes.remove(&id).expect("the server exists");
-        let before = process.state.take().expect("the server is up");
-        let pending = process.unsaved.len();
-        let mut state = Cow::Borrowed(&before);
-        let mut out = Out::new();
-        let outcome = handler(&self.zab, &mut state, &mut out);
-        let changed = matches!(state, Cow::Owned(_));
-        let step = self.runtime(id).execute(Step::of(process), state, out);
-        let effects = self.conclude(id, Some(&before), step, pending, changed);
-        Effects { outcome, ..effects }
-    }
-
-    /// Records and checks the step of a server that had `pending` saves before it.
-    fn conclude(
-        &mut self,
-        id: ServerId,
-        before: Option<&State<Writes>>,
-        step: Step,
-        pending: usize,
-        changed: bool,
-    ) -> Effects {
+        let (step, outcome, changed) = execute(&self.zab, event, before.as_ref(), process);
+        *node = step.process;
         let effects = Effects {
+            outcome,
             changed,
             sent: step.sent.into_vec(),
             timers: step.timers.into_vec(),
-            saved: step.process.unsaved[pending..].to_vec(),
-            ..Effects::default()
+            saved: node.unsaved.get(pending..).unwrap_or_default().to_vec(),
         };
         self.record.sent_before_durable |= step.sent_before_durable;
-        self.nodes.insert(id, step.process);
-        let after = self.nodes[&id].state.as_ref().expect("the server is up");
-        let others = |id| self.nodes[&id].state.as_ref();
-        if changed {
-            self.record.observe(id, before, after, others);
-        }
-        if changed || !effects.sent.is_empty() {
-            self.check();
-        }
+        self.check(event, before.as_ref(), &effects);
+        self.apply(event, &effects);
         effects
     }
+}
 
-    /// Returns the ids of the invariants that are violated in the current state.
-    pub fn violations(&self) -> Vec<&'static str> {
-        self.observe(|ensemble| {
-            let violations = self.invariants.iter().filter(|i| !i.holds(ensemble));
-            violations.map(|i| i.id).collect()
-        })
+/// Short forms of [`Cluster::take`] for scripts.
+impl Cluster {
+    pub fn start(&mut self, id: ServerId) -> Effects {
+        self.take(&Event::Start(id))
     }
 
-    /// Returns the ids of the witnesses that hold in the current state.
-    pub fn witnessed(&self) -> Vec<&'static str> {
-        self.observe(|ensemble| {
-            let found = self.invariants.iter().filter(|i| (i.witness)(ensemble));
-            found.map(|i| i.witness_id).collect()
-        })
-    }
-
-    fn observe<R>(&self, look: impl FnOnce(&Ensemble<'_, Writes>) -> R) -> R {
-        let servers: Vec<_> = self
-            .nodes
-            .iter()
-            .map(|(id, node)| invariants::Server {
-                id: *id,
-                disk: &node.disk,
-                state: node.state.as_ref(),
-            })
-            .collect();
-        look(&Ensemble {
-            zab: &self.zab,
-            servers: &servers,
-            record: &self.record,
-        })
-    }
-
-    fn check(&mut self) {
-        let violations = self.violations();
-        if let Some(violated) = &mut self.violated {
-            return violated.extend(violations);
+    pub fn start_all(&mut self) {
+        for id in self.ids() {
+            self.start(id);
         }
-        assert!(
-            violations.is_empty(),
-            "broken: {violations:?}\n{}",
-            self.describe()
-        );
     }
 
-    /// Describes each server on one line.
-    pub fn describe(&self) -> String {
-        let line = |(id, node): (&ServerId, &Process)| {
-            format!(
-                "{id:?} disk {:?} unsaved {} {}\n",
-                DurableMark::from(&node.disk),
-                node.unsaved.len(),
-                match &node.state {
-                    None => "down".to_owned(),
-                    Some(state) => format!(
-                        "committed {} last {} {:?}",
-                        state.committed(),
-                        state.storage().history.last_zxid(),
-                        state.role()
-                    ),
-                }
-            )
-        };
-        self.nodes.iter().map(line).collect()
+    pub fn crash(&mut self, id: ServerId, kept: usize) {
+        self.take(&Event::Crash(id, kept));
     }
+
+    pub fn deliver(&mut self, envelope: &Envelope) -> Effects {
+        self.take(&Event::Deliver(envelope.clone()))
+    }
+
+    pub fn deliver_from(&mut self, from: u64, to: u64, message: Message<Writes>) -> Effects {
+        let src = s(from);
+        let dst = s(to);
+        self.take(&Event::Deliver(Envelope { src, dst, message }))
+    }
+
+    pub fn fire(&mut self, id: ServerId, timer: Timer) -> Effects {
+        self.take(&Event::Fire(id, timer))
+    }
+
+    pub fn flush(&mut self, id: ServerId, count: usize) -> Effects {
+        assert!(count > 0, "no save is pending");
+        self.take(&Event::Flush(id, count))
+    }
+
+    pub fn input(&mut self, id: ServerId, msg: Msg<Writes>) -> Effects {
+        self.take(&Event::Input(id, msg))
+    }
+
+    pub fn snapshot(&mut self, id: ServerId) -> Effects {
+        self.take(&Event::Snapshot(id))
+    }
+
+    pub fn decline_leadership(&mut self, id: ServerId, declines: bool) -> Effects {
+        self.take(&Event::Decline(id, declines))
+    }
+
+    /// Submits a transaction to the leader. Returns false if no leader can propose it.
+    pub fn write(&mut self, number: u8) -> bool {
+        let Some(leader) = self.leader() else {
+            return false;
+        };
+        let can = self.state(leader).next_zxid().is_some();
+        if can {
+            self.input(leader, Msg::Propose(vec![number]));
+        }
+        can
+    }
+}
+
+/// Runs an event on a server with the state `before` and the disk of `process`. Also returns the
+/// handler's outcome, and whether the server has changed.
+fn execute(
+    zab: &Zab<Writes>,
+    event: &Event,
+    before: Option<&State<Writes>>,
+    process: Process,
+) -> (Step, StepOutcome, bool) {
+    let id = event.server();
+    let runtime = Runtime {
+        zab,
+        id,
+        pending_saves: true,
+        separates_notices: false,
+        checks_refinement: false,
+        on_handled: &|_, _, _| {},
+    };
+    let Some(before) = before else {
+        assert_eq!(*event, Event::Start(id), "the server is down");
+        let step = runtime.start(&process.disk).expect("the disk is complete");
+        return (step, StepOutcome::default(), true);
+    };
+    let mut state = Cow::Borrowed(before);
+    let mut out = Out::new();
+    let mut run = |input: Input<'_>| input.run(zab, id, &mut state, &mut out);
+    let outcome = match event {
+        Event::Start(_) => panic!("server {id} is up"),
+        Event::Crash(..) => {
+            let step = Step::of(Process::down(process.disk));
+            return (step, StepOutcome::default(), true);
+        }
+        Event::Deliver(envelope) => run(Input::Deliver(envelope)),
+        Event::Fire(_, timer) => run(Input::Timeout(*timer)),
+        Event::Flush(_, count) => run(Input::Local(Msg::Saved(*count))),
+        Event::Input(_, msg) => run(Input::Local(msg.clone())),
+        Event::Snapshot(_) => run(Input::Local(Msg::Snapshot(Snapshot {
+            zxid: before.committed(),
+            state: invariants::delivered(before).into_iter().cloned().collect(),
+        }))),
+        Event::Decline(_, declines) => zab.decline_leadership(id, &mut state, *declines, &mut out),
+    };
+    let changed = matches!(state, Cow::Owned(_));
+    let step = runtime.execute(Step::of(process), state, out);
+    (step, outcome, changed)
 }

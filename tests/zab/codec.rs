@@ -3,7 +3,7 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::sim::{Random, with_seeds};
+use crate::seeds::{Random, with_seeds};
 use crate::walk::Walk;
 use proptest::prelude::*;
 use stateright::actor::Command;
@@ -311,8 +311,7 @@ fn no_well_formed_message_panics_in_any_reachable_state() {
             let mut random = Random(seed);
             for _ in 0..20 {
                 for _ in 0..30 {
-                    let step = walk.choose();
-                    walk.take(&step);
+                    walk.step();
                 }
                 for _ in 0..10 {
                     feed_forged_inputs(&walk, &mut random, 150);
@@ -351,7 +350,7 @@ fn truncated_message_is_an_error() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(5000))]
+    #![proptest_config(crate::seeds::cases(5000))]
 
     #[test]
     fn arbitrary_bytes_are_a_message_or_an_error(mut bytes in prop::collection::vec(any::<u8>(), 0..80), kind in 0..10u8) {

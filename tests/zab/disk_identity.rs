@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
-use crate::cluster::{config, s};
-use crate::sim::{Faults, Sim, with_seeds};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::cluster::{Cluster, Faults, config, s};
+use crate::seeds::with_seeds;
+use std::collections::BTreeMap;
 use types::ServerId;
 use verification::{Envelope, Writes};
 use zab::{DiskState, Message, Notice, Storage};
@@ -17,63 +17,59 @@ fn empty_disk() -> Storage<Writes> {
 }
 
 /// Returns a serving ensemble that has committed the write 1.
-fn ensemble(voters: u64, seed: u64) -> Sim {
-    let mut sim = Sim::new(config(voters, 0), seed);
+fn ensemble(voters: u64, seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(config(voters, 0)).with_seed(seed);
     // Some invariants assume that disks keep their data. The tests check the writes instead.
-    sim.cluster.violated = Some(BTreeSet::new());
-    for id in sim.cluster.ids() {
-        start_with(&mut sim, id, empty_disk());
+    cluster.ignore_invariants();
+    for id in cluster.ids() {
+        start_with(&mut cluster, id, empty_disk());
     }
-    settle(&mut sim);
-    commit(&mut sim, 1);
-    sim
+    settle(&mut cluster);
+    commit(&mut cluster, 1);
+    cluster
 }
 
-fn start_with(sim: &mut Sim, id: ServerId, disk: Storage<Writes>) {
-    let node = sim.cluster.nodes.get_mut(&id).expect("the server exists");
-    node.disk = disk.for_process(sim.random.next());
-    sim.start(id);
+fn start_with(cluster: &mut Cluster, id: ServerId, disk: Storage<Writes>) {
+    let node = cluster.nodes.get_mut(&id).expect("the server exists");
+    node.disk = disk.for_process(cluster.random.next());
+    cluster.start(id);
 }
 
 /// Stops a server, waits until its messages have arrived, and returns its disk.
-fn remove(sim: &mut Sim, id: ServerId) -> Storage<Writes> {
-    if sim.cluster.up(id) {
-        sim.crash(id, 0);
+fn remove(cluster: &mut Cluster, id: ServerId) -> Storage<Writes> {
+    if cluster.up(id) {
+        cluster.crash(id, 0);
     }
-    sim.isolate(id);
-    sim.run_ms(100);
-    sim.heal();
-    sim.cluster.nodes[&id].disk.clone()
+    cluster.isolate(id);
+    cluster.run_ms(100);
+    cluster.heal();
+    cluster.nodes[&id].disk.clone()
 }
 
 /// Replaces the disk of a server, waits until the server counts again, and returns the old disk.
-fn swap(sim: &mut Sim, id: ServerId, disk: Storage<Writes>) -> Storage<Writes> {
-    let old = remove(sim, id);
-    start_with(sim, id, disk);
-    settle(sim);
+fn swap(cluster: &mut Cluster, id: ServerId, disk: Storage<Writes>) -> Storage<Writes> {
+    let old = remove(cluster, id);
+    start_with(cluster, id, disk);
+    settle(cluster);
     old
 }
 
 /// Waits until all running servers are up to date, with an intact disk that the leader knows.
-fn settle(sim: &mut Sim) {
+fn settle(cluster: &mut Cluster) {
     // The payload has no no-op, so a recovering voter needs these writes.
     for _ in 0..3 {
-        sim.run_ms(500);
-        sim.until("there is a leader", |sim| sim.leader().is_some());
-        sim.write(0);
+        cluster.run_ms(500);
+        cluster.until("there is a leader", |cluster| cluster.leader().is_some());
+        cluster.write(0);
     }
-    sim.until("all running servers count", |sim| {
-        let Some(leader) = sim.leader() else {
+    cluster.until("all running servers count", |cluster| {
+        let Some(leader) = cluster.leader() else {
             return false;
         };
-        let leader = sim.cluster.state(leader).storage();
-        let mut running = sim
-            .cluster
-            .nodes
-            .iter()
-            .filter(|(id, _)| sim.cluster.up(**id));
+        let leader = cluster.state(leader).storage();
+        let mut running = cluster.nodes.iter().filter(|(id, _)| cluster.up(**id));
         running.all(|(id, node)| {
-            let state = sim.cluster.state(*id);
+            let state = cluster.state(*id);
             state.serving()
                 && state.committed() == leader.history.last_zxid()
                 && node.unsaved.is_empty()
@@ -83,152 +79,157 @@ fn settle(sim: &mut Sim) {
     });
 }
 
-fn commit(sim: &mut Sim, number: u8) {
-    settle(sim);
-    assert!(sim.write(number));
-    settle(sim);
+fn commit(cluster: &mut Cluster, number: u8) {
+    settle(cluster);
+    assert!(cluster.write(number));
+    settle(cluster);
 }
 
-fn all_have(sim: &Sim, number: u8) -> bool {
-    sim.cluster
+fn all_have(cluster: &Cluster, number: u8) -> bool {
+    cluster
         .ids()
         .iter()
-        .all(|id| sim.cluster.delivered(*id).contains(&number))
+        .all(|id| cluster.delivered(*id).contains(&number))
 }
 
 /// Commits the write 2 without `lagging`. Then only `lagging` and the disk `old` of `replaced` run.
-fn return_beside(sim: &mut Sim, lagging: ServerId, replaced: ServerId, old: Storage<Writes>) {
-    remove(sim, lagging);
-    commit(sim, 2);
-    for id in sim.cluster.ids() {
-        remove(sim, id);
+fn return_beside(
+    cluster: &mut Cluster,
+    lagging: ServerId,
+    replaced: ServerId,
+    old: Storage<Writes>,
+) {
+    remove(cluster, lagging);
+    commit(cluster, 2);
+    for id in cluster.ids() {
+        remove(cluster, id);
     }
-    sim.start(lagging);
-    start_with(sim, replaced, old);
-    sim.run_ms(10_000);
+    cluster.start(lagging);
+    start_with(cluster, replaced, old);
+    cluster.run_ms(10_000);
 }
 
 #[test]
 fn old_disk_and_lagging_server_are_not_a_quorum() {
     for (replaced, lagging, third) in [(3, 2, 1), (1, 2, 3), (1, 3, 2), (2, 1, 3)] {
-        let mut sim = ensemble(3, 1);
-        let old = swap(&mut sim, s(replaced), empty_disk());
-        return_beside(&mut sim, s(lagging), s(replaced), old);
-        assert_eq!(sim.leader(), None);
-        sim.start(s(third));
-        settle(&mut sim);
-        assert!(all_have(&sim, 2));
+        let mut cluster = ensemble(3, 1);
+        let old = swap(&mut cluster, s(replaced), empty_disk());
+        return_beside(&mut cluster, s(lagging), s(replaced), old);
+        assert_eq!(cluster.leader(), None);
+        cluster.start(s(third));
+        settle(&mut cluster);
+        assert!(all_have(&cluster, 2));
     }
 }
 
 #[test]
 fn old_disk_commits_nothing_in_the_epoch_that_it_has_adopted() {
-    let mut sim = ensemble(3, 1);
-    let leader = sim.leader().unwrap();
-    let followers = Vec::from_iter(sim.cluster.ids().into_iter().filter(|id| *id != leader));
-    let old = swap(&mut sim, followers[0], empty_disk());
-    assert_eq!(Some(old.current_epoch), sim.cluster.state(leader).epoch());
-    remove(&mut sim, followers[0]);
-    sim.hang_disk(followers[1]);
-    start_with(&mut sim, followers[0], old);
-    assert!(sim.write(2));
-    sim.run_ms(2_000);
-    assert!(!sim.cluster.delivered(leader).contains(&2));
-    sim.resume_disk(followers[1]);
-    settle(&mut sim);
+    let mut cluster = ensemble(3, 1);
+    let leader = cluster.leader().unwrap();
+    let followers = Vec::from_iter(cluster.ids().into_iter().filter(|id| *id != leader));
+    let old = swap(&mut cluster, followers[0], empty_disk());
+    assert_eq!(Some(old.current_epoch), cluster.state(leader).epoch());
+    remove(&mut cluster, followers[0]);
+    cluster.hang_disk(followers[1]);
+    start_with(&mut cluster, followers[0], old);
+    assert!(cluster.write(2));
+    cluster.run_ms(2_000);
+    assert!(!cluster.delivered(leader).contains(&2));
+    cluster.resume_disk(followers[1]);
+    settle(&mut cluster);
 }
 
 #[test]
 fn delayed_notice_does_not_undo_the_recovery_of_an_old_disk() {
-    let mut sim = ensemble(3, 1);
-    let leader = sim.leader().unwrap();
+    let mut cluster = ensemble(3, 1);
+    let leader = cluster.leader().unwrap();
     let follower = s(leader.0 % 3 + 1);
-    let old = swap(&mut sim, follower, empty_disk());
-    let last = sim.cluster.state(leader).storage().history.last_zxid();
+    let old = swap(&mut cluster, follower, empty_disk());
+    let last = cluster.state(leader).storage().history.last_zxid();
     let notice = Notice::Replaced(old.current_epoch, old.disk_id, last);
-    swap(&mut sim, follower, old);
-    sim.cluster.deliver(&Envelope {
+    swap(&mut cluster, follower, old);
+    cluster.deliver(&Envelope {
         src: leader,
         dst: follower,
         message: Message::Notice(notice),
     });
-    let storage = sim.cluster.state(follower).storage();
+    let storage = cluster.state(follower).storage();
     assert_eq!(storage.disk_state, DiskState::Intact);
 }
 
 /// This is the run from the proof that no protocol can tolerate the rollback of a disk.
 #[test]
 fn earlier_copy_of_the_same_disk_is_not_detected() {
-    let mut sim = ensemble(3, 1);
-    let copy = sim.cluster.nodes[&s(3)].disk.clone();
-    return_beside(&mut sim, s(2), s(3), copy);
-    assert!(!sim.cluster.delivered(sim.leader().unwrap()).contains(&2));
+    let mut cluster = ensemble(3, 1);
+    let copy = cluster.nodes[&s(3)].disk.clone();
+    return_beside(&mut cluster, s(2), s(3), copy);
+    assert!(!cluster.delivered(cluster.leader().unwrap()).contains(&2));
 }
 
 #[test]
 fn one_directory_can_be_copied_to_all_voters() {
     for voters in [1, 3] {
         let disk = remove(&mut ensemble(3, 1), s(2));
-        let mut sim = Sim::new(config(voters, 0), 2);
-        sim.cluster.violated = Some(BTreeSet::new());
-        for id in sim.cluster.ids() {
-            start_with(&mut sim, id, disk.clone());
+        let mut cluster = Cluster::new(config(voters, 0)).with_seed(2);
+        cluster.ignore_invariants();
+        for id in cluster.ids() {
+            start_with(&mut cluster, id, disk.clone());
         }
-        settle(&mut sim);
-        assert!(all_have(&sim, 1));
+        settle(&mut cluster);
+        assert!(all_have(&cluster, 1));
     }
 }
 
 #[test]
 fn disks_that_are_declared_as_new_count_in_discovery() {
-    let mut sim = ensemble(3, 1);
-    for id in sim.cluster.ids() {
-        remove(&mut sim, id);
+    let mut cluster = ensemble(3, 1);
+    for id in cluster.ids() {
+        remove(&mut cluster, id);
     }
-    sim.start(s(1));
-    start_with(&mut sim, s(2), Storage::default());
-    start_with(&mut sim, s(3), Storage::default());
-    settle(&mut sim);
-    assert!(all_have(&sim, 1));
+    cluster.start(s(1));
+    start_with(&mut cluster, s(2), Storage::default());
+    start_with(&mut cluster, s(3), Storage::default());
+    settle(&mut cluster);
+    assert!(all_have(&cluster, 1));
 }
 
 #[test]
 fn no_write_is_lost_whichever_disks_return() {
     with_seeds("no_write_is_lost_whichever_disks_return", 20, |seed| {
-        let mut sim = ensemble([3, 5][seed as usize % 2], seed);
-        sim.faults = Faults {
+        let mut cluster = ensemble([3, 5][seed as usize % 2], seed);
+        cluster.faults = Faults {
             loss: 5,
             duplicate: 5,
             delay: (1, 20),
             save: (1, 20),
         };
-        let ids = sim.cluster.ids();
+        let ids = cluster.ids();
         let mut spare = BTreeMap::<ServerId, Vec<_>>::new();
         let mut committed = Vec::new();
         for number in 2..30 {
             for &id in &ids {
                 let spare = spare.entry(id).or_default();
-                let disk = match sim.random.below(12) {
+                let disk = match cluster.random.below(12) {
                     // A majority of empty disks would start a new ensemble.
                     0..4 if spare.is_empty() && id.0 <= ids.len() as u64 / 2 => empty_disk(),
                     0..4 if !spare.is_empty() => spare.remove(0),
                     4..7 => {
-                        remove(&mut sim, id);
+                        remove(&mut cluster, id);
                         continue;
                     }
-                    _ if sim.cluster.up(id) => continue,
+                    _ if cluster.up(id) => continue,
                     _ => {
-                        sim.start(id);
+                        cluster.start(id);
                         continue;
                     }
                 };
-                spare.push(remove(&mut sim, id));
-                start_with(&mut sim, id, disk);
+                spare.push(remove(&mut cluster, id));
+                start_with(&mut cluster, id, disk);
             }
-            for _ in 0..sim.random.below(20) {
-                sim.run_ms(150);
-                for id in ids.iter().filter(|id| sim.cluster.up(**id)) {
-                    let delivered = sim.cluster.delivered(*id);
+            for _ in 0..cluster.random.below(20) {
+                cluster.run_ms(150);
+                for id in ids.iter().filter(|id| cluster.up(**id)) {
+                    let delivered = cluster.delivered(*id);
                     if delivered.starts_with(&committed) {
                         committed = delivered;
                     } else {
@@ -238,8 +239,8 @@ fn no_write_is_lost_whichever_disks_return() {
                         );
                     }
                 }
-                if sim.random.chance(20) {
-                    sim.write(number);
+                if cluster.random.chance(20) {
+                    cluster.write(number);
                 }
             }
         }

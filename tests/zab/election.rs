@@ -1,7 +1,6 @@
 //! Tests of the election. Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s, z};
-use crate::sim::Sim;
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
 use types::{Epoch, Round, ServerId, Zxid};
@@ -13,11 +12,7 @@ use zab::{
 
 /// Writes a history to the disk of a stopped server, as if earlier leaders had proposed it.
 fn write_disk(cluster: &mut Cluster, id: u64, current_epoch: u32, zxids: &[Zxid]) {
-    let disk = &mut cluster
-        .nodes
-        .get_mut(&s(id))
-        .expect("the server exists")
-        .disk;
+    let disk = cluster.disk_mut(s(id));
     disk.accepted_epoch = Epoch(current_epoch);
     disk.current_epoch = Epoch(current_epoch);
     for zxid in zxids {
@@ -25,7 +20,10 @@ fn write_disk(cluster: &mut Cluster, id: u64, current_epoch: u32, zxids: &[Zxid]
             zxid: *zxid,
             txn: zxid.counter() as u8,
         };
-        disk.history.append(entry.zxid, entry.txn);
+        cluster
+            .disk_mut(s(id))
+            .history
+            .append(entry.zxid, entry.txn);
         let proposed = &mut cluster.record.proposed;
         if !proposed.contains(&entry) {
             let index = proposed.partition_point(|known| known.zxid < entry.zxid);
@@ -35,32 +33,34 @@ fn write_disk(cluster: &mut Cluster, id: u64, current_epoch: u32, zxids: &[Zxid]
 }
 
 fn elected_leader(prepare: impl FnOnce(&mut Cluster)) -> ServerId {
-    let mut sim = Sim::new(config(3, 0), 1);
-    prepare(&mut sim.cluster);
-    for id in sim.cluster.ids() {
-        sim.start(id);
-    }
-    sim.until("all servers serve", Sim::all_serve);
-    sim.leader().expect("there is a leader")
+    let mut cluster = Cluster::new(config(3, 0));
+    prepare(&mut cluster);
+    cluster.start_all();
+    cluster.until("all servers serve", Cluster::all_serve);
+    cluster.leader().expect("there is a leader")
 }
 
 #[test]
 fn third_of_five_servers_to_start_becomes_the_leader() {
-    let mut sim = Sim::new(config(5, 0), 1);
+    let mut cluster = Cluster::new(config(5, 0));
     for id in 1..=2 {
-        sim.start(s(id));
-        sim.run_ms(3000);
-        assert_eq!(sim.leader(), None, "{id} of 5 servers are not a majority");
+        cluster.start(s(id));
+        cluster.run_ms(3000);
+        assert_eq!(
+            cluster.leader(),
+            None,
+            "{id} of 5 servers are not a majority"
+        );
     }
     for id in 3..=5 {
-        sim.start(s(id));
-        sim.until("all servers serve", Sim::all_serve);
-        assert_eq!(sim.leader(), Some(s(3)));
-        sim.run_ms(3000);
-        assert!(sim.all_serve(), "the leader is stable");
+        cluster.start(s(id));
+        cluster.until("all servers serve", Cluster::all_serve);
+        assert_eq!(cluster.leader(), Some(s(3)));
+        cluster.run_ms(3000);
+        assert!(cluster.all_serve(), "the leader is stable");
     }
     assert_eq!(
-        sim.cluster.state(s(3)).epoch(),
+        cluster.state(s(3)).epoch(),
         Some(Epoch(1)),
         "only one epoch"
     );
@@ -114,100 +114,107 @@ fn highest_current_epoch_wins_even_with_a_lower_zxid() {
 
 #[test]
 fn followers_count_as_supporters_of_their_leader() {
-    let sim = Sim::established(config(3, 0), 1);
-    let witnessed = sim.cluster.witnessed();
+    let cluster = Cluster::established(config(3, 0), 1);
+    let witnessed = cluster.witnessed();
     assert!(witnessed.contains(&"leader_supported"), "{witnessed:?}");
 }
 
 #[test]
 fn restarted_server_joins_the_established_leader() {
-    let mut sim = Sim::established(config(3, 0), 1);
+    let mut cluster = Cluster::established(config(3, 0), 1);
     for id in 1..=2 {
-        sim.crash(s(id), 0);
-        sim.run_ms(3000);
-        sim.start(s(id));
-        sim.until("all servers serve", Sim::all_serve);
-        assert_eq!(sim.leader(), Some(s(3)));
-        assert_eq!(sim.cluster.state(s(3)).epoch(), Some(Epoch(1)));
+        cluster.crash(s(id), 0);
+        cluster.run_ms(3000);
+        cluster.start(s(id));
+        cluster.until("all servers serve", Cluster::all_serve);
+        assert_eq!(cluster.leader(), Some(s(3)));
+        assert_eq!(cluster.state(s(3)).epoch(), Some(Epoch(1)));
     }
 }
 
 #[test]
 fn higher_vote_does_not_depose_an_established_leader() {
-    let mut sim = Sim::new(config(3, 0), 1);
-    sim.start(s(1));
-    sim.start(s(2));
-    sim.until("all servers serve", Sim::all_serve);
-    sim.start(s(3));
-    sim.until("all servers serve", Sim::all_serve);
-    sim.run_ms(3000);
-    assert_eq!(sim.leader(), Some(s(2)));
-    assert_eq!(sim.cluster.state(s(2)).epoch(), Some(Epoch(1)));
+    let mut cluster = Cluster::new(config(3, 0));
+    cluster.start(s(1));
+    cluster.start(s(2));
+    cluster.until("all servers serve", Cluster::all_serve);
+    cluster.start(s(3));
+    cluster.until("all servers serve", Cluster::all_serve);
+    cluster.run_ms(3000);
+    assert_eq!(cluster.leader(), Some(s(2)));
+    assert_eq!(cluster.state(s(2)).epoch(), Some(Epoch(1)));
 }
 
 #[test]
 fn restarted_old_leader_follows_the_new_one() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    sim.crash(s(3), 0);
-    sim.until("a new leader is established", Sim::all_serve);
-    assert_eq!(sim.leader(), Some(s(2)));
-    sim.start(s(3));
-    sim.until("all servers serve", Sim::all_serve);
-    assert_eq!(sim.leader(), Some(s(2)));
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.crash(s(3), 0);
+    cluster.until("a new leader is established", Cluster::all_serve);
+    assert_eq!(cluster.leader(), Some(s(2)));
+    cluster.start(s(3));
+    cluster.until("all servers serve", Cluster::all_serve);
+    assert_eq!(cluster.leader(), Some(s(2)));
 }
 
 #[test]
 fn leader_and_followers_start_an_election_after_a_partition() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    sim.isolate(s(3));
-    let looks = |id| move |sim: &Sim| matches!(sim.cluster.state(s(id)).role(), Role::Looking(_));
-    sim.until("the follower is LOOKING", looks(1));
-    sim.until("the leader is LOOKING", looks(3));
-    assert!(!sim.cluster.state(s(3)).serving());
-    assert!(sim.now < 5_000_000, "within the time limits");
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.isolate(s(3));
+    let looks =
+        |id| move |cluster: &Cluster| matches!(cluster.state(s(id)).role(), Role::Looking(_));
+    cluster.until("the follower is LOOKING", looks(1));
+    cluster.until("the leader is LOOKING", looks(3));
+    assert!(!cluster.state(s(3)).serving());
+    assert!(cluster.now < 5_000_000, "within the time limits");
 }
 
 #[test]
 fn declining_leadership_elects_another_leader_without_data_loss() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    sim.cut(s(3), s(1));
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.cut(s(3), s(1));
     // Only the leader and server 2 receive this write.
-    assert!(sim.write(7));
-    sim.run_ms(50);
-    sim.crash(s(2), 0);
-    assert_eq!(sim.cluster.delivered(s(3)), [7]);
-    sim.decline_leadership(s(3), true);
-    assert!(sim.leader().is_none());
-    sim.heal();
+    assert!(cluster.write(7));
+    cluster.run_ms(50);
+    cluster.crash(s(2), 0);
+    assert_eq!(cluster.delivered(s(3)), [7]);
+    cluster.decline_leadership(s(3), true);
+    assert!(cluster.leader().is_none());
+    cluster.heal();
     // The next leader adopts the history of server 3.
-    sim.until("a new leader is established", Sim::all_serve);
-    assert_eq!(sim.leader(), Some(s(1)));
-    assert_eq!(sim.cluster.delivered(s(1)), [7]);
-    sim.start(s(2));
-    sim.crash(s(1), 0);
-    sim.until("server 2 leads", Sim::all_serve);
-    assert_eq!(sim.leader(), Some(s(2)));
-    sim.crash(s(2), 0);
-    sim.start(s(1));
-    sim.decline_leadership(s(3), false);
-    sim.until("server 3 leads again", |sim| sim.leader() == Some(s(3)));
+    cluster.until("a new leader is established", Cluster::all_serve);
+    assert_eq!(cluster.leader(), Some(s(1)));
+    assert_eq!(cluster.delivered(s(1)), [7]);
+    cluster.start(s(2));
+    cluster.crash(s(1), 0);
+    cluster.until("server 2 leads", Cluster::all_serve);
+    assert_eq!(cluster.leader(), Some(s(2)));
+    cluster.crash(s(2), 0);
+    cluster.start(s(1));
+    cluster.decline_leadership(s(3), false);
+    cluster.until("server 3 leads again", |cluster| {
+        cluster.leader() == Some(s(3))
+    });
 }
 
 #[test]
 fn observers_never_vote() {
-    let mut sim = Sim::established(config(3, 2), 1);
-    sim.crash(s(3), 0);
-    sim.until("a new leader is established", Sim::all_serve);
-    for (_, envelope) in &sim.sent {
+    let mut cluster = Cluster::established(config(3, 2), 1);
+    cluster.crash(s(3), 0);
+    cluster.until("a new leader is established", Cluster::all_serve);
+    for (_, envelope) in &cluster.sent {
         if let Message::Notification(n) = &envelope.message {
             let observer = envelope.src > s(3);
             assert!(!observer || !matches!(n.peer_state, PeerState::Looking(_)));
             assert!(envelope.dst <= s(3) || !matches!(n.peer_state, PeerState::Looking(_)));
         }
     }
-    sim.crash(s(2), 0);
-    sim.run_ms(10_000);
-    assert_eq!(sim.leader(), None, "one voter of three and two observers");
+    cluster.crash(s(2), 0);
+    cluster.run_ms(10_000);
+    assert_eq!(
+        cluster.leader(),
+        None,
+        "one voter of three and two observers"
+    );
 }
 
 #[test]
@@ -246,11 +253,11 @@ fn vote_for_a_non_member_without_a_newer_history_only_advances_the_round() {
 
 #[test]
 fn messages_from_an_invalid_server_id_are_ignored() {
-    let sim = Sim::established(config(3, 0), 1);
-    let zab: &Zab<Writes> = &sim.cluster.zab;
-    for (_, envelope) in &sim.sent {
+    let cluster = Cluster::established(config(3, 0), 1);
+    let zab: &Zab<Writes> = &cluster.zab;
+    for (_, envelope) in &cluster.sent {
         for outsider in [1 << 63, (1 << 63) + 3] {
-            let mut state = Cow::Borrowed(sim.cluster.state(envelope.dst));
+            let mut state = Cow::Borrowed(cluster.state(envelope.dst));
             let mut out = Out::new();
             let msg = Msg::Peer(envelope.message.clone());
             let outsider = Id::from(outsider);
@@ -287,11 +294,11 @@ fn actor_methods_run_the_handlers() {
 
 #[test]
 fn server_ignores_its_own_messages() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    let sent = sim.sent.clone();
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    let sent = cluster.sent.clone();
     for (_, mut envelope) in sent {
         envelope.src = envelope.dst;
-        let effects = sim.cluster.deliver(&envelope);
+        let effects = cluster.deliver(&envelope);
         assert!(!effects.changed && effects.sent.is_empty());
     }
 }
@@ -390,7 +397,7 @@ fn server_waits_if_the_candidate_has_a_different_membership() {
 
 #[test]
 fn obsolete_timers_change_nothing() {
-    let mut cluster = Sim::established(config(3, 0), 1).cluster;
+    let mut cluster = Cluster::established(config(3, 0), 1);
     for (id, timer) in [
         (1, Timer::Establish),
         (3, Timer::Establish),
@@ -405,7 +412,7 @@ fn obsolete_timers_change_nothing() {
 
 #[test]
 fn leader_keeps_its_quorum_after_losing_an_observer() {
-    let mut cluster = Sim::established(config(3, 1), 1).cluster;
+    let mut cluster = Cluster::established(config(3, 1), 1);
     for lost in [2, 4] {
         let effects = cluster.fire(s(3), Timer::Peer(s(lost)));
         assert_eq!(effects.outcome, StepOutcome::Handled, "{lost}");

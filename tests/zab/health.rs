@@ -2,7 +2,6 @@
 //! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s};
-use crate::sim::Sim;
 use types::quorum::ServerSet;
 use types::{Epoch, Round, Zxid};
 use verification::{Envelope, Writes};
@@ -19,7 +18,7 @@ fn set(ids: &[u64]) -> ServerSet {
 
 /// Returns three servers that serve in epoch 1 under server 3.
 fn established() -> Cluster {
-    Sim::established(config(3, 0), 1).cluster
+    Cluster::established(config(3, 0), 1)
 }
 
 /// Returns three servers that have elected server 3. It has proposed epoch 1, but has not saved it.
@@ -40,12 +39,6 @@ fn hold_election(cluster: &mut Cluster) {
     }
 }
 
-fn send(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) -> Effects {
-    let src = s(from);
-    let dst = s(to);
-    cluster.deliver(&Envelope { src, dst, message })
-}
-
 fn asking(round: Round) -> Message<Writes> {
     let peer_state = PeerState::Asking;
     Message::Notification(Notification { round, peer_state })
@@ -64,14 +57,18 @@ fn election(reason: ElectionReason) -> StepOutcome {
 fn slow_or_yielding_server_wins_only_if_the_others_are_no_better() {
     for report in [Msg::Disk(DiskHealth::Slow), Msg::Yield(true)] {
         for (affected, winner) in [(&[3][..], 2), (&[2, 3], 1), (&[1, 2, 3], 3)] {
-            let mut sim = Sim::started(config(3, 0), 1);
+            let mut cluster = Cluster::started(config(3, 0), 1);
             for id in affected {
-                sim.input(s(*id), report.clone());
-                let again = sim.cluster.input(s(*id), report.clone()).outcome;
+                cluster.input(s(*id), report.clone());
+                let again = cluster.input(s(*id), report.clone()).outcome;
                 assert_eq!(again, StepOutcome::Ignored(Ignored::Duplicate));
             }
-            sim.until("all servers serve", Sim::all_serve);
-            assert_eq!(sim.leader(), Some(s(winner)), "{report:?} at {affected:?}");
+            cluster.until("all servers serve", Cluster::all_serve);
+            assert_eq!(
+                cluster.leader(),
+                Some(s(winner)),
+                "{report:?} at {affected:?}"
+            );
         }
     }
 }
@@ -129,7 +126,7 @@ fn leader_with_a_slow_disk_steps_down_if_a_rollover_waits_for_it() {
     for is_saved in [false, true] {
         let mut config = config(3, 0);
         config.max_counter = 1;
-        let mut cluster = Sim::established(config, 1).cluster;
+        let mut cluster = Cluster::established(config, 1);
         cluster.input(s(3), Msg::Disk(DiskHealth::Slow));
         let last = cluster.input(s(3), Msg::Propose(vec![1]));
         assert!(starts(&last, Timer::Disk));
@@ -190,11 +187,10 @@ fn leader_that_cannot_commit_steps_down_and_names_the_late_voters() {
 
 #[test]
 fn leader_waits_for_its_commit_while_a_lagging_voter_receives_data() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    sim.isolate(s(1));
-    assert!(sim.write(1));
-    sim.run_ms(100);
-    let mut cluster = sim.cluster;
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.isolate(s(1));
+    assert!(cluster.write(1));
+    cluster.run_ms(100);
     cluster.input(s(3), Msg::Propose(vec![2]));
     cluster.input(s(3), Msg::Transferring(set(&[1])));
     assert!(starts(&cluster.fire(s(3), Timer::Commit), Timer::Commit));
@@ -208,8 +204,12 @@ fn follower_leaves_only_for_a_vote_from_after_the_election() {
         (established(), Round::first(Epoch(1))),
         (elected(), Round::first(Epoch(0)).next(Epoch(0))),
     ] {
-        let mut leaves =
-            |from, round| starts(&send(&mut cluster, from, 1, asking(round)), Timer::Abandon);
+        let mut leaves = |from, round| {
+            starts(
+                &cluster.deliver_from(from, 1, asking(round)),
+                Timer::Abandon,
+            )
+        };
         assert!(!leaves(3, Round::first(Epoch(0))) && !leaves(2, later));
         assert!(leaves(3, later));
         let outcome = cluster.fire(s(1), Timer::Abandon).outcome;
@@ -229,17 +229,17 @@ fn server_that_no_longer_leads_notifies_its_learners() {
 
     let mut cluster = elected();
     let info = cluster.fire(s(1), Timer::Heartbeat).sent.remove(0).message;
-    let notice = send(&mut cluster, 1, 2, info).sent.remove(0).message;
+    let notice = cluster.deliver_from(1, 2, info).sent.remove(0).message;
     assert_eq!(notice, Message::Notice(Notice::NotLeading(None)));
     assert!(!starts(
-        &send(&mut cluster, 2, 1, notice.clone()),
+        &cluster.deliver_from(2, 1, notice.clone()),
         Timer::Abandon
     ));
     assert!(!starts(
-        &send(&mut established(), 3, 1, notice.clone()),
+        &established().deliver_from(3, 1, notice.clone()),
         Timer::Abandon
     ));
-    assert!(starts(&send(&mut cluster, 3, 1, notice), Timer::Abandon));
+    assert!(starts(&cluster.deliver_from(3, 1, notice), Timer::Abandon));
 }
 
 #[test]
@@ -254,7 +254,7 @@ fn elected_server_that_restarts_in_an_earlier_round_releases_its_followers() {
         };
         let peer_state = PeerState::Following(s(3));
         let following = Message::Notification(Notification { round, peer_state });
-        let sent = send(&mut cluster, 1, 3, following).sent;
+        let sent = cluster.deliver_from(1, 3, following).sent;
         assert_eq!(sent.len(), notices);
         assert!(
             sent.iter()
@@ -290,9 +290,9 @@ fn follower_of_an_outvoted_server_leaves_only_if_the_candidate_may_need_it() {
         let [own, better] = [2, 3].map(|id| PeerState::Looking(vote_of(&cluster, id)));
         cluster.input(s(1), Msg::Links(set(links)));
         let leading = PeerState::Leading { has_quorum: false };
-        send(&mut cluster, 2, 1, in_first_round(leading));
+        cluster.deliver_from(2, 1, in_first_round(leading));
         for (vote, expected) in [(own, false), (better, leaves)] {
-            let effects = send(&mut cluster, 2, 1, in_first_round(vote));
+            let effects = cluster.deliver_from(2, 1, in_first_round(vote));
             assert_eq!(
                 starts(&effects, Timer::Abandon),
                 expected,
@@ -300,9 +300,9 @@ fn follower_of_an_outvoted_server_leaves_only_if_the_candidate_may_need_it() {
             );
         }
 
-        send(&mut cluster, 3, 2, in_first_round(better));
+        cluster.deliver_from(3, 2, in_first_round(better));
         let following = in_first_round(PeerState::Following(s(2)));
-        assert!(send(&mut cluster, 1, 2, following).sent.is_empty());
+        assert!(cluster.deliver_from(1, 2, following).sent.is_empty());
     }
 }
 
@@ -311,9 +311,9 @@ fn prospective_leader_without_an_epoch_gives_way_to_a_later_round_at_once() {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.start(s(3));
     let vote = in_first_round(PeerState::Looking(vote_of(&cluster, 3)));
-    send(&mut cluster, 1, 3, vote);
+    cluster.deliver_from(1, 3, vote);
     cluster.fire(s(3), Timer::Finalize);
-    let effects = send(&mut cluster, 1, 3, asking(Round::first(Epoch(5))));
+    let effects = cluster.deliver_from(1, 3, asking(Round::first(Epoch(5))));
     assert!(starts(&effects, Timer::Abandon));
 }
 
@@ -321,8 +321,9 @@ fn prospective_leader_without_an_epoch_gives_way_to_a_later_round_at_once() {
 fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
     let first = Round::first(Epoch(0));
     let later = Round::first(Epoch(5));
-    let gives_way =
-        |cluster: &mut Cluster, round| starts(&send(cluster, 1, 3, asking(round)), Timer::Abandon);
+    let gives_way = |cluster: &mut Cluster, round| {
+        starts(&cluster.deliver_from(1, 3, asking(round)), Timer::Abandon)
+    };
     assert!(!gives_way(&mut established(), later));
     let mut cluster = elected();
     assert!(!gives_way(&mut cluster, later), "it has only just begun");
@@ -341,12 +342,12 @@ fn prospective_leader_gives_way_to_a_later_round_except_during_a_transfer() {
 fn returning_voter_interrupts_only_an_overdue_rollover() {
     let mut config = config(3, 0);
     config.max_counter = 1;
-    let mut cluster = Sim::established(config, 1).cluster;
+    let mut cluster = Cluster::established(config, 1);
     cluster.fire(s(3), Timer::Overdue);
     let last = cluster.input(s(3), Msg::Propose(vec![1]));
     let gives_way = |cluster: &mut Cluster| {
         let vote = asking(Round::first(Epoch(1)));
-        starts(&send(cluster, 1, 3, vote), Timer::Abandon)
+        starts(&cluster.deliver_from(1, 3, vote), Timer::Abandon)
     };
     assert!(!gives_way(&mut cluster));
     assert!(starts(&last, Timer::Overdue));
@@ -368,7 +369,7 @@ fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
         let round = Round::first(Epoch(5));
         let peer_state = PeerState::Looking(vote);
         let message = Message::Notification(Notification { round, peer_state });
-        starts(&send(cluster, 4, 3, message), Timer::Abandon)
+        starts(&cluster.deliver_from(4, 3, message), Timer::Abandon)
     };
     let mut cluster = elected();
     assert!(!gives_way(&mut cluster, true), "it has only just begun");
@@ -381,12 +382,12 @@ fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
 fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() {
     let mut config = config(3, 0);
     config.flow_control = Some(zab::FlowControl::default());
-    let mut cluster = Sim::established(config, 1).cluster;
+    let mut cluster = Cluster::established(config, 1);
     let round = Round::first(Epoch(1));
     let established = false;
     let rival = Message::Notice(Notice::Leading { round, established });
     assert!(!starts(
-        &send(&mut cluster, 1, 3, rival.clone()),
+        &cluster.deliver_from(1, 3, rival.clone()),
         Timer::Abandon
     ));
     assert!(!cluster.fire(s(3), Timer::Abandon).changed);
@@ -394,7 +395,7 @@ fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() 
     for _ in 0..100 {
         cluster.fire(s(3), Timer::Heartbeat);
     }
-    assert!(starts(&send(&mut cluster, 1, 3, rival), Timer::Abandon));
+    assert!(starts(&cluster.deliver_from(1, 3, rival), Timer::Abandon));
     let outcome = cluster.fire(s(3), Timer::Abandon).outcome;
     assert_eq!(outcome, election(ElectionReason::GaveWay));
 }
@@ -415,12 +416,12 @@ fn former_followers_end_the_epoch_of_a_replaced_leader() {
     let responses =
         |effects: Effects| Vec::from_iter(effects.sent.into_iter().map(|it| it.message));
     // Server 1 has accepted epoch 1, and follows server 3.
-    let stale = send(&mut cluster, 2, 1, commit(Epoch(0)));
+    let stale = cluster.deliver_from(2, 1, commit(Epoch(0)));
     assert_eq!(responses(stale), [superseded(Epoch(0))]);
-    assert_eq!(responses(send(&mut cluster, 2, 1, commit(Epoch(1)))), []);
-    assert_eq!(responses(send(&mut cluster, 3, 1, commit(Epoch(0)))), []);
+    assert_eq!(responses(cluster.deliver_from(2, 1, commit(Epoch(1)))), []);
+    assert_eq!(responses(cluster.deliver_from(3, 1, commit(Epoch(0)))), []);
     for (epoch, expires) in [(Epoch(0), false), (Epoch(1), true)] {
-        let effects = send(&mut cluster, 1, 3, superseded(epoch));
+        let effects = cluster.deliver_from(1, 3, superseded(epoch));
         assert_eq!(starts(&effects, Timer::Peer(s(1))), expires);
     }
 }
@@ -435,7 +436,7 @@ fn voter_of_a_later_round_can_join_a_leader_that_is_transferring() {
     let round = cluster.state(s(3)).role.round();
     for (transfers, has_quorum) in [(&[][..], false), (&[2], true)] {
         cluster.input(s(3), Msg::Transferring(set(transfers)));
-        let effects = send(&mut cluster, 1, 3, asking(Round::first(Epoch(2))));
+        let effects = cluster.deliver_from(1, 3, asking(Round::first(Epoch(2))));
         let peer_state = PeerState::Leading { has_quorum };
         let response = Message::Notification(Notification { round, peer_state });
         assert_eq!(effects.sent[0].message, response);
@@ -471,10 +472,10 @@ fn learner_responds_to_a_rival_for_a_leader_that_may_lack_a_quorum() {
         let established = false;
         let peer_state = PeerState::Leading { has_quorum: false };
         let notification = Message::Notification(Notification { round, peer_state });
-        send(&mut cluster, leader, 1, notification);
+        cluster.deliver_from(leader, 1, notification);
         assert_eq!(cluster.state(s(1)).following(), Some(s(leader)));
         let notice = Message::Notice(Notice::Leading { round, established });
-        let effects = send(&mut cluster, rival, 1, notice.clone());
+        let effects = cluster.deliver_from(rival, 1, notice.clone());
         effects.sent.iter().any(|sent| sent.message == notice)
     };
     assert!(responds(5, 4, 5));

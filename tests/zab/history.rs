@@ -254,7 +254,7 @@ fn some_zxid(naive: &Naive, pick: u64) -> Zxid {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1000))]
+    #![proptest_config(crate::seeds::cases(1000))]
 
     #[test]
     fn history_matches_the_naive_model(

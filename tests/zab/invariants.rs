@@ -3,8 +3,7 @@
 //! `check mutants` shows that each invariant can fail. These tests cover conditions that a mutant
 //! violates only together with other conditions.
 
-use crate::cluster::{config, z};
-use crate::sim::Sim;
+use crate::cluster::{Cluster, config, z};
 use types::{Epoch, ServerId};
 use verification::Writes;
 use verification::invariants::{self, Ensemble, Record};
@@ -53,13 +52,13 @@ fn adopted(epoch: u32, transactions: &[(u32, u32, u8)]) -> Storage<Writes> {
 
 #[test]
 fn acknowledged_transaction_must_be_on_disk_until_a_later_promise() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    assert!(sim.write(1));
-    sim.until("all servers have delivered everything", Sim::converged);
-    sim.run_ms(500);
-    let leader = sim.leader().expect("there is a leader");
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    assert!(cluster.write(1));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    cluster.run_ms(500);
+    let leader = cluster.leader().expect("there is a leader");
     let held = |change: fn(&mut Storage<Writes>)| {
-        let nodes = &sim.cluster.nodes;
+        let nodes = &cluster.nodes;
         let disks = nodes.iter().map(|(id, node)| {
             let mut disk = node.disk.clone();
             if *id != leader {
@@ -76,7 +75,7 @@ fn acknowledged_transaction_must_be_on_disk_until_a_later_promise() {
         holds(
             "acknowledged_is_held",
             &Ensemble {
-                zab: &sim.cluster.zab,
+                zab: &cluster.zab,
                 servers: &servers.collect::<Vec<_>>(),
                 record: &Record::default(),
             },

@@ -2,9 +2,7 @@
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
-use crate::cluster::{Cluster, Effects, config, s, voters, z};
-use crate::sim::Sim;
-use std::collections::BTreeSet;
+use crate::cluster::{Cluster, config, s, voters, z};
 use types::quorum::ServerSet;
 use types::{Epoch, EpochId, ServerId, Zxid};
 use verification::{Envelope, Writes};
@@ -22,14 +20,14 @@ fn new_disk(id: u64) -> Storage<Writes> {
 }
 
 /// Creates an ensemble that uses epoch ids and whose disks are new.
-fn ensemble(config: Config) -> Sim {
-    let mut sim = Sim::new(config, 1);
-    for (id, node) in &mut sim.cluster.nodes {
+fn ensemble(config: Config) -> Cluster {
+    let mut cluster = Cluster::new(config);
+    for (id, node) in &mut cluster.nodes {
         node.disk = new_disk(id.0);
     }
     // The tests prepare disks that the record knows nothing about, so invariants may fail.
-    sim.cluster.violated = Some(BTreeSet::new());
-    sim
+    cluster.ignore_invariants();
+    cluster
 }
 
 fn set(ids: &[u64]) -> ServerSet {
@@ -37,13 +35,8 @@ fn set(ids: &[u64]) -> ServerSet {
 }
 
 /// Appends an epoch of `leader`, with `numbers` as its transactions, to the disk of server `id`.
-fn begin(sim: &mut Sim, id: u64, epoch: u32, leader: u64, voters: &[u64], numbers: &[u8]) {
-    let disk = &mut sim
-        .cluster
-        .nodes
-        .get_mut(&s(id))
-        .expect("the server exists")
-        .disk;
+fn begin(cluster: &mut Cluster, id: u64, epoch: u32, leader: u64, voters: &[u64], numbers: &[u8]) {
+    let disk = cluster.disk_mut(s(id));
     let epoch_record = EpochRecord {
         epoch: Epoch(epoch),
         id: EpochId {
@@ -62,14 +55,14 @@ fn begin(sim: &mut Sim, id: u64, epoch: u32, leader: u64, voters: &[u64], number
     }
 }
 
-fn start(sim: &mut Sim, ids: &[u64]) {
+fn start(cluster: &mut Cluster, ids: &[u64]) {
     for id in ids {
-        sim.start(s(*id));
+        cluster.start(s(*id));
     }
 }
 
-fn has(sim: &Sim, id: u64) -> Vec<u8> {
-    let storage = sim.cluster.state(s(id)).storage();
+fn has(cluster: &Cluster, id: u64) -> Vec<u8> {
+    let storage = cluster.state(s(id)).storage();
     storage
         .history
         .entries()
@@ -78,150 +71,139 @@ fn has(sim: &Sim, id: u64) -> Vec<u8> {
         .collect()
 }
 
-fn leads(sim: &Sim, among: &[u64]) -> bool {
-    sim.leader().is_some_and(|leader| among.contains(&leader.0))
+fn leads(cluster: &Cluster, among: &[u64]) -> bool {
+    cluster
+        .leader()
+        .is_some_and(|leader| among.contains(&leader.0))
 }
 
 #[test]
 fn server_with_conflicting_standalone_writes_is_rejected() {
-    let mut sim = ensemble(config(3, 0));
+    let mut cluster = ensemble(config(3, 0));
     for id in [1, 2, 3] {
-        begin(&mut sim, id, 1, 3, &[1, 2, 3], &[11, 12]);
+        begin(&mut cluster, id, 1, 3, &[1, 2, 3], &[11, 12]);
     }
-    begin(&mut sim, 1, 2, 1, &[1], &[91, 92]);
+    begin(&mut cluster, 1, 2, 1, &[1], &[91, 92]);
     for id in [2, 3] {
-        let disk = &mut sim
-            .cluster
-            .nodes
-            .get_mut(&s(id))
-            .expect("the server exists")
-            .disk;
+        let disk = cluster.disk_mut(s(id));
         disk.history.append(z(1, 3), 13);
     }
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("server 2 or 3 leads", |sim| leads(sim, &[2, 3]));
-    sim.until("both sides detect the divergence", |sim| {
-        let knows = |id| !sim.cluster.state(s(id)).diverged().is_empty();
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("server 2 or 3 leads", |cluster| leads(cluster, &[2, 3]));
+    cluster.until("both sides detect the divergence", |cluster| {
+        let knows = |id| !cluster.state(s(id)).diverged().is_empty();
         knows(1) && (knows(2) || knows(3))
     });
-    sim.until("servers 2 and 3 agree", |sim| {
-        has(sim, 2) == [11, 12, 13] && has(sim, 3) == [11, 12, 13]
+    cluster.until("servers 2 and 3 agree", |cluster| {
+        has(cluster, 2) == [11, 12, 13] && has(cluster, 3) == [11, 12, 13]
     });
-    assert_eq!(has(&sim, 1), [11, 12, 91, 92], "nothing is truncated");
-    assert!(!sim.cluster.state(s(1)).serving());
+    assert_eq!(has(&cluster, 1), [11, 12, 91, 92], "nothing is truncated");
+    assert!(!cluster.state(s(1)).serving());
 }
 
 #[test]
 fn standalone_writes_are_adopted_if_nothing_conflicts() {
-    let mut sim = ensemble(config(3, 0));
-    begin(&mut sim, 1, 1, 1, &[1], &[91, 92]);
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("all servers have the writes", |sim| {
-        [1, 2, 3].iter().all(|id| has(sim, *id) == [91, 92])
+    let mut cluster = ensemble(config(3, 0));
+    begin(&mut cluster, 1, 1, 1, &[1], &[91, 92]);
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("all servers have the writes", |cluster| {
+        [1, 2, 3].iter().all(|id| has(cluster, *id) == [91, 92])
     });
-    sim.until("there is a leader", |sim| leads(sim, &[1, 2, 3]));
+    cluster.until("there is a leader", |cluster| leads(cluster, &[1, 2, 3]));
 }
 
 #[test]
 fn reused_epoch_number_is_a_divergence() {
-    let mut sim = ensemble(config(3, 0));
-    begin(&mut sim, 1, 1, 1, &[1, 2, 3], &[21]);
+    let mut cluster = ensemble(config(3, 0));
+    begin(&mut cluster, 1, 1, 1, &[1, 2, 3], &[21]);
     for id in [2, 3] {
-        begin(&mut sim, id, 1, 3, &[1, 2, 3], &[31]);
+        begin(&mut cluster, id, 1, 3, &[1, 2, 3], &[31]);
     }
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("server 2 or 3 leads", |sim| leads(sim, &[2, 3]));
-    sim.until("server 1 detects the divergence", |sim| {
-        !sim.cluster.state(s(1)).diverged().is_empty()
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("server 2 or 3 leads", |cluster| leads(cluster, &[2, 3]));
+    cluster.until("server 1 detects the divergence", |cluster| {
+        !cluster.state(s(1)).diverged().is_empty()
     });
-    assert_eq!((has(&sim, 1), has(&sim, 2)), (vec![21], vec![31]));
+    assert_eq!((has(&cluster, 1), has(&cluster, 2)), (vec![21], vec![31]));
 }
 
 #[test]
 fn empty_disk_and_lagging_server_are_not_a_quorum() {
-    let mut sim = ensemble(config(3, 0));
+    let mut cluster = ensemble(config(3, 0));
     for id in [1, 3] {
-        begin(&mut sim, id, 1, 3, &[1, 2, 3], &[11]);
+        begin(&mut cluster, id, 1, 3, &[1, 2, 3], &[11]);
     }
-    let disk = &mut sim
-        .cluster
-        .nodes
-        .get_mut(&s(1))
-        .expect("the server exists")
-        .disk;
+    let disk = cluster.disk_mut(s(1));
     disk.history.append(z(1, 2), 12);
-    start(&mut sim, &[2, 3]);
-    sim.run_ms(20_000);
-    assert_eq!(sim.leader(), None, "only one intact server is up");
-    start(&mut sim, &[1]);
-    sim.until("all servers have the writes", |sim| {
-        [1, 2, 3].iter().all(|id| has(sim, *id) == [11, 12])
+    start(&mut cluster, &[2, 3]);
+    cluster.run_ms(20_000);
+    assert_eq!(cluster.leader(), None, "only one intact server is up");
+    start(&mut cluster, &[1]);
+    cluster.until("all servers have the writes", |cluster| {
+        [1, 2, 3].iter().all(|id| has(cluster, *id) == [11, 12])
     });
 }
 
 #[test]
 fn wiped_servers_that_start_an_epoch_can_outlive_its_leader() {
-    let mut sim = ensemble(config(3, 0));
-    begin(&mut sim, 1, 1, 1, &[1], &[91]);
+    let mut cluster = ensemble(config(3, 0));
+    begin(&mut cluster, 1, 1, 1, &[1], &[91]);
     for id in [2, 3] {
-        let node = sim.cluster.nodes.get_mut(&s(id));
+        let node = cluster.nodes.get_mut(&s(id));
         node.expect("the server exists").disk.disk_state = DiskState::Wiped;
     }
-    start(&mut sim, &[1, 2, 3]);
+    start(&mut cluster, &[1, 2, 3]);
     // Crash the leader as soon as the others have durably adopted its epoch.
-    sim.until("servers 2 and 3 adopt the epoch", |sim| {
-        let has_adopted = |id| sim.cluster.mark(s(id)).current_epoch > Epoch(1);
+    cluster.until("servers 2 and 3 adopt the epoch", |cluster| {
+        let has_adopted = |id| cluster.mark(s(id)).current_epoch > Epoch(1);
         has_adopted(2) && has_adopted(3)
     });
-    sim.crash(s(1), 0);
-    sim.until("server 2 or 3 leads", |sim| leads(sim, &[2, 3]));
-    assert_eq!((has(&sim, 2), has(&sim, 3)), (vec![91], vec![91]));
+    cluster.crash(s(1), 0);
+    cluster.until("server 2 or 3 leads", |cluster| leads(cluster, &[2, 3]));
+    assert_eq!((has(&cluster, 2), has(&cluster, 3)), (vec![91], vec![91]));
 }
 
 #[test]
 fn recovering_voter_counts_after_a_later_commit_without_it() {
-    let mut sim = ensemble(config(3, 0));
+    let mut cluster = ensemble(config(3, 0));
     for id in [1, 3] {
-        begin(&mut sim, id, 1, 3, &[1, 2, 3], &[11]);
+        begin(&mut cluster, id, 1, 3, &[1, 2, 3], &[11]);
     }
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("all servers have the writes", |sim| {
-        [1, 2, 3].iter().all(|id| has(sim, *id) == [11])
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("all servers have the writes", |cluster| {
+        [1, 2, 3].iter().all(|id| has(cluster, *id) == [11])
     });
-    let disk_state = |sim: &Sim| sim.cluster.state(s(2)).storage().disk_state;
-    sim.run_ms(2_000);
+    let disk_state = |cluster: &Cluster| cluster.state(s(2)).storage().disk_state;
+    cluster.run_ms(2_000);
     assert_eq!(
-        disk_state(&sim),
+        disk_state(&cluster),
         DiskState::Wiped,
         "nothing was proposed since server 2 joined"
     );
-    assert!(sim.write(12));
-    sim.until("server 2 counts toward quorums", |sim| {
-        disk_state(sim) == DiskState::Intact
+    assert!(cluster.write(12));
+    cluster.until("server 2 counts toward quorums", |cluster| {
+        disk_state(cluster) == DiskState::Intact
     });
 }
 
 #[test]
 fn non_voter_follows_in_an_epoch_below_its_accepted_epoch() {
-    let mut sim = ensemble(config(3, 1));
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("a leader is established", |sim| sim.leader().is_some());
-    let leader = sim.leader();
-    let disk = &mut sim
-        .cluster
-        .nodes
-        .get_mut(&s(4))
-        .expect("the server exists")
-        .disk;
-    disk.accepted_epoch = Epoch(9);
-    start(&mut sim, &[4]);
-    assert!(sim.write(1));
-    sim.until("all servers have the writes", |sim| {
-        [1, 2, 3, 4].iter().all(|id| has(sim, *id) == [1])
+    let mut cluster = ensemble(config(3, 1));
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("a leader is established", |cluster| {
+        cluster.leader().is_some()
     });
-    sim.run_ms(20_000);
-    assert_eq!(sim.leader(), leader, "the leader is unchanged");
-    let observer = sim.cluster.state(s(4));
+    let leader = cluster.leader();
+    let disk = cluster.disk_mut(s(4));
+    disk.accepted_epoch = Epoch(9);
+    start(&mut cluster, &[4]);
+    assert!(cluster.write(1));
+    cluster.until("all servers have the writes", |cluster| {
+        [1, 2, 3, 4].iter().all(|id| has(cluster, *id) == [1])
+    });
+    cluster.run_ms(20_000);
+    assert_eq!(cluster.leader(), leader, "the leader is unchanged");
+    let observer = cluster.state(s(4));
     assert!(observer.serving());
     assert_eq!(
         observer.storage().accepted_epoch,
@@ -232,34 +214,33 @@ fn non_voter_follows_in_an_epoch_below_its_accepted_epoch() {
 
 #[test]
 fn promoted_observer_keeps_its_earlier_promise() {
-    let mut sim = ensemble(config(3, 1));
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("a leader is established", |sim| sim.leader().is_some());
-    let disk = &mut sim
-        .cluster
-        .nodes
-        .get_mut(&s(4))
-        .expect("the server exists")
-        .disk;
+    let mut cluster = ensemble(config(3, 1));
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("a leader is established", |cluster| {
+        cluster.leader().is_some()
+    });
+    let disk = cluster.disk_mut(s(4));
     disk.accepted_epoch = Epoch(9);
-    start(&mut sim, &[4]);
+    start(&mut cluster, &[4]);
     for number in [1, 2] {
-        assert!(sim.write(number));
-        sim.until("the observer has it", |sim| has(sim, 4).contains(&number));
+        assert!(cluster.write(number));
+        cluster.until("the observer has it", |cluster| {
+            has(cluster, 4).contains(&number)
+        });
     }
     // The service waits for the same condition before it proposes a membership.
-    sim.until("a quorum of the new members counts", |sim| {
-        let counted = sim.cluster.nodes.values();
+    cluster.until("a quorum of the new members counts", |cluster| {
+        let counted = cluster.nodes.values();
         let counted = counted.filter(|node| node.disk.disk_state == DiskState::Intact);
         counted.count() >= 3
     });
-    assert!(sim.write(voters(&[1, 2, 3, 4])));
-    sim.until("all serve in an epoch that it can accept", |sim| {
-        sim.all_serve() && sim.cluster.state(s(4)).epoch() > Some(Epoch(9))
+    assert!(cluster.write(voters(&[1, 2, 3, 4])));
+    cluster.until("all serve in an epoch that it can accept", |cluster| {
+        cluster.all_serve() && cluster.state(s(4)).epoch() > Some(Epoch(9))
     });
-    let early = sim.sent.iter().filter(|(_, envelope)| {
+    let early = cluster.sent.iter().filter(|(_, envelope)| {
         let gives = voters(&[1, 2, 3, 4]);
-        let has_vote = has(&sim, 4).contains(&gives);
+        let has_vote = has(&cluster, 4).contains(&gives);
         let of_old = matches!(envelope.message, Message::Ack(zab::Ack { epoch, zxid, .. })
             if epoch < Epoch(9) && zxid >= z(1, 3));
         has_vote && envelope.src == s(4) && of_old
@@ -277,17 +258,12 @@ fn leader(id: u64, voters: u64, disk: Storage<Writes>, of: &[(u64, Epoch)]) -> C
         elections: Elections::External,
         ..config(voters, 0)
     });
-    cluster
-        .nodes
-        .get_mut(&s(id))
-        .expect("the server exists")
-        .disk = disk;
+    *cluster.disk_mut(s(id)) = disk;
     cluster.start(s(id));
     cluster.input(s(id), Msg::Elected(s(id)));
     for (from, accepted_epoch) in of {
         let accepted_epoch = *accepted_epoch;
-        deliver_from(
-            &mut cluster,
+        cluster.deliver_from(
             *from,
             id,
             Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
@@ -295,12 +271,6 @@ fn leader(id: u64, voters: u64, disk: Storage<Writes>, of: &[(u64, Epoch)]) -> C
     }
     cluster.flush(s(id), 1);
     cluster
-}
-
-fn deliver_from(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) -> Effects {
-    let src = s(from);
-    let dst = s(to);
-    cluster.deliver(&Envelope { src, dst, message })
 }
 
 /// Returns a promise of epoch 2 from a server that has the transaction `number` in epoch 1. The
@@ -355,20 +325,15 @@ fn leader_adopts_the_diverged_history_that_a_quorum_can_follow() {
     let all = [1, 2, 3, 4];
     let others = [(1, Epoch(1)), (4, Epoch(1))];
     let mut cluster = leader(3, 4, Storage::default(), &others);
-    deliver_from(&mut cluster, 1, 3, promise(1, &[1], 91));
-    deliver_from(&mut cluster, 4, 3, promise(2, &all, 11));
+    cluster.deliver_from(1, 3, promise(1, &[1], 91));
+    cluster.deliver_from(4, 3, promise(2, &all, 11));
     let begun = |cluster: &Cluster| cluster.state(s(3)).summary().current_epoch;
     assert_eq!(
         begun(&cluster),
         Epoch(0),
         "no history is compatible with a quorum"
     );
-    let effects = deliver_from(
-        &mut cluster,
-        2,
-        3,
-        empty_promise(Epoch(2), DiskState::Intact, 0),
-    );
+    let effects = cluster.deliver_from(2, 3, empty_promise(Epoch(2), DiskState::Intact, 0));
     assert_eq!(begun(&cluster), Epoch(2));
     let history = &cluster.state(s(3)).storage().history;
     let numbers: Vec<_> = history.entries().iter().map(|entry| entry.txn).collect();
@@ -384,12 +349,11 @@ fn leader_adopts_the_diverged_history_that_a_quorum_can_follow() {
 fn rejected_server_is_readmitted_when_its_history_changes() {
     let others = [(1, Epoch(1)), (2, Epoch(1))];
     let mut cluster = leader(3, 3, Storage::default(), &others);
-    deliver_from(&mut cluster, 2, 3, promise(2, &[1, 2, 3], 11));
+    cluster.deliver_from(2, 3, promise(2, &[1, 2, 3], 11));
     let is_rejected = |cluster: &Cluster| cluster.state(s(3)).diverged().contains_key(&s(1));
     let mut come = |report| {
         let accepted_epoch = Epoch(0);
-        let asks = deliver_from(
-            &mut cluster,
+        let asks = cluster.deliver_from(
             1,
             3,
             Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
@@ -399,7 +363,7 @@ fn rejected_server_is_readmitted_when_its_history_changes() {
             asks.sent.iter().any(is_response),
             "the leader sends NewEpoch to compare histories"
         );
-        deliver_from(&mut cluster, 1, 3, report);
+        cluster.deliver_from(1, 3, report);
         is_rejected(&cluster)
     };
     assert!(come(promise(1, &[1], 91)));
@@ -412,7 +376,7 @@ fn duplicate_promise_still_counts_but_a_new_incarnation_does_not() {
     let mut cluster = leader(3, 3, new_disk(3), &[(1, Epoch(0))]);
     let mut counts = |incarnation| {
         let promise = empty_promise(Epoch(1), DiskState::New, incarnation);
-        let effects = deliver_from(&mut cluster, 1, 3, promise);
+        let effects = cluster.deliver_from(1, 3, promise);
         effects
             .sent
             .iter()
@@ -429,28 +393,30 @@ fn duplicate_promise_still_counts_but_a_new_incarnation_does_not() {
 
 #[test]
 fn lineage_records_the_zxid_that_each_epoch_extends() {
-    let mut sim = ensemble(config(3, 0));
-    start(&mut sim, &[1, 2, 3]);
-    sim.until("a leader is established", |sim| sim.leader().is_some());
-    let leader = sim.leader().expect("there is a leader");
-    assert!(sim.write(1));
-    sim.until("all servers have the writes", |sim| {
-        [1, 2, 3].iter().all(|id| has(sim, *id) == [1])
+    let mut cluster = ensemble(config(3, 0));
+    start(&mut cluster, &[1, 2, 3]);
+    cluster.until("a leader is established", |cluster| {
+        cluster.leader().is_some()
+    });
+    let leader = cluster.leader().expect("there is a leader");
+    assert!(cluster.write(1));
+    cluster.until("all servers have the writes", |cluster| {
+        [1, 2, 3].iter().all(|id| has(cluster, *id) == [1])
     });
     // A server that joined after the first proposal counts once the second is committed.
-    assert!(sim.write(2));
-    sim.until("all disks are intact", |sim| {
-        let disk_state = |id| sim.cluster.state(s(id)).storage().disk_state;
+    assert!(cluster.write(2));
+    cluster.until("all disks are intact", |cluster| {
+        let disk_state = |id| cluster.state(s(id)).storage().disk_state;
         [1, 2, 3]
             .iter()
             .all(|id| disk_state(*id) == DiskState::Intact)
     });
-    sim.crash(leader, 0);
-    sim.until("a new leader is established", |sim| {
-        sim.leader().is_some_and(|other| other != leader)
+    cluster.crash(leader, 0);
+    cluster.until("a new leader is established", |cluster| {
+        cluster.leader().is_some_and(|other| other != leader)
     });
-    let next = sim.leader().expect("there is a leader");
-    let lineage: &Lineage = &sim.cluster.state(next).storage().lineage;
+    let next = cluster.leader().expect("there is a leader");
+    let lineage: &Lineage = &cluster.state(next).storage().lineage;
     let known: Vec<_> = lineage
         .records()
         .iter()

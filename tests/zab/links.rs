@@ -1,7 +1,6 @@
 //! Tests of link awareness. Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s};
-use crate::sim::Sim;
 use types::{Epoch, Round, ServerId};
 use verification::Envelope;
 use zab::{
@@ -36,7 +35,7 @@ fn vote_for(effects: &Effects) -> Option<ServerId> {
 
 #[test]
 fn follower_starts_an_election_when_the_link_to_its_leader_fails() {
-    let mut cluster = Sim::established(config(3, 0), 1).cluster;
+    let mut cluster = Cluster::established(config(3, 0), 1);
     assert_eq!(
         links(&mut cluster, 1, &[2, 3]).outcome,
         StepOutcome::Handled
@@ -55,7 +54,7 @@ fn follower_starts_an_election_when_the_link_to_its_leader_fails() {
 
 #[test]
 fn leader_stays_while_it_has_links_to_a_quorum() {
-    let mut cluster = Sim::established(config(5, 0), 1).cluster;
+    let mut cluster = Cluster::established(config(5, 0), 1);
     assert_eq!(
         links(&mut cluster, 5, &[1, 2, 3, 4]).outcome,
         StepOutcome::Handled

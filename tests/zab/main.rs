@@ -29,7 +29,7 @@ mod progress;
 mod random;
 mod reactions;
 mod reconfiguration;
-mod sim;
+mod seeds;
 mod symmetry;
 mod synchronization;
 mod transcripts;

@@ -5,10 +5,10 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{Cluster, config, z};
-use crate::sim::{Sim, one_seed, with_seeds};
+use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
 use stateright::actor::Command;
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 use types::{Epoch, Round, ServerId};
 use verification::Mutant;
 use verification::obsolete::{FaultModel, Peer, Sender};
@@ -80,7 +80,7 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
                     dst: ServerId::from_actor(to).expect("the server exists"),
                     message,
                 };
-                if !walk.ever_sent.contains(&response) && !is_obsolete(walk, &response) {
+                if !walk.cluster.is_kept(&response) && !is_obsolete(walk, &response) {
                     return Some(format!("it responds with {response:?}"));
                 }
             }
@@ -105,63 +105,65 @@ fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
     effect(walk, envelope).is_none() || outcome(envelope) == outcome(other)
 }
 
-/// Returns each superseded notification to a server, paired with one that supersedes it.
-fn superseded(walk: &Walk, server: ServerId) -> Vec<(Envelope, Envelope)> {
-    let to_it = |envelope: &&Envelope| {
+/// Returns each superseded notification to a server, paired with one that supersedes it. The
+/// numbers are positions in [`Cluster::sent`].
+fn superseded(walk: &Walk, server: ServerId) -> Vec<(usize, usize)> {
+    let to_it = |(_, envelope): &(usize, &Envelope)| {
         envelope.dst == server && matches!(envelope.message, Message::Notification(_))
     };
-    let to_it: Vec<&Envelope> = walk.sent.iter().filter(to_it).collect();
+    let to_it: Vec<_> = walk.cluster.messages().enumerate().filter(to_it).collect();
     let to = peer(walk, server);
     let zab = &walk.cluster.zab;
     let mut all = Vec::new();
-    for one in &to_it {
-        let others = to_it.iter().filter(|other| other.src == one.src);
+    for (index, one) in &to_it {
+        let others = to_it.iter().filter(|(_, other)| other.src == one.src);
         let by = others
-            .filter(|other| zab.is_superseded(&to, &one.message, &other.message, walk.faults));
-        all.extend(by.map(|other| ((*one).clone(), (*other).clone())));
+            .filter(|(_, other)| zab.is_superseded(&to, &one.message, &other.message, walk.faults));
+        all.extend(by.map(|(other, _)| (*index, *other)));
     }
     all
 }
 
-fn check_all(start: impl Fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
+fn check_all(start: fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
     let mut obsolete_seen = 0;
     let mut sent = 0;
     with_seeds("obsolete", seeds, |seed| {
         let mut walk = start(seed);
-        let mut obsolete: HashSet<Envelope> = HashSet::new();
+        // For each message, whether it has been obsolete.
+        let mut obsolete = Vec::new();
         let last_failure = [0, 100, 400, 800][walk.random.below(4)];
         let last_timeout = [0, 100, 400, 800][walk.random.below(4)];
         for number in 0..800 {
             walk.faults.crashes &= number < last_failure;
             walk.faults.steps_down &= number < last_timeout;
-            let step = walk.choose();
-            walk.take(&step);
+            let step = walk.step();
+            obsolete.resize(walk.cluster.sent.len(), false);
             // Only a step of its sender or recipient can change whether a message is obsolete.
             let server = step.server();
-            for envelope in walk.sent.clone() {
+            for (index, envelope) in walk.cluster.messages().enumerate() {
                 if envelope.src != server && envelope.dst != server {
                     continue;
                 }
-                if is_obsolete(&walk, &envelope) {
-                    let effect = effect(&walk, &envelope);
+                if is_obsolete(&walk, envelope) {
+                    let effect = effect(&walk, envelope);
                     assert_eq!(
                         effect,
                         None,
                         "{envelope:?} is obsolete after {step:?}, but\n{}",
                         walk.cluster.describe()
                     );
-                    obsolete.insert(envelope);
+                    obsolete[index] = true;
                 } else {
                     assert!(
-                        !obsolete.contains(&envelope),
+                        !obsolete[index],
                         "{envelope:?} is no longer obsolete after {step:?}\n{}",
                         walk.cluster.describe()
                     );
                 }
             }
         }
-        obsolete_seen += obsolete.len();
-        sent += walk.sent.len();
+        obsolete_seen += obsolete.iter().filter(|it| **it).count();
+        sent += walk.cluster.sent.len();
     });
     (obsolete_seen, sent)
 }
@@ -178,22 +180,24 @@ fn superseded_message_stays_superseded_and_adds_no_effect() {
         let mut walk = start(seed, Elections::Held);
         let last_failure = [0, 100, 400][walk.random.below(3)];
         let last_timeout = [0, 100, 400][walk.random.below(3)];
-        let mut known: HashSet<(Envelope, Envelope)> = HashSet::new();
+        let mut known: BTreeSet<(usize, usize)> = BTreeSet::new();
         for number in 0..600 {
             walk.faults.crashes &= number < last_failure;
             walk.faults.steps_down &= number < last_timeout;
-            let step = walk.choose();
-            walk.take(&step);
+            let step = walk.step();
             let server = step.server();
-            let now: HashSet<_> = superseded(&walk, server).into_iter().collect();
+            let now = superseded(&walk, server);
+            let message = |index: usize| &walk.cluster.sent[index].1;
             for (one, other) in &now {
+                let one = message(*one);
+                let other = message(*other);
                 assert!(
                     adds_nothing(&walk, one, other),
                     "{one:?} is superseded by {other:?} after {step:?}, but has a different effect\n{}",
                     walk.cluster.describe()
                 );
             }
-            let mut of_server = known.iter().filter(|(one, _)| one.dst == server);
+            let mut of_server = known.iter().filter(|(one, _)| message(*one).dst == server);
             assert!(
                 of_server.all(|pair| now.contains(pair)),
                 "a message is no longer superseded after {step:?}\n{}",
@@ -201,18 +205,22 @@ fn superseded_message_stays_superseded_and_adds_no_effect() {
             );
             known.extend(now);
         }
-        let superseded: HashSet<_> = known.into_iter().map(|(one, _)| one).collect();
+        let mut superseded = Vec::from_iter(known.iter().map(|(one, _)| one));
+        superseded.dedup();
         seen += superseded.len();
     });
     println!("{seen} messages were superseded");
-    assert!(one_seed() || seen > 1_000, "the rule rarely applies");
+    assert!(few_seeds() || seen > 1_000, "the rule rarely applies");
 }
 
 #[test]
 fn obsolete_message_has_no_effect_with_external_elections() {
     let (obsolete, sent) = check_all(|seed| Walk::new(seed, Elections::External), 150);
     println!("{obsolete} of {sent} messages became obsolete");
-    assert!(one_seed() || 4 * obsolete > sent, "the rule rarely applies");
+    assert!(
+        few_seeds() || 4 * obsolete > sent,
+        "the rule rarely applies"
+    );
 }
 
 #[test]
@@ -226,31 +234,30 @@ fn obsolete_message_has_no_effect_with_flow_control_and_batches() {
     let (obsolete, sent) = check_all(|seed| Walk::with_flow_control(seed, Elections::Held), 150);
     println!("{obsolete} of {sent} messages became obsolete");
     assert!(
-        one_seed() || 10 * obsolete > sent,
+        few_seeds() || 10 * obsolete > sent,
         "the rule rarely applies"
     );
 }
 
 #[test]
 fn messages_that_all_followers_have_made_durable_are_obsolete() {
-    let mut sim = Sim::established(config(3, 0), 1);
-    assert!(sim.write(1) && sim.write(2));
-    sim.until("all servers have delivered everything", Sim::converged);
-    sim.run_ms(500);
-    let cluster = &sim.cluster;
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    assert!(cluster.write(1) && cluster.write(2));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    cluster.run_ms(500);
     let peer = |id: ServerId| Peer {
         id,
         durable: cluster.mark(id),
         state: cluster.nodes[&id].state.as_ref(),
     };
     let mut proposals = 0;
-    for (_, Envelope { src, dst, message }) in &sim.sent {
+    for (_, Envelope { src, dst, message }) in &cluster.sent {
         if let Message::Propose(_) | Message::NewLeader(_) | Message::Ack(_) = message {
             proposals += 1;
             let sender = Sender {
                 id: *src,
                 durable: cluster.mark(*src),
-                follows: follows(cluster, *src),
+                follows: follows(&cluster, *src),
             };
             let obsolete =
                 cluster
@@ -265,8 +272,7 @@ fn messages_that_all_followers_have_made_durable_are_obsolete() {
 /// Otherwise the checker would examine all messages again after every irrelevant step.
 #[test]
 fn server_is_alike_to_itself_but_not_to_itself_stopped() {
-    let sim = Sim::established(config(3, 0), 1);
-    let cluster = &sim.cluster;
+    let cluster = Cluster::established(config(3, 0), 1);
     for (id, node) in &cluster.nodes {
         let peer = |state| Peer {
             id: *id,
@@ -293,7 +299,7 @@ fn later_leading_notification_supersedes_one_with_the_same_result() {
         })
     };
     let superseded = |mutant: Mutant, message, other| {
-        let zab = mutant.actor::<Writes>(config(3, 0));
+        let zab = Writes::actor(mutant, config(3, 0));
         let down = Peer {
             id: ServerId(1),
             durable: DurableMark::from(&Storage::<Writes>::default()),
@@ -320,19 +326,19 @@ fn later_leading_notification_supersedes_one_with_the_same_result() {
 
 #[test]
 fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
-    let mut sim = Sim::established(
+    let mut cluster = Cluster::established(
         Config {
             retain: 0,
             ..config(3, 0)
         },
         1,
     );
-    assert!(sim.write(1) && sim.write(2) && sim.write(3));
-    sim.until("all servers have delivered everything", Sim::converged);
-    sim.run_ms(500);
-    let leader = sim.leader().expect("there is a leader");
-    sim.snapshot(leader);
-    let history = &sim.cluster.state(leader).storage().history;
+    assert!(cluster.write(1) && cluster.write(2) && cluster.write(3));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    cluster.run_ms(500);
+    let leader = cluster.leader().expect("there is a leader");
+    cluster.snapshot(leader);
+    let history = &cluster.state(leader).storage().history;
     assert_eq!(history.start(), z(1, 3), "the log is compacted");
     for (acknowledged, durable, obsolete) in [
         (z(1, 1), z(1, 1), false),
@@ -344,12 +350,12 @@ fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
     ] {
         let peer = |id: ServerId| Peer {
             id,
-            durable: sim.cluster.mark(id),
-            state: sim.cluster.nodes[&id].state.as_ref(),
+            durable: cluster.mark(id),
+            state: cluster.nodes[&id].state.as_ref(),
         };
         let mut learner = Sender {
             id: ServerId(1),
-            durable: sim.cluster.mark(ServerId(1)),
+            durable: cluster.mark(ServerId(1)),
             follows: true,
         };
         learner.durable.last_zxid = durable;
@@ -359,7 +365,7 @@ fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
             recovering: false,
             disk_id: zab::DiskId::NONE,
         });
-        let zab = &sim.cluster.zab;
+        let zab = &cluster.zab;
         let found = zab.is_obsolete(learner, &peer(leader), &ack, FaultModel::default());
         assert_eq!(found, obsolete, "{acknowledged} {durable}");
     }

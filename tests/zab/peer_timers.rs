@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::sim::{one_seed, with_seeds};
+use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
 use stateright::actor::Command;
 use types::ServerId;
@@ -56,8 +56,7 @@ fn at_each_step(name: &str, mut look: impl FnMut(&Walk, ServerId)) {
         with_seeds(name, 60, |seed| {
             let mut walk = Walk::new(seed, elections);
             for _ in 0..600 {
-                let step = walk.choose();
-                walk.take(&step);
+                let step = walk.step();
                 look(&walk, step.server());
             }
         });
@@ -65,8 +64,8 @@ fn at_each_step(name: &str, mut look: impl FnMut(&Walk, ServerId)) {
 }
 
 /// Returns the most recently sent messages.
-fn recent(walk: &Walk) -> &[Envelope] {
-    &walk.sent[walk.sent.len().saturating_sub(20)..]
+fn recent(walk: &Walk) -> impl Iterator<Item = &Envelope> {
+    walk.cluster.recent_messages(20)
 }
 
 #[test]
@@ -78,7 +77,7 @@ fn learner_accepts_only_its_leader_and_restarts_its_timer() {
         let Some(leader) = state.and_then(|state| state.following()) else {
             return;
         };
-        let from_leaders = recent(walk).iter().filter(|e| is_from_leaders(&e.message));
+        let from_leaders = recent(walk).filter(|e| is_from_leaders(&e.message));
         for sent in from_leaders {
             for src in walk.cluster.ids().into_iter().filter(|src| *src != server) {
                 let envelope = Envelope {
@@ -99,7 +98,7 @@ fn learner_accepts_only_its_leader_and_restarts_its_timer() {
         }
     });
     assert!(
-        one_seed() || (ignored > 1000 && taken > 1000),
+        few_seeds() || (ignored > 1000 && taken > 1000),
         "{ignored}, {taken}"
     );
 }
@@ -112,7 +111,7 @@ fn leader_restarts_the_timer_of_each_learner_that_it_accepts() {
         if !state.is_some_and(|state| matches!(state.role(), Role::Leading(_))) {
             return;
         }
-        for envelope in recent(walk).iter().filter(|e| e.dst == server) {
+        for envelope in recent(walk).filter(|e| e.dst == server) {
             let outcome = outcome(walk, envelope).expect("the server is up");
             if outcome.changes && outcome.keeps_role {
                 let context = || format!("{envelope:?}\n{}", walk.cluster.describe());
@@ -125,5 +124,5 @@ fn leader_restarts_the_timer_of_each_learner_that_it_accepts() {
             }
         }
     });
-    assert!(one_seed() || taken > 1000, "{taken}");
+    assert!(few_seeds() || taken > 1000, "{taken}");
 }

@@ -3,13 +3,14 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{JOINING_WITNESS, RECONFIG_WITNESSES, STANDALONE_WITNESS, config};
-use crate::sim::{Faults, Random, Sim, one_seed, with_seeds};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::cluster::{
+    Cluster, Faults, JOINING_WITNESS, RECONFIG_WITNESSES, STANDALONE_WITNESS, config,
+    witnesses_except,
+};
+use crate::seeds::{Random, few_seeds, with_seeds};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use types::ServerId;
-use verification::Writes;
-use verification::invariants;
 use zab::{Config, Msg};
 
 /// The time after the last fault within which all servers must follow one leader and have delivered
@@ -59,13 +60,10 @@ fn random_faults(random: &mut Random) -> Faults {
 
 /// One run, with statistics that show whether it exercised the protocol.
 struct Run {
-    sim: Sim,
+    cluster: Cluster,
     written: u8,
-    paused: BTreeSet<ServerId>,
     /// The number of events of each kind.
     seen: BTreeMap<&'static str, u64>,
-    /// The witnesses that the run has reached.
-    witnessed: BTreeSet<&'static str>,
 }
 
 impl Run {
@@ -75,20 +73,18 @@ impl Run {
         if seed % 2 == 1 {
             enable_flow_control(&mut config);
         }
-        let mut sim = Sim::new(config, random.next());
-        for id in sim.cluster.ids() {
-            let percent = [100, 100, 50, 300][sim.random.below(4)];
-            sim.clocks.insert(id, percent);
-            if sim.random.chance(80) {
-                sim.start(id);
+        let mut cluster = Cluster::new(config).with_seed(random.next());
+        for id in cluster.ids() {
+            let percent = [100, 100, 50, 300][cluster.random.below(4)];
+            cluster.set_clock(id, percent);
+            if cluster.random.chance(80) {
+                cluster.start(id);
             }
         }
         Self {
-            sim,
+            cluster,
             written: 0,
-            paused: BTreeSet::new(),
             seen: BTreeMap::new(),
-            witnessed: BTreeSet::new(),
         }
     }
 
@@ -98,53 +94,50 @@ impl Run {
 
     /// Injects a random fault, repairs one, or submits a write.
     fn disturb(&mut self) {
-        let sim = &mut self.sim;
-        let id = sim
+        let cluster = &mut self.cluster;
+        let id = cluster
             .random
-            .pick(&sim.cluster.ids())
+            .pick(&cluster.ids())
             .expect("the server exists");
-        let other = sim
+        let other = cluster
             .random
-            .pick(&sim.cluster.ids())
+            .pick(&cluster.ids())
             .expect("the server exists");
-        let running = sim.cluster.up(id) && !self.paused.contains(&id);
-        match sim.random.below(100) {
-            0..10 if sim.cluster.up(id) => {
-                let unsaved = sim.cluster.nodes[&id].unsaved.len();
-                let kept = sim.random.below(unsaved + 1);
-                sim.crash(id, kept);
-                self.paused.remove(&id);
+        let running = cluster.up(id) && !cluster.is_paused(id);
+        match cluster.random.below(100) {
+            0..10 if cluster.up(id) => {
+                let unsaved = cluster.nodes[&id].unsaved.len();
+                let kept = cluster.random.below(unsaved + 1);
+                cluster.crash(id, kept);
                 self.note("crashes");
             }
-            10..25 if !sim.cluster.up(id) => {
-                sim.start(id);
+            10..25 if !cluster.up(id) => {
+                cluster.start(id);
                 self.note("restarts");
             }
             25..30 => {
-                if sim.random.chance(50) {
-                    sim.cut(id, other);
+                if cluster.random.chance(50) {
+                    cluster.cut(id, other);
                 } else {
-                    sim.cut_one_way(id, other);
+                    cluster.cut_one_way(id, other);
                 }
                 self.note("cuts");
             }
             30..32 => {
-                sim.isolate(id);
+                cluster.isolate(id);
                 self.note("isolations");
             }
-            32..40 => sim.heal(),
+            32..40 => cluster.heal(),
             40..43 if running => {
-                sim.pause(id);
-                self.paused.insert(id);
+                cluster.pause(id);
                 self.note("pauses");
             }
             43..50 => {
-                sim.resume(id);
-                self.paused.remove(&id);
+                cluster.resume(id);
             }
-            50..55 => sim.faults = random_faults(&mut sim.random),
+            50..55 => cluster.faults = random_faults(&mut cluster.random),
             55..60 if running => {
-                sim.snapshot(id);
+                cluster.snapshot(id);
                 self.note("snapshots");
             }
             60..100 if self.written < 25 => self.write(),
@@ -155,13 +148,13 @@ impl Run {
     /// Submits a write to any server that can propose, which may be a deposed leader.
     fn write(&mut self) {
         let can = |id: &ServerId| {
-            let state = self.sim.cluster.nodes[id].state.as_ref();
-            !self.paused.contains(id) && state.is_some_and(|state| state.next_zxid().is_some())
+            let state = self.cluster.nodes[id].state.as_ref();
+            !self.cluster.is_paused(*id) && state.is_some_and(|state| state.next_zxid().is_some())
         };
-        let can: Vec<_> = self.sim.cluster.ids().into_iter().filter(can).collect();
-        if let Some(leader) = self.sim.random.pick(&can) {
+        let can: Vec<_> = self.cluster.ids().into_iter().filter(can).collect();
+        if let Some(leader) = self.cluster.random.pick(&can) {
             self.written += 1;
-            self.sim.input(leader, Msg::Propose(vec![self.written]));
+            self.cluster.input(leader, Msg::Propose(vec![self.written]));
             self.note("writes");
             if can.len() > 1 {
                 self.note("two leaders");
@@ -171,40 +164,43 @@ impl Run {
 
     /// Ends all faults and checks that the ensemble serves and commits a new transaction.
     fn recover(&mut self) -> Duration {
-        self.sim.recover();
-        self.paused.clear();
-        let start = self.sim.now;
-        let took = self.sim.until("the servers converge", Sim::converged);
+        self.cluster.recover();
+        let start = self.cluster.now;
+        let took = self
+            .cluster
+            .until("the servers converge", Cluster::converged);
         let fresh = self.written + 1;
-        self.sim.until("the leader can propose", |sim| {
-            sim.leader()
-                .is_some_and(|leader| sim.cluster.state(leader).next_zxid().is_some())
+        self.cluster.until("the leader can propose", |cluster| {
+            cluster
+                .leader()
+                .is_some_and(|leader| cluster.state(leader).next_zxid().is_some())
         });
-        assert!(self.sim.write(fresh));
-        self.sim.until("all servers deliver the new write", |sim| {
-            sim.converged()
-                && sim
-                    .cluster
-                    .ids()
-                    .iter()
-                    .all(|id| sim.cluster.delivered(*id).last() == Some(&fresh))
-        });
-        let whole = Duration::from_micros(self.sim.now - start);
+        assert!(self.cluster.write(fresh));
+        self.cluster
+            .until("all servers deliver the new write", |cluster| {
+                cluster.converged()
+                    && cluster
+                        .ids()
+                        .iter()
+                        .all(|id| cluster.delivered(*id).last() == Some(&fresh))
+            });
+        let whole = Duration::from_micros(self.cluster.now - start);
         assert!(whole < RECOVERY, "it took {whole:?} to recover");
         took
     }
 }
 
-fn run(seed: u64, steps: usize) -> (Run, Duration) {
+/// Runs one schedule, and removes the witnesses that it reaches from `missing`.
+fn run(seed: u64, steps: usize, missing: &mut Vec<&'static str>) -> (Run, Duration) {
     let mut run = Run::new(seed);
     // The probability of a disturbance per step, in percent.
-    let rate = [2, 5, 10][run.sim.random.below(3)];
+    let rate = [2, 5, 10][run.cluster.random.below(3)];
     for _ in 0..steps {
-        if run.sim.random.chance(rate) {
+        if run.cluster.random.chance(rate) {
             run.disturb();
-            run.witnessed.extend(run.sim.cluster.witnessed());
+            run.cluster.remove_witnessed(missing);
         }
-        run.sim.step();
+        run.cluster.step();
     }
     let took = run.recover();
     (run, took)
@@ -213,41 +209,33 @@ fn run(seed: u64, steps: usize) -> (Run, Duration) {
 #[test]
 fn random_schedules_are_safe_and_every_run_recovers() {
     let mut seen: BTreeMap<&'static str, u64> = BTreeMap::new();
-    let mut witnessed = BTreeSet::new();
+    let unreachable = [RECONFIG_WITNESSES, [STANDALONE_WITNESS, JOINING_WITNESS]];
+    let mut missing = witnesses_except(unreachable.as_flattened());
     let mut worst = (Duration::ZERO, 0);
     with_seeds("random_schedules", 400, |seed| {
-        let (run, took) = run(seed, 1500);
+        let (run, took) = run(seed, 1500, &mut missing);
         worst = worst.max((took, seed));
         for (what, count) in run.seen {
             *seen.entry(what).or_default() += count;
         }
-        witnessed.extend(run.witnessed);
-        *seen.entry("epochs").or_default() += run.sim.cluster.record.leaders.len() as u64;
+        *seen.entry("epochs").or_default() += run.cluster.record.leaders.len() as u64;
         *seen.entry("rounds of recovery").or_default() += 1;
     });
-    let all = invariants::general::<Writes>();
-    let mut others = all.iter().filter(|i| {
-        !RECONFIG_WITNESSES.contains(&i.witness_id)
-            && ![STANDALONE_WITNESS, JOINING_WITNESS].contains(&i.witness_id)
-    });
-    let missing = others.find(|i| !witnessed.contains(i.witness_id));
-    if let Some(missing) = missing.filter(|_| !one_seed()) {
-        panic!(
-            "no run reached {}, so {} holds vacuously",
-            missing.witness_id, missing.id
-        );
-    }
+    assert!(
+        few_seeds() || missing.is_empty(),
+        "no run reached {missing:?}, so their invariants hold vacuously"
+    );
     println!("seen {seen:?}; slowest recovery {worst:?}");
 }
 
 #[test]
 fn same_seed_gives_the_same_run() {
     let summarize = |seed| {
-        let (run, _) = run(seed, 500);
-        (run.sim.now, run.sim.sent, run.sim.cluster.describe())
+        let (run, _) = run(seed, 500, &mut Vec::new());
+        (run.cluster.now, run.cluster.describe(), run.cluster.sent)
     };
-    for seed in 0..5 {
+    with_seeds("same_seed", 5, |seed| {
         assert!(summarize(seed) == summarize(seed));
-    }
+    });
     assert!(summarize(1) != summarize(2));
 }

@@ -221,11 +221,7 @@ fn entry(epoch: u32, counter: u32) -> Entry<u8> {
 
 /// Writes `counters` transactions of epoch 1 and the two epochs to the disk of a stopped server.
 fn write_disk(cluster: &mut Cluster, id: u64, counters: u32, current: u32, accepted: u32) {
-    let disk = &mut cluster
-        .nodes
-        .get_mut(&s(id))
-        .expect("the server exists")
-        .disk;
+    let disk = cluster.disk_mut(s(id));
     for counter in 1..=counters {
         let Entry { zxid, txn } = entry(1, counter);
         disk.history.append(zxid, txn);

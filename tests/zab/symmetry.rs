@@ -5,8 +5,9 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::sim::{Random, with_seeds};
-use crate::walk::{Step, Walk};
+use crate::cluster::Event;
+use crate::seeds::{Random, with_seeds};
+use crate::walk::Walk;
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -80,7 +81,7 @@ fn rename_input(msg: &Msg<Writes>, names: &impl Fn(ServerId) -> ServerId) -> Msg
 fn outcome(
     zab: &Zab<Writes>,
     (before, disk): (&State<Writes>, &Storage<Writes>),
-    step: &Step,
+    step: &Event,
     first: &impl Fn(ServerId) -> ServerId,
     then: &impl Fn(ServerId) -> ServerId,
 ) -> Option<(State<Writes>, Vec<String>)> {
@@ -88,30 +89,30 @@ fn outcome(
     let mut state = Cow::Borrowed(&renamed);
     let mut out = Out::new();
     match step {
-        Step::Deliver(Envelope { src, dst, message }) => zab.on_msg(
+        Event::Deliver(Envelope { src, dst, message }) => zab.on_msg(
             first(*dst).into(),
             &mut state,
             first(*src).into(),
             Msg::Peer(message.renamed(first)),
             &mut out,
         ),
-        Step::Input(id, msg) => {
+        Event::Input(id, msg) => {
             let id = first(*id).into();
             zab.on_msg(id, &mut state, id, rename_input(msg, first), &mut out);
         }
-        Step::Flush(id) => {
+        Event::Flush(id, count) => {
             let id = first(*id).into();
-            zab.on_msg(id, &mut state, id, Msg::Saved(1), &mut out);
+            zab.on_msg(id, &mut state, id, Msg::Saved(*count), &mut out);
         }
-        Step::Fire(id, timer) => {
+        Event::Fire(id, timer) => {
             let timer = rename(*timer, first);
             zab.on_timeout(first(*id).into(), &mut state, &timer, &mut out);
         }
-        Step::Start(id) => {
+        Event::Start(id) => {
             let disk = Some(disk.renamed(first));
             state = Cow::Owned(zab.on_start(first(*id).into(), &disk, &mut out));
         }
-        Step::Snapshot(_) | Step::Crash(..) => return None,
+        Event::Snapshot(_) | Event::Crash(..) | Event::Decline(..) => return None,
     }
     Some((state.renamed(then), effects(out, then)))
 }
@@ -123,8 +124,7 @@ fn renaming_there_and_back_changes_nothing() {
             let mut walk = Walk::with_fixed_voters(seed, elections);
             let mut random = Random(seed);
             for _ in 0..300 {
-                let step = walk.choose();
-                walk.take(&step);
+                let step = walk.step();
                 let there = names(&walk, &mut random);
                 let back: BTreeMap<_, _> = there.iter().map(|(a, b)| (*b, *a)).collect();
                 let there = |id| there.get(&id).copied().unwrap_or(id);
@@ -132,7 +132,7 @@ fn renaming_there_and_back_changes_nothing() {
                 if let Some(state) = &walk.cluster.nodes[&step.server()].state {
                     assert_eq!(state.renamed(&there).renamed(&back), *state);
                 }
-                if let Some(Envelope { message, .. }) = walk.sent.last() {
+                if let Some((_, Envelope { message, .. })) = walk.cluster.sent.last() {
                     assert_eq!(message.renamed(&there).renamed(&back), *message);
                 }
             }
@@ -177,14 +177,9 @@ fn renaming_and_stepping_commute() {
         if seed % 2 == 1 {
             // After the restart, epochs have ids, which contain the id of their leader.
             for id in walk.cluster.ids() {
-                walk.take(&Step::Crash(id, 0));
-                walk.cluster
-                    .nodes
-                    .get_mut(&id)
-                    .expect("the server exists")
-                    .disk
-                    .incarnation = 1;
-                walk.take(&Step::Start(id));
+                walk.cluster.crash(id, 0);
+                walk.cluster.disk_mut(id).incarnation = 1;
+                walk.cluster.start(id);
             }
         }
         let mut random = Random(seed);
@@ -206,7 +201,7 @@ fn renaming_and_stepping_commute() {
                 let other = outcome(zab, server, &step, &same, &names);
                 assert_eq!(one, other, "{step:?}\n{}", walk.cluster.describe());
             }
-            walk.take(&step);
+            walk.cluster.take(&step);
         }
     });
 }

@@ -1,9 +1,7 @@
 //! Tests of discovery and synchronization. Spec: `spec/protocol/discovery.md`,
 //! `spec/protocol/synchronization.md`.
 
-use crate::cluster::{Cluster, Effects, config, s, z};
-use crate::sim::{Faults, Sim};
-use std::collections::BTreeSet;
+use crate::cluster::{Cluster, Effects, Faults, config, s, z};
 use types::persistent::Vector;
 use types::{Epoch, EpochId, Zxid};
 use verification::{Envelope, Writes};
@@ -12,23 +10,23 @@ use zab::{DiskState, Lineage};
 
 /// Returns an ensemble with server 3 as its leader, in which all servers have delivered `count`
 /// transactions.
-fn with_writes(config: Config, count: u8) -> Sim {
-    let mut sim = Sim::established(config, 1);
+fn with_writes(config: Config, count: u8) -> Cluster {
+    let mut cluster = Cluster::established(config, 1);
     for number in 1..=count {
-        assert!(sim.write(number));
+        assert!(cluster.write(number));
     }
-    sim.until("all servers have delivered everything", Sim::converged);
-    assert_eq!(sim.leader(), Some(s(3)));
-    sim
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    assert_eq!(cluster.leader(), Some(s(3)));
+    cluster
 }
 
 fn numbers(range: std::ops::RangeInclusive<u8>) -> Vec<u8> {
     range.collect()
 }
 
-/// Returns the synchronization steps that were sent to server `to` since `sim.sent` was cleared.
-fn steps(sim: &Sim, to: u64) -> Vec<Difference<Writes>> {
-    let steps = sim
+/// Returns the synchronization steps that were sent to server `to` since `cluster.sent` was cleared.
+fn steps(cluster: &Cluster, to: u64) -> Vec<Difference<Writes>> {
+    let steps = cluster
         .sent
         .iter()
         .filter_map(|(_, envelope)| match &envelope.message {
@@ -44,15 +42,15 @@ fn steps(sim: &Sim, to: u64) -> Vec<Difference<Writes>> {
 
 #[test]
 fn diff_for_a_learner_that_is_slightly_behind() {
-    let mut sim = with_writes(config(3, 0), 2);
-    sim.crash(s(1), 0);
-    assert!(sim.write(3) && sim.write(4));
-    sim.run_ms(100);
-    sim.sent.clear();
+    let mut cluster = with_writes(config(3, 0), 2);
+    cluster.crash(s(1), 0);
+    assert!(cluster.write(3) && cluster.write(4));
+    cluster.run_ms(100);
+    cluster.sent.clear();
     // Force a new epoch, so that server 1 receives a DIFF instead of proposals.
-    sim.crash(s(3), 0);
-    sim.start(s(1));
-    sim.until("all servers have delivered everything", Sim::converged);
+    cluster.crash(s(3), 0);
+    cluster.start(s(1));
+    cluster.until("all servers have delivered everything", Cluster::converged);
     let entries = [3, 4].map(|n| Entry {
         zxid: z(1, n),
         txn: n as u8,
@@ -61,32 +59,32 @@ fn diff_for_a_learner_that_is_slightly_behind() {
         after: z(1, 2),
         entries: entries.into(),
     };
-    assert_eq!(steps(&sim, 1), [diff]);
-    assert_eq!(sim.cluster.delivered(s(1)), numbers(1..=4));
+    assert_eq!(steps(&cluster, 1), [diff]);
+    assert_eq!(cluster.delivered(s(1)), numbers(1..=4));
 }
 
 #[test]
 fn trunc_for_a_learner_with_uncommitted_transactions() {
-    let mut sim = with_writes(config(3, 0), 2);
-    sim.isolate(s(3));
-    sim.input(s(3), Msg::Propose(vec![100]));
-    sim.input(s(3), Msg::Propose(vec![101]));
-    sim.until("a new leader is established", |sim| {
-        sim.leader() == Some(s(2))
+    let mut cluster = with_writes(config(3, 0), 2);
+    cluster.isolate(s(3));
+    cluster.input(s(3), Msg::Propose(vec![100]));
+    cluster.input(s(3), Msg::Propose(vec![101]));
+    cluster.until("a new leader is established", |cluster| {
+        cluster.leader() == Some(s(2))
     });
-    assert!(sim.write(3));
-    sim.run_ms(3000);
-    assert_eq!(sim.cluster.mark(s(3)).last_zxid, z(1, 4), "it is on disk");
-    sim.sent.clear();
-    sim.heal();
-    sim.until("all servers have delivered everything", Sim::converged);
+    assert!(cluster.write(3));
+    cluster.run_ms(3000);
+    assert_eq!(cluster.mark(s(3)).last_zxid, z(1, 4), "it is on disk");
+    cluster.sent.clear();
+    cluster.heal();
+    cluster.until("all servers have delivered everything", Cluster::converged);
     let trunc = Difference::Trunc {
         from: z(1, 4),
         to: z(1, 2),
     };
-    assert_eq!(steps(&sim, 3).first(), Some(&trunc));
-    for id in sim.cluster.ids() {
-        assert_eq!(sim.cluster.delivered(id), numbers(1..=3));
+    assert_eq!(steps(&cluster, 3).first(), Some(&trunc));
+    for id in cluster.ids() {
+        assert_eq!(cluster.delivered(id), numbers(1..=3));
     }
 }
 
@@ -96,28 +94,28 @@ fn snap_for_a_learner_that_is_behind_the_retained_log() {
         retain: 2,
         ..config(3, 0)
     };
-    let mut sim = with_writes(config, 2);
-    sim.crash(s(1), 0);
-    sim.run_ms(3000);
+    let mut cluster = with_writes(config, 2);
+    cluster.crash(s(1), 0);
+    cluster.run_ms(3000);
     for number in 3..=9 {
-        assert!(sim.write(number));
+        assert!(cluster.write(number));
     }
-    sim.run_ms(100);
+    cluster.run_ms(100);
     for id in [2, 3] {
-        sim.snapshot(s(id));
-        let history = sim.cluster.state(s(id)).storage().history.clone();
+        cluster.snapshot(s(id));
+        let history = cluster.state(s(id)).storage().history.clone();
         assert_eq!(history.start(), z(1, 7), "two transactions are retained");
     }
-    sim.sent.clear();
-    sim.crash(s(3), 0);
-    sim.start(s(1));
-    sim.until("all servers have delivered everything", Sim::converged);
-    let steps = steps(&sim, 1);
+    cluster.sent.clear();
+    cluster.crash(s(3), 0);
+    cluster.start(s(1));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    let steps = steps(&cluster, 1);
     assert!(
         matches!(&steps[..], [Difference::Snap { snapshot, .. }] if snapshot.zxid == z(1, 9)),
         "{steps:?}"
     );
-    assert_eq!(sim.cluster.delivered(s(1)), numbers(1..=9));
+    assert_eq!(cluster.delivered(s(1)), numbers(1..=9));
 }
 
 #[test]
@@ -126,18 +124,18 @@ fn snap_for_a_lagging_learner_of_the_same_epoch() {
         retain: 0,
         ..config(3, 0)
     };
-    let mut sim = with_writes(config, 2);
-    sim.crash(s(1), 0);
-    sim.run_ms(3000);
+    let mut cluster = with_writes(config, 2);
+    cluster.crash(s(1), 0);
+    cluster.run_ms(3000);
     for number in 3..=9 {
-        assert!(sim.write(number));
+        assert!(cluster.write(number));
     }
-    sim.run_ms(100);
-    sim.snapshot(s(3));
-    sim.start(s(1));
-    sim.until("all servers have delivered everything", Sim::converged);
-    assert_eq!(sim.cluster.state(s(3)).epoch(), Some(Epoch(1)));
-    assert_eq!(sim.cluster.delivered(s(1)), numbers(1..=9));
+    cluster.run_ms(100);
+    cluster.snapshot(s(3));
+    cluster.start(s(1));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    assert_eq!(cluster.state(s(3)).epoch(), Some(Epoch(1)));
+    assert_eq!(cluster.delivered(s(1)), numbers(1..=9));
 }
 
 #[test]
@@ -146,67 +144,67 @@ fn compaction_keeps_unacknowledged_transactions() {
         retain: 0,
         ..config(3, 0)
     };
-    let mut sim = with_writes(config, 2);
-    sim.cut(s(1), s(3));
+    let mut cluster = with_writes(config, 2);
+    cluster.cut(s(1), s(3));
     for number in 3..=5 {
-        assert!(sim.write(number));
+        assert!(cluster.write(number));
     }
-    sim.run_ms(100);
-    sim.snapshot(s(3));
-    sim.sent.clear();
-    sim.heal();
-    sim.until("all servers have delivered everything", Sim::converged);
-    assert_eq!(steps(&sim, 1), [], "proposals are enough");
+    cluster.run_ms(100);
+    cluster.snapshot(s(3));
+    cluster.sent.clear();
+    cluster.heal();
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    assert_eq!(steps(&cluster, 1), [], "proposals are enough");
 }
 
 #[test]
 fn late_joiners_catch_up_during_writes() {
-    let mut sim = Sim::new(config(5, 1), 1);
+    let mut cluster = Cluster::new(config(5, 1));
     for id in 1..=3 {
-        sim.start(s(id));
+        cluster.start(s(id));
     }
-    sim.until("all servers serve", Sim::all_serve);
+    cluster.until("all servers serve", Cluster::all_serve);
     let mut written = 0;
     for late in 4..=6 {
         for _ in 0..10 {
             written += 1;
-            assert!(sim.write(written), "writes continue");
-            sim.run_ms(5);
+            assert!(cluster.write(written), "writes continue");
+            cluster.run_ms(5);
         }
-        sim.start(s(late));
-        while !sim.all_serve() {
+        cluster.start(s(late));
+        while !cluster.all_serve() {
             written += 1;
-            assert!(sim.write(written), "writes continue");
-            sim.run_ms(5);
-            assert!(sim.now < 20_000_000);
+            assert!(cluster.write(written), "writes continue");
+            cluster.run_ms(5);
+            assert!(cluster.now < 20_000_000);
         }
     }
-    sim.until("all servers have delivered everything", Sim::converged);
-    for id in sim.cluster.ids() {
-        assert_eq!(sim.cluster.delivered(id), numbers(1..=written));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    for id in cluster.ids() {
+        assert_eq!(cluster.delivered(id), numbers(1..=written));
     }
-    assert_eq!(sim.cluster.state(s(3)).epoch(), Some(Epoch(1)));
+    assert_eq!(cluster.state(s(3)).epoch(), Some(Epoch(1)));
 }
 
 #[test]
 fn committed_transactions_survive_every_leader_change() {
-    let mut sim = Sim::established(config(3, 0), 1);
+    let mut cluster = Cluster::established(config(3, 0), 1);
     for number in 1..=10 {
-        assert!(sim.write(number));
-        let leader = sim.leader().expect("it has just proposed");
-        sim.until("it is delivered by the leader", |sim| {
-            sim.cluster.delivered(leader).last() == Some(&number)
+        assert!(cluster.write(number));
+        let leader = cluster.leader().expect("it has just proposed");
+        cluster.until("it is delivered by the leader", |cluster| {
+            cluster.delivered(leader).last() == Some(&number)
         });
-        sim.crash(leader, 0);
-        sim.until("a new leader is established", Sim::all_serve);
-        assert_ne!(sim.leader(), Some(leader));
-        sim.start(leader);
-        sim.until("all servers have delivered everything", Sim::converged);
-        for id in sim.cluster.ids() {
-            assert_eq!(sim.cluster.delivered(id), numbers(1..=number));
+        cluster.crash(leader, 0);
+        cluster.until("a new leader is established", Cluster::all_serve);
+        assert_ne!(cluster.leader(), Some(leader));
+        cluster.start(leader);
+        cluster.until("all servers have delivered everything", Cluster::converged);
+        for id in cluster.ids() {
+            assert_eq!(cluster.delivered(id), numbers(1..=number));
         }
     }
-    assert!(sim.cluster.record.leaders.len() > 10, "a leader for each");
+    assert!(cluster.record.leaders.len() > 10, "a leader for each");
 }
 
 /// Returns a cluster in which server 1 follows server 2. Saves stay pending until they are flushed.
@@ -288,20 +286,24 @@ fn leader_proposes_an_epoch_above_all_accepted_epochs() {
 
 #[test]
 fn leader_repeats_its_epoch_to_a_late_learner() {
-    let mut sim = with_writes(config(3, 0), 1);
-    let leader = sim.leader().expect("there is a leader");
-    sim.crash(s(1), 0);
-    sim.run_ms(3000);
-    let ticks = |sim: &mut Sim| sim.cluster.fire(leader, Timer::Heartbeat).sent;
+    let mut cluster = with_writes(config(3, 0), 1);
+    let leader = cluster.leader().expect("there is a leader");
+    cluster.crash(s(1), 0);
+    cluster.run_ms(3000);
+    let ticks = |cluster: &mut Cluster| cluster.fire(leader, Timer::Heartbeat).sent;
     let to_it = |sent: Vec<Envelope>| sent.into_iter().filter(|e| e.dst == s(1)).count();
-    assert_eq!(to_it(ticks(&mut sim)), 0, "the leader has dropped server 1");
+    assert_eq!(
+        to_it(ticks(&mut cluster)),
+        0,
+        "the leader has dropped server 1"
+    );
     let accepted_epoch = Epoch(0);
-    sim.cluster.deliver(&Envelope {
+    cluster.deliver(&Envelope {
         src: s(1),
         dst: leader,
         message: Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
     });
-    assert_eq!(to_it(ticks(&mut sim)), 1);
+    assert_eq!(to_it(ticks(&mut cluster)), 1);
 }
 
 #[test]
@@ -316,11 +318,7 @@ fn learner_with_a_newer_history_sends_the_difference() {
     ] {
         let mut cluster = follower();
         cluster.crash(s(1), 0);
-        let disk = &mut cluster
-            .nodes
-            .get_mut(&s(1))
-            .expect("the server exists")
-            .disk;
+        let disk = cluster.disk_mut(s(1));
         disk.accepted_epoch = Epoch(1);
         disk.current_epoch = Epoch(1);
         disk.history.append(z(1, 1), 7);
@@ -422,35 +420,28 @@ fn crash_between_history_and_current_epoch_leaves_the_old_epoch() {
 
 #[test]
 fn leader_is_established_only_by_a_quorum_of_acks() {
-    let mut sim = Sim::new(config(3, 0), 1);
-    sim.faults = Faults {
+    let mut cluster = Cluster::new(config(3, 0));
+    cluster.faults = Faults {
         save: (20_000, 20_000),
         ..Faults::NONE
     };
-    for id in sim.cluster.ids() {
-        sim.start(id);
-    }
-    sim.until("a leader", |sim| sim.leader().is_some());
-    let ours = sim.cluster.mark(s(3)).current_epoch == Epoch(1);
-    let acks = (1..=2).filter(|id| sim.cluster.mark(s(*id)).current_epoch == Epoch(1));
+    cluster.start_all();
+    cluster.until("a leader", |cluster| cluster.leader().is_some());
+    let ours = cluster.mark(s(3)).current_epoch == Epoch(1);
+    let acks = (1..=2).filter(|id| cluster.mark(s(*id)).current_epoch == Epoch(1));
     assert!(acks.count() + usize::from(ours) >= 2, "on the disks of two");
 }
 
 #[test]
 fn restart_keeps_the_epochs_and_the_history() {
-    let mut sim = with_writes(config(3, 0), 5);
-    let before: Vec<_> = sim
-        .cluster
-        .ids()
-        .iter()
-        .map(|id| sim.cluster.mark(*id))
-        .collect();
-    for id in sim.cluster.ids() {
-        sim.crash(id, 0);
+    let mut cluster = with_writes(config(3, 0), 5);
+    let before: Vec<_> = cluster.ids().iter().map(|id| cluster.mark(*id)).collect();
+    for id in cluster.ids() {
+        cluster.crash(id, 0);
     }
-    for id in sim.cluster.ids() {
-        sim.start(id);
-        let state = sim.cluster.state(id);
+    for id in cluster.ids() {
+        cluster.start(id);
+        let state = cluster.state(id);
         assert_eq!(state.durable(), before[id.0 as usize - 1]);
         assert_eq!(
             state.committed(),
@@ -458,10 +449,10 @@ fn restart_keeps_the_epochs_and_the_history() {
             "the commit point is not durable"
         );
     }
-    sim.until("all servers have delivered everything", Sim::converged);
-    for id in sim.cluster.ids() {
-        assert_eq!(sim.cluster.delivered(id), numbers(1..=5));
-        assert_eq!(sim.cluster.mark(id).accepted_epoch, Epoch(2));
+    cluster.until("all servers have delivered everything", Cluster::converged);
+    for id in cluster.ids() {
+        assert_eq!(cluster.delivered(id), numbers(1..=5));
+        assert_eq!(cluster.mark(id).accepted_epoch, Epoch(2));
     }
 }
 
@@ -595,11 +586,7 @@ fn establish_timer_is_cancelled_once() {
     from_leader(&mut cluster, sync());
     from_leader(&mut cluster, new_leader());
     cluster.flush(s(1), 3);
-    let leaders_disk = &mut cluster
-        .nodes
-        .get_mut(&s(2))
-        .expect("the server exists")
-        .disk;
+    let leaders_disk = cluster.disk_mut(s(2));
     leaders_disk.history.append(z(1, 1), 7);
     let commit = Message::Commit(zab::Commit {
         epoch: Epoch(2),
@@ -626,24 +613,24 @@ fn establish_timer_is_cancelled_once() {
 
 #[test]
 fn snapshot_is_stored_only_if_newer_and_committed() {
-    let mut sim = with_writes(config(3, 0), 3);
+    let mut cluster = with_writes(config(3, 0), 3);
     let snapshot = |zxid| {
         Msg::Snapshot(Snapshot {
             zxid,
             state: Vector::new(),
         })
     };
-    sim.cluster.snapshot(s(1));
+    cluster.snapshot(s(1));
     for known in [Zxid::ZERO, z(1, 2), z(1, 3)] {
-        let effects = sim.cluster.input(s(1), snapshot(known));
+        let effects = cluster.input(s(1), snapshot(known));
         assert!(effects.saved.is_empty(), "{known}");
     }
-    sim.input(s(3), Msg::Propose(vec![4]));
-    let effects = sim.cluster.input(s(3), snapshot(z(1, 4)));
+    cluster.input(s(3), Msg::Propose(vec![4]));
+    let effects = cluster.input(s(3), snapshot(z(1, 4)));
     assert!(effects.saved.is_empty(), "not committed");
-    let effects = sim.cluster.input(s(3), snapshot(z(0, 9)));
+    let effects = cluster.input(s(3), snapshot(z(0, 9)));
     assert!(effects.saved.is_empty(), "not in this history");
-    let effects = sim.cluster.snapshot(s(3));
+    let effects = cluster.snapshot(s(3));
     assert_eq!(effects.saved[0].history.snapshot().zxid, z(1, 3));
 }
 
@@ -688,19 +675,15 @@ fn delayed_snapshot_removes_nothing() {
 #[test]
 fn server_with_a_replaced_disk_resynchronizes_without_an_election() {
     for (voters, observers, joiner) in [(3, 0, 1), (3, 1, 4)] {
-        let mut sim = with_writes(config(voters, observers), 5);
-        let leader = sim.leader().expect("there is a leader");
+        let mut cluster = with_writes(config(voters, observers), 5);
+        let leader = cluster.leader().expect("there is a leader");
         // The empty disk claims to be intact. This breaks an assumption, so invariants may fail.
-        sim.cluster.violated = Some(BTreeSet::new());
-        sim.crash(s(joiner), 0);
-        sim.cluster
-            .nodes
-            .get_mut(&s(joiner))
-            .expect("the server exists")
-            .disk = Storage::default();
-        sim.start(s(joiner));
-        sim.until("all servers have delivered everything", Sim::converged);
-        assert_eq!(sim.cluster.delivered(s(joiner)), numbers(1..=5));
-        assert_eq!(sim.leader(), Some(leader), "no election was needed");
+        cluster.ignore_invariants();
+        cluster.crash(s(joiner), 0);
+        *cluster.disk_mut(s(joiner)) = Storage::default();
+        cluster.start(s(joiner));
+        cluster.until("all servers have delivered everything", Cluster::converged);
+        assert_eq!(cluster.delivered(s(joiner)), numbers(1..=5));
+        assert_eq!(cluster.leader(), Some(leader), "no election was needed");
     }
 }

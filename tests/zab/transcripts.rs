@@ -2,8 +2,7 @@
 //!
 //! `tests/transcripts/README.md` describes the commands and how to regenerate the files.
 
-use crate::cluster::{Cluster, Effects, config, s, voters};
-use std::collections::BTreeSet;
+use crate::cluster::{Cluster, Effects, Event, config, s, voters};
 use std::fmt::Write as _;
 use std::path::Path;
 use types::{ServerId, Zxid};
@@ -11,30 +10,21 @@ use verification::invariants;
 use verification::{Envelope, Writes};
 use zab::{Config, Msg, State, StepOutcome, Timer, display};
 
-/// An ensemble whose messages wait in a queue until a command delivers them.
-struct Stage {
+/// Runs commands on a cluster, and describes their effects as text.
+struct Transcript {
     cluster: Cluster,
-    sent: Vec<Envelope>,
-    /// Servers whose saves stay pending until `flush`.
-    slow: BTreeSet<ServerId>,
-    /// The servers that are partitioned from all others.
-    cut: BTreeSet<ServerId>,
-    /// The servers whose `Timer::Finalize` is running.
-    finalizing: BTreeSet<ServerId>,
     lines: Vec<String>,
 }
 
 /// The number of heartbeat rounds after which `settle` assumes a livelock.
 const MAX_SETTLE_ROUNDS: usize = 10_000;
 
-impl Stage {
+impl Transcript {
     fn new(config: Config) -> Self {
+        let mut cluster = Cluster::new(config);
+        cluster.instant_saves = true;
         Self {
-            cluster: Cluster::new(config),
-            sent: Vec::new(),
-            slow: BTreeSet::new(),
-            cut: BTreeSet::new(),
-            finalizing: BTreeSet::new(),
+            cluster,
             lines: Vec::new(),
         }
     }
@@ -53,20 +43,13 @@ impl Stage {
     }
 
     /// Runs a step of a server and writes down its result. Returns whether the step had an effect.
-    fn step(&mut self, id: ServerId, step: impl FnOnce(&mut Cluster) -> Effects) -> bool {
+    fn step(&mut self, id: ServerId, step: &dyn Fn(&mut Cluster) -> Effects) -> bool {
         let (role, committed) = self.status(id);
         let effects = step(&mut self.cluster);
-        let mut happened = effects.changed || !effects.sent.is_empty();
         let why = match effects.outcome {
             StepOutcome::StartedElection(ref why) => format!(": {why}"),
             StepOutcome::Handled | StepOutcome::Ignored(_) => String::new(),
         };
-        self.note(id, effects);
-        while !self.slow.contains(&id) && !self.cluster.nodes[&id].unsaved.is_empty() {
-            let effects = self.cluster.flush(id, 1);
-            happened = true;
-            self.note(id, effects);
-        }
         let now = self.status(id);
         if now.0 != role {
             self.lines.push(format!("{id} is {}{why}", now.0));
@@ -80,35 +63,17 @@ impl Stage {
                 self.lines.push(format!("{id} delivers {new}"));
             }
         }
-        happened
-    }
-
-    fn note(&mut self, id: ServerId, effects: Effects) {
-        self.sent.extend(effects.sent);
-        for (timer, after) in effects.timers {
-            if timer == Timer::Finalize {
-                match after {
-                    Some(_) => self.finalizing.insert(id),
-                    None => self.finalizing.remove(&id),
-                };
-            }
-        }
-    }
-
-    /// Returns whether a message can reach its recipient.
-    fn arrives(&self, Envelope { src, dst, .. }: &Envelope) -> bool {
-        let known = self.cluster.nodes.contains_key(dst);
-        known && self.cluster.up(*dst) && !self.cut.contains(src) && !self.cut.contains(dst)
+        effects.changed || !effects.sent.is_empty()
     }
 
     /// Delivers a message. Consecutive identical messages from one sender share a line.
     fn deliver(&mut self, envelope: &Envelope) {
         let Envelope { src, dst, message } = envelope;
-        if !self.arrives(envelope) {
+        if !self.cluster.arrives(envelope) {
             return;
         }
         let at = self.lines.len();
-        if !self.step(*dst, |cluster| cluster.deliver(envelope)) {
+        if !self.step(*dst, &|cluster| cluster.deliver(envelope)) {
             return;
         }
         let head = format!("{src} -> ");
@@ -135,7 +100,7 @@ impl Stage {
             let lines = self.lines.len();
             for id in self.cluster.ids() {
                 if self.cluster.up(id) {
-                    self.step(id, |cluster| cluster.fire(id, Timer::Heartbeat));
+                    self.step(id, &|cluster| cluster.fire(id, Timer::Heartbeat));
                 }
             }
             self.deliver_all();
@@ -149,15 +114,20 @@ impl Stage {
 
     fn deliver_all(&mut self) {
         loop {
-            if !self.sent.is_empty() {
-                let envelope = self.sent.remove(0);
+            if let Some(envelope) = self.cluster.intercept() {
                 self.deliver(&envelope);
-            } else if let Some(id) = self.finalizing.pop_first() {
-                self.step(id, |cluster| cluster.fire(id, Timer::Finalize));
+            } else if let Some(id) = self.finalizing() {
+                self.step(id, &|cluster| cluster.fire(id, Timer::Finalize));
             } else {
                 return;
             }
         }
+    }
+
+    /// Returns the first server whose `Timer::Finalize` is running.
+    fn finalizing(&self) -> Option<ServerId> {
+        let mut ids = self.cluster.ids().into_iter();
+        ids.find(|id| self.cluster.is_queued(&Event::Fire(*id, Timer::Finalize)))
     }
 
     fn states(&self) -> Vec<Option<State<Writes>>> {
@@ -165,8 +135,8 @@ impl Stage {
         nodes.map(|node| node.state.clone()).collect()
     }
 
-    /// Returns the index of the oldest queued message that matches `SRC -> DST NAME`.
-    fn find(&self, words: &[&str]) -> usize {
+    /// Returns the oldest message in flight that matches `SRC -> DST NAME`.
+    fn find(&self, words: &[&str]) -> Envelope {
         let [src, "->", dst, name] = words else {
             panic!("expected a message such as `1 -> 3 NewEpoch`, not {words:?}");
         };
@@ -174,7 +144,7 @@ impl Stage {
         let dst = server(dst);
         let wanted =
             |e: &Envelope| e.src == src && e.dst == dst && e.message.to_string().starts_with(name);
-        let found = self.sent.iter().position(wanted);
+        let found = self.cluster.in_flight().find(|e| wanted(e)).cloned();
         found.unwrap_or_else(|| panic!("no {name} is in flight from {src} to {dst}"))
     }
 
@@ -206,73 +176,72 @@ impl Stage {
         match words[..] {
             ["start", ref ids @ ..] => {
                 for id in servers(ids) {
-                    self.step(id, |cluster| cluster.start(id));
+                    self.step(id, &|cluster| cluster.start(id));
                 }
             }
             ["crash", ref ids @ ..] => {
                 for id in servers(ids) {
                     self.cluster.crash(id, 0);
-                    self.finalizing.remove(&id);
                 }
             }
             ["settle"] => self.settle(),
             ["established", ref ids @ ..] => {
                 for id in servers(ids) {
-                    self.step(id, |cluster| cluster.start(id));
+                    self.step(id, &|cluster| cluster.start(id));
                 }
                 self.settle();
                 self.lines.clear();
                 self.show();
             }
             ["deliver", ref datagram @ ..] => {
-                let envelope = self.sent.remove(self.find(datagram));
+                let envelope = self.find(datagram);
+                self.cluster.lose(&envelope);
                 self.deliver(&envelope);
             }
             ["repeat", ref datagram @ ..] => {
-                let envelope = self.sent[self.find(datagram)].clone();
+                let envelope = self.find(datagram);
                 self.deliver(&envelope);
             }
-            ["lose", "everything"] => self.sent.clear(),
+            ["lose", "everything"] => while self.cluster.intercept().is_some() {},
             ["lose", ref datagram @ ..] => {
-                self.sent.remove(self.find(datagram));
+                self.cluster.lose(&self.find(datagram));
             }
             ["write", id, number] => {
                 let id = server(id);
                 let number = number.parse().expect("a number");
-                self.step(id, |cluster| cluster.input(id, Msg::Propose(vec![number])));
+                self.step(id, &|cluster| cluster.input(id, Msg::Propose(vec![number])));
             }
             ["reconfigure", id, "to", ref ids @ ..] => {
                 let ids: Vec<u64> = servers(ids).map(|id| id.0).collect();
                 let id = server(id);
-                self.step(id, |cluster| {
+                self.step(id, &|cluster| {
                     cluster.input(id, Msg::Propose(vec![voters(&ids)]))
                 });
             }
             ["heartbeat", ref ids @ ..] => {
                 for id in servers(ids) {
-                    self.step(id, |cluster| cluster.fire(id, Timer::Heartbeat));
+                    self.step(id, &|cluster| cluster.fire(id, Timer::Heartbeat));
                 }
             }
             [id, "misses", peer] => {
                 let id = server(id);
                 let peer = server(peer);
-                self.step(id, |cluster| cluster.fire(id, Timer::Peer(peer)));
+                self.step(id, &|cluster| cluster.fire(id, Timer::Peer(peer)));
             }
             [id, "times", "out"] => {
                 let id = server(id);
-                self.step(id, |cluster| cluster.fire(id, Timer::Establish));
+                self.step(id, &|cluster| cluster.fire(id, Timer::Establish));
             }
             ["snapshot", id] => {
                 let id = server(id);
-                self.step(id, |cluster| cluster.snapshot(id));
+                self.step(id, &|cluster| cluster.snapshot(id));
             }
-            ["slow", "disk", id] => drop(self.slow.insert(server(id))),
+            ["slow", "disk", id] => self.cluster.hang_disk(server(id)),
             ["flush", id] => {
-                self.slow.remove(&server(id));
-                self.step(server(id), |cluster| cluster.flush(server(id), 1));
+                self.step(server(id), &|cluster| cluster.resume_disk(server(id)));
             }
-            ["cut", ref ids @ ..] => self.cut.extend(servers(ids)),
-            ["heal"] => self.cut.clear(),
+            ["cut", ref ids @ ..] => servers(ids).for_each(|id| self.cluster.isolate(id)),
+            ["heal"] => self.cluster.heal(),
             ["show"] => self.show(),
             _ => panic!("unknown command: {command}"),
         }
@@ -291,7 +260,7 @@ fn servers<'a>(words: &'a [&'a str]) -> impl Iterator<Item = ServerId> + 'a {
 
 /// Creates the ensemble from a line such as
 /// `ensemble: 3 voters, 1 observers, counters to 2, 0 retained`.
-fn ensemble(line: &str) -> Stage {
+fn ensemble(line: &str) -> Transcript {
     let parts = line.strip_prefix("ensemble:");
     let parts = parts.unwrap_or_else(|| panic!("the first line names the ensemble, not {line}"));
     let mut voters = 3;
@@ -314,24 +283,24 @@ fn ensemble(line: &str) -> Stage {
             _ => panic!("no such property: {words:?}"),
         }
     }
-    Stage::new(config)
+    Transcript::new(config)
 }
 
 /// Runs the commands of a transcript, and returns the transcript with their actual effects.
 fn perform(text: &str) -> String {
     let mut written = String::new();
-    let mut stage: Option<Stage> = None;
+    let mut transcript: Option<Transcript> = None;
     for line in text.lines().filter(|line| !line.starts_with("    ")) {
         let _ = writeln!(written, "{line}");
         if line.starts_with('#') || line.trim().is_empty() {
             continue;
         }
-        let Some(stage) = &mut stage else {
-            stage = Some(ensemble(line));
+        let Some(transcript) = &mut transcript else {
+            transcript = Some(ensemble(line));
             continue;
         };
-        stage.execute(line);
-        for response in stage.lines.drain(..) {
+        transcript.execute(line);
+        for response in transcript.lines.drain(..) {
             let _ = writeln!(written, "    {response}");
         }
     }

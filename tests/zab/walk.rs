@@ -6,58 +6,26 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{Cluster, Effects, JOINING_WITNESS, STANDALONE_WITNESS, config, voters};
-use crate::sim::{Random, one_seed, with_seeds};
+use crate::cluster::{
+    Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, voters, witnesses_except,
+};
+use crate::seeds::{Random, few_seeds, with_seeds};
 use std::collections::BTreeSet;
-use std::collections::HashSet;
 use types::ServerId;
 use verification::Mutant;
 use verification::obsolete::FaultModel;
-use verification::refinement;
 use verification::{Envelope, Writes};
-use zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, State, Timer};
+use zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, Timer};
 
-/// An ensemble and all messages that were ever sent in it.
+/// A random choice of events for a cluster.
 pub struct Walk {
     pub cluster: Cluster,
     pub random: Random,
-    /// The distinct messages that were ever sent, oldest first.
-    pub sent: Vec<Envelope>,
-    pub ever_sent: HashSet<Envelope>,
     written: u8,
-    /// Whether saves become durable immediately.
-    instant_saves: bool,
     /// Whether the walk includes reconfigurations.
     reconfigures: bool,
     /// The faults that may still occur.
     pub faults: FaultModel,
-}
-
-/// A step of the walk.
-#[derive(Clone, Debug)]
-pub enum Step {
-    Deliver(Envelope),
-    Input(ServerId, Msg<Writes>),
-    Snapshot(ServerId),
-    Fire(ServerId, Timer),
-    Flush(ServerId),
-    Crash(ServerId, usize),
-    Start(ServerId),
-}
-
-impl Step {
-    /// Returns the server that takes the step.
-    pub fn server(&self) -> ServerId {
-        match self {
-            Self::Deliver(envelope) => envelope.dst,
-            Self::Input(id, _)
-            | Self::Snapshot(id)
-            | Self::Fire(id, _)
-            | Self::Flush(id)
-            | Self::Crash(id, _)
-            | Self::Start(id) => *id,
-        }
-    }
 }
 
 impl Walk {
@@ -113,12 +81,14 @@ impl Walk {
         }
         // Server 6 starts as a non-member, unless the ensemble already has six servers.
         let joining: &[u64] = if reconfigures { &[6] } else { &[] };
-        let mut walk = Self {
-            cluster: Cluster::of(mutant.actor(config)).with_non_members(joining),
-            sent: Vec::new(),
-            ever_sent: HashSet::new(),
+        let mut cluster = Cluster::of(Writes::actor(mutant, config)).with_non_members(joining);
+        cluster.keep_messages();
+        cluster.instant_saves = random.chance(50);
+        cluster.checks_refinement = has_flow_control;
+        cluster.start_all();
+        Self {
+            cluster,
             written: 0,
-            instant_saves: random.chance(50),
             reconfigures,
             faults: FaultModel {
                 compacts: random.chance(50),
@@ -129,35 +99,38 @@ impl Walk {
                 wipes_disks: false,
             },
             random,
-        };
-        for id in walk.cluster.ids() {
-            walk.take(&Step::Start(id));
         }
-        walk
+    }
+
+    /// Takes a random step, and returns its event.
+    pub fn step(&mut self) -> Event {
+        let event = self.choose();
+        self.cluster.take(&event);
+        event
     }
 
     /// Chooses the next step.
-    pub fn choose(&mut self) -> Step {
+    pub fn choose(&mut self) -> Event {
+        let ids = self.cluster.ids();
         loop {
-            let ids = self.cluster.ids();
             let id = self.random.pick(&ids).expect("the server exists");
-            let Some(state) = self.cluster.nodes[&id].state.clone() else {
+            let Some(state) = &self.cluster.nodes[&id].state else {
                 if self.random.chance(20) {
-                    return Step::Start(id);
+                    return Event::Start(id);
                 }
                 continue;
             };
             let unsaved = self.cluster.nodes[&id].unsaved.len();
             match self.random.below(100) {
                 0 if self.faults.crashes && self.random.chance(50) => {
-                    return Step::Crash(id, self.random.below(unsaved + 1));
+                    return Event::Crash(id, self.random.below(unsaved + 1));
                 }
-                1..20 if unsaved > 0 => return Step::Flush(id),
-                20..22 => return Step::Fire(id, Timer::Heartbeat),
-                22 if self.has_flow_control() => return Step::Fire(id, Timer::Probe),
-                23..28 if state.inflow.has_gap() => return Step::Fire(id, Timer::Fetch),
+                1..20 if unsaved > 0 => return Event::Flush(id, 1),
+                20..22 => return Event::Fire(id, Timer::Heartbeat),
+                22 if self.has_flow_control() => return Event::Fire(id, Timer::Probe),
+                23..28 if state.inflow.has_gap() => return Event::Fire(id, Timer::Fetch),
                 22..30 => {
-                    if let Some(step) = self.election(id, &state) {
+                    if let Some(step) = self.election(id) {
                         return step;
                     }
                 }
@@ -167,7 +140,7 @@ impl Walk {
                 {
                     let links = ids.iter().copied().filter(|other| *other != id);
                     let links = links.filter(|_| self.random.chance(70)).collect();
-                    return Step::Input(id, Msg::Links(links));
+                    return Event::Input(id, Msg::Links(links));
                 }
                 31 if self.faults.steps_down
                     && self.cluster.zab.config.elections == Elections::Held
@@ -184,10 +157,10 @@ impl Walk {
                         ),
                         disk => Msg::Disk(disks[disk]),
                     };
-                    return Step::Input(id, report);
+                    return Event::Input(id, report);
                 }
                 30..32 if self.faults.steps_down => {
-                    if let Some(step) = self.timeout(id, &state) {
+                    if let Some(step) = self.timeout(id) {
                         return step;
                     }
                 }
@@ -203,12 +176,12 @@ impl Walk {
                         self.written += 1;
                         txns.push(self.written);
                     }
-                    return Step::Input(id, Msg::Propose(txns));
+                    return Event::Input(id, Msg::Propose(txns));
                 }
-                40..42 if self.faults.compacts => return Step::Snapshot(id),
+                40..42 if self.faults.compacts => return Event::Snapshot(id),
                 42.. => {
                     if let Some(envelope) = self.datagram(id) {
-                        return Step::Deliver(envelope);
+                        return Event::Deliver(envelope);
                     }
                 }
                 _ => {}
@@ -228,12 +201,12 @@ impl Walk {
         voters(&ids)
     }
 
-    fn election(&mut self, id: ServerId, state: &State<Writes>) -> Option<Step> {
-        if !matches!(state.role(), Role::Looking(_)) {
+    fn election(&mut self, id: ServerId) -> Option<Event> {
+        if !matches!(self.cluster.state(id).role(), Role::Looking(_)) {
             return None;
         }
         match self.cluster.zab.config.elections {
-            Elections::Held => Some(Step::Fire(id, Timer::Finalize)),
+            Elections::Held => Some(Event::Fire(id, Timer::Finalize)),
             Elections::External => {
                 let voters: Vec<_> = if self.reconfigures {
                     self.cluster.ids()
@@ -249,13 +222,13 @@ impl Walk {
                     Some(leader) if self.random.chance(80) => leader,
                     _ => self.random.pick(&voters)?,
                 };
-                Some(Step::Input(id, Msg::Elected(leader)))
+                Some(Event::Input(id, Msg::Elected(leader)))
             }
         }
     }
 
-    fn timeout(&mut self, id: ServerId, state: &State<Writes>) -> Option<Step> {
-        let timers: Vec<_> = match state.role() {
+    fn timeout(&mut self, id: ServerId) -> Option<Event> {
+        let timers: Vec<_> = match self.cluster.state(id).role() {
             Role::Looking(_) => vec![],
             Role::Following(follower) => vec![Timer::Peer(follower.leader), Timer::Establish],
             Role::Leading(leader) => {
@@ -263,99 +236,38 @@ impl Walk {
                 peers.map(Timer::Peer).chain([Timer::Establish]).collect()
             }
         };
-        Some(Step::Fire(id, self.random.pick(&timers)?))
+        Some(Event::Fire(id, self.random.pick(&timers)?))
     }
 
     /// Picks a message to a server, usually a recent one.
     fn datagram(&mut self, to: ServerId) -> Option<Envelope> {
-        let count = self.sent.len();
-        let recent = if self.random.chance(85) { 30 } else { count };
-        let all = &self.sent[count.saturating_sub(recent)..];
-        let to_it: Vec<_> = all.iter().filter(|e| e.dst == to).cloned().collect();
-        self.random.pick(&to_it)
-    }
-
-    fn assert_refinement(&self, step: &Step, before: Option<&State<Writes>>, effects: &Effects) {
-        let id = step.server();
-        let node = &self.cluster.nodes[&id];
-        let Some(after) = &node.state else { return };
-        let taken = refinement::Step {
-            zab: &self.cluster.zab,
-            id,
-            disk: &node.disk,
-            before,
-            received: match step {
-                Step::Deliver(envelope) => Some((envelope.src, &envelope.message)),
-                _ => None,
-            },
-            after,
-            saves: &Vec::from_iter(&effects.saved),
-            sent: &Vec::from_iter(effects.sent.iter().map(|it| (it.dst, &it.message))),
+        let count = if self.random.chance(85) {
+            30
+        } else {
+            usize::MAX
         };
-        assert_eq!(taken.check(), Ok(()), "{step:?}");
-    }
-
-    /// Takes a step and stores the messages that it sends.
-    pub fn take(&mut self, step: &Step) {
-        let id = step.server();
-        let before = self.cluster.nodes[&id].state.clone();
-        let cluster = &mut self.cluster;
-        let mut effects = match step.clone() {
-            Step::Deliver(envelope) => cluster.deliver(&envelope),
-            Step::Input(id, msg) => cluster.input(id, msg),
-            Step::Snapshot(id) => cluster.snapshot(id),
-            Step::Fire(id, timer) => cluster.fire(id, timer),
-            Step::Flush(id) => cluster.flush(id, 1),
-            Step::Start(id) => cluster.start(id),
-            Step::Crash(id, kept) => {
-                cluster.crash(id, kept);
-                Effects::default()
-            }
-        };
-        if self.has_flow_control() {
-            self.assert_refinement(step, before.as_ref(), &effects);
-        }
-        self.keep(std::mem::take(&mut effects.sent));
-        if self.instant_saves && !self.cluster.nodes[&id].unsaved.is_empty() {
-            self.take(&Step::Flush(id));
-        }
-    }
-
-    fn keep(&mut self, sent: Vec<Envelope>) {
-        for envelope in sent {
-            if self.ever_sent.insert(envelope.clone()) {
-                self.sent.push(envelope);
-            }
-        }
-    }
-
-    /// Returns the witnesses that hold in the current state.
-    pub fn witnessed(&self) -> BTreeSet<&'static str> {
-        self.cluster.witnessed().into_iter().collect()
+        let recent = self.cluster.recent_messages(count);
+        let to_it: Vec<_> = recent.filter(|e| e.dst == to).collect();
+        self.random.pick(&to_it).cloned()
     }
 }
 
 #[test]
 fn walks_reach_every_witness_and_violate_no_invariant() {
-    let mut witnessed = BTreeSet::new();
+    let mut missing = witnesses_except(&[STANDALONE_WITNESS, JOINING_WITNESS]);
     for (elections, seeds) in [(Elections::External, 40), (Elections::Held, 40)] {
-        crate::sim::with_seeds("walks_reach", seeds, |seed| {
+        with_seeds("walks_reach", seeds, |seed| {
             let mut walk = Walk::new(seed, elections);
             for _ in 0..1500 {
-                let step = walk.choose();
-                walk.take(&step);
-                witnessed.extend(walk.witnessed());
+                walk.step();
+                walk.cluster.remove_witnessed(&mut missing);
             }
         });
     }
-    let all: BTreeSet<_> = verification::invariants::general::<Writes>()
-        .iter()
-        .map(|invariant| invariant.witness_id)
-        .filter(|witness| ![STANDALONE_WITNESS, JOINING_WITNESS].contains(witness))
-        .collect();
-    if !crate::sim::one_seed() {
-        assert_eq!(witnessed, all);
-    }
+    assert!(
+        few_seeds() || missing.is_empty(),
+        "no walk reached {missing:?}"
+    );
 }
 
 /// Returns the number of walks that it takes to detect a mutant, and the violated invariants.
@@ -368,8 +280,7 @@ fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
         let mut walk = Walk::of(seed, elections, mutant);
         walk.cluster.violated = Some(BTreeSet::new());
         for _ in 0..1500 {
-            let step = walk.choose();
-            walk.take(&step);
+            walk.step();
             let violated = walk
                 .cluster
                 .violated
@@ -452,8 +363,8 @@ fn steps_that_handle_early_messages_refine_the_specification() {
                 state.map(|state| state.storage().history.last_zxid())
             };
             let before = last(&walk);
-            walk.take(&step);
-            if let Step::Deliver(envelope) = &step
+            walk.cluster.take(&step);
+            if let Event::Deliver(envelope) = &step
                 && let Some(proposal) = envelope.message.proposal()
             {
                 repairs += usize::from(last(&walk) > before.max(Some(proposal.batch.last_zxid())));
@@ -461,5 +372,5 @@ fn steps_that_handle_early_messages_refine_the_specification() {
         }
     });
     println!("{repairs} steps appended early transactions");
-    assert!(one_seed() || repairs > 50, "the walks rarely repair a gap");
+    assert!(few_seeds() || repairs > 50, "the walks rarely repair a gap");
 }

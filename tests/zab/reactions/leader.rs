@@ -2,7 +2,6 @@
 
 use super::{Situation, check_all, entry, epoch_record, foreign, ours, write_disk};
 use crate::cluster::{Cluster, config, s, voters, z};
-use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
 use verification::{Envelope, Writes};
 use zab::{
@@ -27,7 +26,7 @@ fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
         .difference(&[s(LEADER)].into_iter().collect());
     let mut cluster = Cluster::new(config).with_non_members(&[5]);
     // The messages below are forged, so invariants may fail.
-    cluster.violated = Some(BTreeSet::new());
+    cluster.ignore_invariants();
     write_disk(&mut cluster, LEADER, transactions, 1, 3);
     let node = cluster
         .nodes

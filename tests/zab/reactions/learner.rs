@@ -2,7 +2,6 @@
 
 use super::{Situation, check_all, entry, epoch_record, foreign, name, ours, write_disk};
 use crate::cluster::{Cluster, config, s, z};
-use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
 use verification::{Envelope, Writes};
 use zab::{
@@ -17,7 +16,7 @@ const OBSERVER: u64 = 4;
 fn observer() -> Cluster {
     let mut cluster = Cluster::new(config(3, 1));
     // The messages below are forged, so invariants may fail.
-    cluster.violated = Some(BTreeSet::new());
+    cluster.ignore_invariants();
     write_disk(&mut cluster, OBSERVER, 2, 1, 9);
     cluster.start(s(OBSERVER));
     follow(&mut cluster, OBSERVER);
@@ -37,7 +36,7 @@ fn synchronized() -> Cluster {
 /// Returns server 1 as a follower that has already accepted epoch 5, possibly from another leader.
 fn voter() -> Cluster {
     let mut cluster = Cluster::new(config(3, 0));
-    cluster.violated = Some(BTreeSet::new());
+    cluster.ignore_invariants();
     write_disk(&mut cluster, 1, 2, 1, 5);
     cluster.start(s(1));
     follow(&mut cluster, 1);
@@ -164,13 +163,9 @@ fn alone() -> EpochRecord {
 /// Returns server 1 of three, which wrote its history standalone and now follows server 3.
 fn standalone_writer() -> Cluster {
     let mut cluster = Cluster::new(config(3, 0));
-    cluster.violated = Some(BTreeSet::new());
+    cluster.ignore_invariants();
     write_disk(&mut cluster, 1, 2, 1, 1);
-    let disk = &mut cluster
-        .nodes
-        .get_mut(&s(1))
-        .expect("the server exists")
-        .disk;
+    let disk = cluster.disk_mut(s(1));
     disk.lineage = Lineage::of(vec![alone()]);
     cluster.start(s(1));
     follow(&mut cluster, 1);

@@ -2,7 +2,6 @@
 
 use super::{Situation, check_all, write_disk};
 use crate::cluster::{Cluster, config, s, z};
-use std::collections::BTreeSet;
 use types::{Epoch, Round, Zxid};
 use verification::{Envelope, Writes};
 use zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
@@ -10,7 +9,7 @@ use zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
 /// Returns server 1 of five, which votes for server 3 in round 2.5. Server 6 is an observer.
 fn voting() -> Cluster {
     let mut cluster = Cluster::new(config(5, 1));
-    cluster.violated = Some(BTreeSet::new());
+    cluster.ignore_invariants();
     write_disk(&mut cluster, 1, 2, 1, 2);
     cluster.start(s(1));
     let src = s(3);

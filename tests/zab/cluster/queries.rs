@@ -1,0 +1,123 @@
+//! Questions about the state of a cluster.
+
+use super::Cluster;
+use std::borrow::Cow;
+use types::ServerId;
+use verification::runtime::Input;
+use verification::{Envelope, Process, Writes, invariants};
+use zab::{DurableMark, Message, Out, State};
+
+impl Cluster {
+    pub fn ids(&self) -> Vec<ServerId> {
+        self.nodes.keys().copied().collect()
+    }
+
+    pub fn up(&self, id: ServerId) -> bool {
+        self.nodes[&id].state.is_some()
+    }
+
+    /// Returns the state of a running server.
+    pub fn state(&self, id: ServerId) -> &State<Writes> {
+        self.nodes[&id].state.as_ref().expect("the server is up")
+    }
+
+    /// Returns the transactions that a server has delivered, in order.
+    pub fn delivered(&self, id: ServerId) -> Vec<u8> {
+        let delivered = invariants::delivered(self.state(id));
+        delivered.iter().map(|entry| entry.txn).collect()
+    }
+
+    /// Returns a summary of a server's disk.
+    pub fn mark(&self, id: ServerId) -> DurableMark {
+        DurableMark::from(&self.nodes[&id].disk)
+    }
+
+    /// Returns the established leader of the latest epoch, if there is one.
+    pub fn leader(&self) -> Option<ServerId> {
+        let leads = |id: &ServerId| {
+            let state = self.nodes[id].state.as_ref()?;
+            (state.is_leading() && state.serving()).then(|| (state.epoch(), *id))
+        };
+        let leaders = self.nodes.keys().filter_map(leads);
+        leaders.max().map(|(_, id)| id)
+    }
+
+    /// Returns whether all running servers serve under the same leader in the same epoch.
+    pub fn all_serve(&self) -> bool {
+        let Some(leader) = self.leader() else {
+            return false;
+        };
+        let epoch = self.state(leader).epoch();
+        self.ids().into_iter().all(|id| {
+            self.nodes[&id].state.as_ref().is_none_or(|state| {
+                state.serving() && state.leader(id) == Some(leader) && state.epoch() == epoch
+            })
+        })
+    }
+
+    /// Returns whether all running servers serve and have delivered the leader's whole history.
+    pub fn converged(&self) -> bool {
+        let Some(leader) = self.leader().filter(|_| self.all_serve()) else {
+            return false;
+        };
+        let last = self.state(leader).storage().history.last_zxid();
+        self.nodes.values().all(|node| {
+            node.state.as_ref().is_none_or(|state| {
+                state.committed() == last && state.storage().history.last_zxid() == last
+            })
+        })
+    }
+
+    /// Returns all messages that were sent, oldest first.
+    pub fn messages(&self) -> impl Iterator<Item = &Envelope> {
+        self.recent_messages(usize::MAX)
+    }
+
+    /// Returns the last `count` messages that were sent, oldest first.
+    pub fn recent_messages(&self, count: usize) -> impl Iterator<Item = &Envelope> {
+        let recent = &self.sent[self.sent.len().saturating_sub(count)..];
+        recent.iter().map(|(_, envelope)| envelope)
+    }
+
+    /// Returns all messages that `from` has sent to `to`.
+    pub fn sent_between(&self, from: ServerId, to: ServerId) -> Vec<&Message<Writes>> {
+        self.sent
+            .iter()
+            .filter(|(_, envelope)| (envelope.src, envelope.dst) == (from, to))
+            .map(|(_, envelope)| &envelope.message)
+            .collect()
+    }
+
+    /// Delivers a message to a copy of its recipient, and returns that copy and its commands.
+    /// Returns `None` if the recipient is down.
+    pub fn deliver_to_copy(
+        &self,
+        envelope: &Envelope,
+    ) -> Option<(Cow<'_, State<Writes>>, Out<Writes>)> {
+        let mut state = Cow::Borrowed(self.nodes[&envelope.dst].state.as_ref()?);
+        let mut out = Out::new();
+        let _ = Input::Deliver(envelope).run(&self.zab, envelope.dst, &mut state, &mut out);
+        Some((state, out))
+    }
+
+    /// Describes each server on one line.
+    pub fn describe(&self) -> String {
+        let line = |(id, node): (&ServerId, &Process)| {
+            format!(
+                "{id:?} disk {:?} unsaved {} {}\n",
+                DurableMark::from(&node.disk),
+                node.unsaved.len(),
+                match &node.state {
+                    None => "down".to_owned(),
+                    Some(state) => format!(
+                        "committed {} last {} {:?}",
+                        state.committed(),
+                        state.storage().history.last_zxid(),
+                        state.role()
+                    ),
+                }
+            )
+        };
+        self.nodes.iter().map(line).collect()
+    }
+}
