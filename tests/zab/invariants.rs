@@ -3,11 +3,12 @@
 //! `check mutants` shows that each invariant can fail. These tests cover conditions that a mutant
 //! violates only together with other conditions.
 
-use crate::cluster::{Cluster, config, z};
+use crate::cluster::{Cluster, config, s, z};
+use types::persistent::Vector;
 use types::{Epoch, ServerId};
 use verification::Writes;
 use verification::invariants::{self, Ensemble, Record};
-use zab::{History, Storage, Zab};
+use zab::{Entry, History, Snapshot, Storage, Zab};
 
 /// Evaluates the invariant with this id.
 fn holds(id: &str, ensemble: &Ensemble<'_, Writes>) -> bool {
@@ -102,4 +103,48 @@ fn forked_histories_of_one_epoch_are_inconsistent_without_a_leader() {
     assert!(!consistent(short(), adopted(2, &[(1, 1, 6)])));
     let of_next = adopted(3, &[(1, 1, 6)]);
     assert!(consistent(short(), of_next), "the epochs differ");
+}
+
+/// These invariants skip comparisons whose results are implied. That must hide no violation.
+#[test]
+fn gaps_forks_and_repetitions_in_delivered_transactions_are_violations() {
+    const PREFIX: &str = "prefix_consistency";
+    const AGREEMENT: &str = "agreement";
+    const TOTAL: &str = "total_order";
+    const LOCAL: &str = "local_primary_order";
+    const IDENTIFIED: &str = "history_identified";
+    const ALL: [&str; 5] = [PREFIX, AGREEMENT, TOTAL, LOCAL, IDENTIFIED];
+    // The two digits of a transaction are its epoch and its counter.
+    let entry = |&txn: &u8| Entry {
+        zxid: z(u32::from(txn / 10), u32::from(txn % 10)),
+        txn,
+    };
+    let violated = |delivered: [&[u8]; 3]| {
+        let mut cluster = Cluster::new(config(3, 0));
+        cluster.record.proposed = [11, 12, 13, 21, 22].iter().map(entry).collect();
+        cluster.violated = Some(Default::default());
+        for (id, transactions) in (1..).zip(delivered) {
+            // Only a snapshot can hold transactions in a wrong order.
+            let zxid = z(2, 2);
+            let state = transactions.iter().map(entry).collect();
+            let history = History::from_parts(zxid, Vector::new(), Snapshot { zxid, state });
+            *cluster.disk_mut(s(id)) = Storage {
+                history: history.expect("the parts are consistent"),
+                ..adopted(2, &[])
+            };
+        }
+        cluster.start_all();
+        let violated = cluster.violated.expect("violations are collected");
+        Vec::from_iter(ALL.into_iter().filter(|id| violated.contains(id)))
+    };
+    assert!(violated([&[11], &[11, 12, 21], &[11, 12]]).is_empty());
+    assert_eq!(violated([&[11, 12], &[11], &[11, 21]]), [PREFIX, AGREEMENT]);
+    assert_eq!(
+        violated([&[11], &[11, 12, 21], &[11, 21]]),
+        [PREFIX, TOTAL, IDENTIFIED]
+    );
+    assert_eq!(violated([&[11, 12, 11]; 3]), [TOTAL]);
+    for gap in [&[12][..], &[11, 13], &[11, 22], &[21, 12]] {
+        assert_eq!(violated([gap; 3]), [LOCAL], "{gap:?}");
+    }
 }

@@ -189,6 +189,9 @@ fn two_epochs_led<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 
 /// Invariant: of any two servers, one has delivered a prefix of what the other has delivered.
 fn prefix_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    if e.delivers_one_sequence() {
+        return Ok(());
+    }
     for ((i, a), (j, b)) in e.pairs_of_running() {
         let is_consistent = a.committed() == Zxid::ZERO
             || b.committed() == Zxid::ZERO
@@ -236,6 +239,9 @@ fn follower_delivered<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 
 /// Invariant: if one server delivers t and another delivers u, one of them has delivered both.
 fn agreement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    if e.delivers_one_sequence() {
+        return Ok(());
+    }
     for ((i, a), (j, b)) in e.pairs_of_running() {
         let a = delivered(a);
         let b = delivered(b);
@@ -257,6 +263,9 @@ fn agreement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 
 /// Invariant: if a server delivers t before u, every server that delivers u delivers t first.
 fn total_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    if e.delivers_one_sequence() {
+        return Ok(());
+    }
     let check = |i, a: &[&Entry<P::Txn>], j, b: &[&Entry<P::Txn>]| {
         for (position, u) in a.iter().enumerate() {
             let Some(end) = b.iter().position(|other| other == u) else {
@@ -296,8 +305,13 @@ fn local_primary_order<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
         let all = delivered(state);
         for (position, u) in all.iter().enumerate() {
+            // The proposals before a predecessor of the same epoch have been checked for it.
+            let first = match all[..position].last() {
+                Some(previous) if previous.zxid.epoch() == u.zxid.epoch() => previous.zxid,
+                _ => Zxid::new(u.zxid.epoch(), 0),
+            };
             let proposed = e.record.proposed.iter();
-            for t in proposed.filter(|t| t.zxid.epoch() == u.zxid.epoch() && t.zxid < u.zxid) {
+            for t in proposed.filter(|t| first <= t.zxid && t.zxid < u.zxid) {
                 ensure!(
                     all[..position].contains(&t),
                     "server {id} has delivered {} without first delivering {}, which the same \
@@ -413,6 +427,9 @@ fn leader_after_delivery<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 
 /// Invariant: two histories that contain the same zxid agree on all transactions up to it.
 fn history_identified<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    if e.stores_one_sequence() {
+        return Ok(());
+    }
     for (position, (i, a, here)) in e.stored().enumerate() {
         for (j, b, there) in e.stored().skip(position + 1) {
             let is_identified = a.history == b.history || agree(a, b);

@@ -60,6 +60,23 @@ pub(super) fn whole<P: Recorded>(storage: &Storage<P>) -> impl Iterator<Item = &
     snapshot.state.iter().chain(later)
 }
 
+/// Returns whether all lists are prefixes of one list whose zxids strictly ascend.
+///
+/// This takes linear time, and is true in most states. It implies the invariants that compare every
+/// two lists, which then need not be evaluated.
+fn is_one_sequence<'a, T: PartialEq + 'a>(lists: impl Iterator<Item = Vec<&'a Entry<T>>>) -> bool {
+    let mut longest = Vec::new();
+    for mut list in lists {
+        if list.len() > longest.len() {
+            std::mem::swap(&mut list, &mut longest);
+        }
+        if !longest.starts_with(&list) {
+            return false;
+        }
+    }
+    longest.is_sorted_by(|a, b| a.zxid < b.zxid)
+}
+
 /// A running server.
 pub(super) type Running<'a, P> = (ServerId, &'a State<P>);
 
@@ -101,6 +118,16 @@ impl<'a, P: Recorded> Ensemble<'a, P> {
             let in_memory = s.state.map(|state| (s.id, state.storage(), "in memory"));
             in_memory.into_iter().chain([(s.id, s.disk, "on its disk")])
         })
+    }
+
+    /// Applies [`is_one_sequence`] to the transactions that the servers have delivered.
+    pub(super) fn delivers_one_sequence(&self) -> bool {
+        is_one_sequence(self.running().map(|(_, state)| delivered(state)))
+    }
+
+    /// Applies [`is_one_sequence`] to all histories, in memory and on disk.
+    pub(super) fn stores_one_sequence(&self) -> bool {
+        is_one_sequence(self.stored().map(|(_, it, _)| whole(it).collect()))
     }
 
     pub(super) fn server(&self, id: ServerId) -> Option<&'a Server<'a, P>> {

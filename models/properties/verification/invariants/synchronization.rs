@@ -65,7 +65,8 @@ pub fn history_consistency<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         e.adopted()
             .filter(move |(_, s, _)| s.current_epoch == epoch)
     };
-    for (i, a, here) in e.adopted() {
+    let may_fork = !e.stores_one_sequence();
+    for (i, a, here) in e.adopted().filter(|_| may_fork) {
         let epoch = a.current_epoch;
         for (j, b, there) in in_epoch(epoch).filter(|(j, ..)| i < *j) {
             let is_consistent = a.history == b.history || is_prefix(a, b) || is_prefix(b, a);
