@@ -279,10 +279,9 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
                 }))
             }
         };
-        let mut cow = Cow::Borrowed(&state);
+        let mut after = Cow::Borrowed(&state);
         let mut out = Out::new();
-        let _ = input.run(zab, me, &mut cow, &mut out);
-        let after = cow.into_owned();
+        let _ = input.run(zab, me, &mut after, &mut out);
         let old = state.committed();
         let new = after.committed();
         assert!(
@@ -299,7 +298,9 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
                 assert_eq!(postcard::from_bytes(&bytes), Ok(storage));
             }
         }
-        state = after;
+        if let Cow::Owned(after) = after {
+            state = after;
+        }
     }
 }
 

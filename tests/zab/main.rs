@@ -1,7 +1,7 @@
 //! Tests of the Zab actor against its specification.
 //!
-//! The actors run in memory and in virtual time. A randomized test that fails prints the command
-//! that repeats it.
+//! The actors run in memory and in virtual time, on the driver in `cluster.rs`. A randomized test
+//! that fails prints the command that repeats it.
 //!
 //! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`,
 //! `spec/extensions/reconfiguration.md`, `spec/extensions/lineage.md`.

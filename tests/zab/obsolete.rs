@@ -4,11 +4,13 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
-use crate::cluster::{Cluster, config, z};
+use crate::cluster::{Cluster, Event, config, z};
 use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
 use stateright::actor::Command;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
+use types::quorum::ServerSet;
 use types::{Epoch, Round, ServerId};
 use verification::Mutant;
 use verification::obsolete::{FaultModel, Peer, Sender};
@@ -69,7 +71,7 @@ fn alike(a: &State<Writes>, b: &State<Writes>) -> bool {
 fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
     let (state, out) = walk.cluster.deliver_to_copy(envelope)?;
     let before = walk.cluster.state(envelope.dst);
-    if !alike(&state, before) {
+    if matches!(state, Cow::Owned(_)) && !alike(&state, before) {
         return Some(format!("{before:?}\nbecomes\n{:?}", *state));
     }
     for command in out {
@@ -124,6 +126,21 @@ fn superseded(walk: &Walk, server: ServerId) -> Vec<(usize, usize)> {
     all
 }
 
+/// Takes the step with this `number` of a walk whose crashes and timeouts end at the given steps.
+/// Most steps change nothing. After any other step, all servers must be `examined` again.
+fn advance(walk: &mut Walk, number: usize, ends: [usize; 2], examined: &mut ServerSet) -> Event {
+    let [last_failure, last_timeout] = ends;
+    walk.faults.crashes &= number < last_failure;
+    walk.faults.steps_down &= number < last_timeout;
+    let sent = walk.cluster.sent.len();
+    let event = walk.choose();
+    let changed = walk.cluster.take(&event).changed;
+    if changed || walk.cluster.sent.len() > sent || ends.contains(&number) {
+        *examined = ServerSet::EMPTY;
+    }
+    event
+}
+
 fn check_all(start: fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
     let mut obsolete_seen = 0;
     let mut sent = 0;
@@ -133,15 +150,24 @@ fn check_all(start: fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
         let mut obsolete = Vec::new();
         let last_failure = [0, 100, 400, 800][walk.random.below(4)];
         let last_timeout = [0, 100, 400, 800][walk.random.below(4)];
+        let mut examined = ServerSet::EMPTY;
         for number in 0..800 {
-            walk.faults.crashes &= number < last_failure;
-            walk.faults.steps_down &= number < last_timeout;
-            let step = walk.step();
+            let step = advance(
+                &mut walk,
+                number,
+                [last_failure, last_timeout],
+                &mut examined,
+            );
             obsolete.resize(walk.cluster.sent.len(), false);
             // Only a step of its sender or recipient can change whether a message is obsolete.
             let server = step.server();
+            if examined.contains(server) {
+                continue;
+            }
             for (index, envelope) in walk.cluster.messages().enumerate() {
-                if envelope.src != server && envelope.dst != server {
+                let Envelope { src, dst, .. } = *envelope;
+                let is_affected = src == server || dst == server;
+                if !is_affected || examined.contains(src) || examined.contains(dst) {
                     continue;
                 }
                 if is_obsolete(&walk, envelope) {
@@ -161,6 +187,7 @@ fn check_all(start: fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
                     );
                 }
             }
+            examined.insert(server);
         }
         obsolete_seen += obsolete.iter().filter(|it| **it).count();
         sent += walk.cluster.sent.len();
@@ -181,11 +208,18 @@ fn superseded_message_stays_superseded_and_adds_no_effect() {
         let last_failure = [0, 100, 400][walk.random.below(3)];
         let last_timeout = [0, 100, 400][walk.random.below(3)];
         let mut known: BTreeSet<(usize, usize)> = BTreeSet::new();
+        let mut examined = ServerSet::EMPTY;
         for number in 0..600 {
-            walk.faults.crashes &= number < last_failure;
-            walk.faults.steps_down &= number < last_timeout;
-            let step = walk.step();
+            let step = advance(
+                &mut walk,
+                number,
+                [last_failure, last_timeout],
+                &mut examined,
+            );
             let server = step.server();
+            if examined.contains(server) {
+                continue;
+            }
             let now = superseded(&walk, server);
             let message = |index: usize| &walk.cluster.sent[index].1;
             for (one, other) in &now {
@@ -204,6 +238,7 @@ fn superseded_message_stays_superseded_and_adds_no_effect() {
                 walk.cluster.describe()
             );
             known.extend(now);
+            examined.insert(server);
         }
         let mut superseded = Vec::from_iter(known.iter().map(|(one, _)| one));
         superseded.dedup();

@@ -42,7 +42,7 @@ pub fn few_seeds() -> bool {
 
 fn scaled(count: u64) -> u64 {
     let percent = variable(PERCENT).unwrap_or(100);
-    count.saturating_mul(percent).div_ceil(100).max(1)
+    (count.saturating_mul(percent) / 100).max(1)
 }
 
 fn variable(name: &str) -> Option<u64> {
