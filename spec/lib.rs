@@ -5,9 +5,7 @@
 
 /// The descriptions of the invariants and the mutants, in TOML.
 pub const INVARIANTS: &str = include_str!("invariants.toml");
-/// The historical bugs that have a mutant of their own, in TOML.
+/// The historical bugs, in TOML.
 pub const BUGS: &str = include_str!("bugs.toml");
-/// The other historical bugs, in TOML.
-pub const BUGS_ELSEWHERE: &str = include_str!("elsewhere.toml");
 /// The bounds and the state counts of `check --all`.
 pub const CHECKED: &str = include_str!("checked.txt");

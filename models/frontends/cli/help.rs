@@ -133,7 +133,7 @@ Examples:
   check bugs zk4643                        explain one bug and print its counterexample
   check bugs ZOOKEEPER-4643                do the same
 
-A bug is reproduced if a mutant reintroduces it into the production code, and analogous if an existing mutant makes a similar mistake. To see all names: check list bugs";
+Each bug has a mutant that reintroduces it into the production code. To see all names: check list bugs";
 
 pub const REPLAY: &str = "\
 Examples:

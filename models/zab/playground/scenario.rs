@@ -36,7 +36,7 @@ const FAULT_BUDGET: u8 = 250;
 /// Returns all scenarios.
 pub fn all() -> &'static [Scenario] {
     static ALL: LazyLock<Vec<Scenario>> = LazyLock::new(|| {
-        let bug_scenarios = bugs::all().iter().filter_map(from_bug);
+        let bug_scenarios = bugs::all().iter().map(from_bug);
         let unmodified = [
             unmodified("zab-1", "1 server", voters(1)),
             unmodified("zab-2", "2 servers", voters(2)),
@@ -87,15 +87,12 @@ fn from_lesson(lesson: &'static Lesson) -> Scenario {
     }
 }
 
-/// Returns the scenario for a bug whose mutant belongs to the Zab actor.
-fn from_bug(bug: &'static Bug) -> Option<Scenario> {
-    let mutant = bug.mutant()?;
-    let case = cases::all().find(|case| case.name == mutant)?;
-    Some(Scenario {
+fn from_bug(bug: &'static Bug) -> Scenario {
+    Scenario {
         bug: Some(bug),
-        mutant: Some(case),
-        ..unmodified(&bug.name, &bug.title, case.bounds)
-    })
+        mutant: Some(bug.case()),
+        ..unmodified(&bug.name, &bug.title, bug.case().bounds)
+    }
 }
 
 impl Scenario {

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/verification/reports.md`.
 
-use super::bugs::{BugResult, count};
+use super::bugs::BugResult;
 use super::cases::Search;
 use super::list::Filter;
 use crate::controls::Controls;
@@ -13,7 +13,6 @@ use explore::summary;
 use explore::trace::TraceReport;
 use search::engine::{End, Outcome};
 use serde_json::{Value, json};
-use zab_models::bugs::Bug;
 
 /// The version of the format. Increase it when a field is removed or changes its meaning.
 pub const VERSION: u32 = 3;
@@ -68,14 +67,10 @@ pub fn mutants(searches: &[&Search], traces: &[TraceReport]) -> Value {
 /// Returns the fields of the report of `check bugs`, except those for `--smallest`.
 pub fn bugs(results: &[BugResult], traces: &[TraceReport], unmodified: &Controls) -> Value {
     let rows = results.iter().map(|result| match &result.search {
-        Some(search) => merged(mutant_search(search), bug(result.bug)),
-        None => bug(result.bug),
+        Some(search) => merged(mutant_search(search), json!(result.bug)),
+        None => json!(result.bug),
     });
-    let [reproduced, analogous, not_applicable] = count(results);
     json!({
-        "reproduced": reproduced,
-        "analogous": analogous,
-        "not_applicable": not_applicable,
         "bugs": Value::from_iter(rows),
         "counterexamples": Value::from_iter(traces.iter().map(counterexample)),
         "unmodified": unmodified,
@@ -94,7 +89,7 @@ pub fn list(filter: &Filter) -> Value {
         "models": filter.models(),
         "invariants": filter.invariants(),
         "mutants": Value::from_iter(mutants),
-        "bugs": Value::from_iter(filter.bugs().map(bug)),
+        "bugs": Vec::from_iter(filter.bugs()),
     })
 }
 
@@ -136,11 +131,6 @@ fn counterexample(report: &TraceReport) -> Value {
         "explore": report.command,
         "address": format!("#/steps/{}", report.address),
     })
-}
-
-fn bug(bug: &Bug) -> Value {
-    let derived = json!({ "category": bug.category(), "mutant": bug.mutant() });
-    merged(json!(bug), derived)
 }
 
 /// Returns an object with the fields of both objects. If both have a field, `more` provides it.

@@ -96,14 +96,6 @@ fn assert_valid(example: &str) {
 }
 
 #[test]
-fn analogous_and_inapplicable_bugs_are_found_by_name() {
-    for name in ["akka-raft32", "zk2901", "ZOOKEEPER-2901"] {
-        let cli = Cli::try_parse_from(["check", "bugs", name]).expect(name);
-        assert!(cli.run().expect(name), "{name}");
-    }
-}
-
-#[test]
 fn invalid_commands_are_rejected_with_a_hint() {
     for (line, expected) in [
         ("check --threads 0", "at least 1"),
@@ -155,8 +147,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check run ensembel", "did you mean ensemble?"),
         ("check mutants no_trunk", "did you mean no_trunc?"),
         ("check mutants zk962", "check bugs zk962"),
-        ("check mutants etcd13766", "check bugs etcd13766"),
-        ("check bugs etcd13767", "did you mean etcd13766?"),
+        ("check bugs zk49255", "did you mean zk4925?"),
         ("check bugs no_trunc", "check mutants no_trunc"),
         ("check spawn zap", "did you mean zab?"),
         ("check muatnts", "'mutants'"),

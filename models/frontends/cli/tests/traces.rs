@@ -357,15 +357,14 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     for named in selected {
         assert_narrow(&table.row(Search::run(named, short(), false).0.row()));
     }
-    let all: Vec<_> = bugs::all().iter().collect();
-    let table = report::bugs::table(&all);
+    let table = report::bugs::table();
     assert_narrow(&table.header());
     let search = |bug: &'static bugs::Bug| {
-        let case = bug.mutant().and_then(find_mutant);
-        let search = case.map(|case| Search::run(case, short(), false).0.into());
+        let case = find_mutant(&bug.name);
+        let search = case.map(|case| Search::run(case, short(), false).0);
         BugResult { bug, search }
     };
-    let results: Vec<_> = all.into_iter().map(search).collect();
+    let results: Vec<_> = bugs::all().iter().map(search).collect();
     for result in &results {
         assert_narrow(&report::bugs::explanation(result.bug));
         assert_narrow(&table.row(result.cells()));
@@ -459,14 +458,12 @@ fn the_json_of_mutants_and_bugs_has_everything_that_the_tables_have() {
         assert_eq!(row["name"], bug.name);
         assert_eq!(row["title"], bug.title);
         assert_eq!(row["happened"], bug.happened);
-        assert_ne!(row["mutant"].is_null(), row["cannot_happen"].is_null());
         let published = bug
             .published
             .as_ref()
             .map(|published| published.states as u64);
         assert_eq!(row["published"]["states"].as_u64(), published);
     }
-    assert_eq!(report["reproduced"], bugs::REPRODUCED.len());
 }
 
 #[test]
@@ -588,8 +585,6 @@ fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
 #[test]
 fn the_mutant_of_every_bug_exists() {
     for bug in bugs::all() {
-        if let Some(mutant) = bug.mutant() {
-            assert!(find_mutant(mutant).is_some(), "{}: {mutant}", bug.name);
-        }
+        assert!(find_mutant(&bug.name).is_some(), "{}", bug.name);
     }
 }
