@@ -93,11 +93,12 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
         .workers
         .map_or(usize::MAX, |_| distributed::MIN_DISTRIBUTED_LEVEL);
     let mut end = search.explore_until(&mut level, &mut depth, enough);
+    let mut failure = None;
     if let Some(workers) = limits.workers {
         let shared =
             DistributedSearch::new(&mut search, workers).explore(&mut level, &mut depth, end);
-        end = Some(shared.unwrap_or_else(|failure| {
-            search.failure = Some(failure);
+        end = Some(shared.unwrap_or_else(|cause| {
+            failure = Some(cause);
             End::Failed
         }));
     }
@@ -115,7 +116,7 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
         end,
         discoveries,
         collision: collisions::probability(distinct, search.space.collisions()),
-        failure: search.failure,
+        failure,
         visited: search.visited,
     }
 }

@@ -1,4 +1,4 @@
-//! The options `--checkpoint`, `--resume` and `--spill` of `check run`.
+//! The options `--checkpoint` and `--resume` of `check run`.
 //!
 //! If no matching checkpoint exists, `--resume` fails instead of silently starting again.
 
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The directories for checkpoints and for the spilled frontier.
+/// The options for checkpoints.
 #[derive(Args)]
 pub struct CheckpointOptions {
     /// Periodically save the state of the search in this directory
@@ -26,24 +26,9 @@ pub struct CheckpointOptions {
     /// Resume from the checkpoint in this directory, and save later checkpoints there
     #[arg(long, value_name = "DIR", group = "directory")]
     resume: Option<PathBuf>,
-    /// Keep all but a million frontier states in a file in this directory, which leaves more memory
-    /// for visited states
-    #[arg(long, value_name = "DIR")]
-    spill: Option<PathBuf>,
 }
 
 impl CheckpointOptions {
-    /// Returns the directory for `--spill`, if any. Creates it now, so that an error appears at
-    /// once and not hours later.
-    pub fn spill_directory(&self) -> Result<Option<&'static Path>> {
-        let Some(directory) = self.spill.clone() else {
-            return Ok(None);
-        };
-        std::fs::create_dir_all(&directory)
-            .map_err(Error::io(format!("--spill: {}", directory.display())))?;
-        Ok(Some(Box::leak(directory.into_boxed_path())))
-    }
-
     /// Returns the checkpoint configuration, if any. `planned` has the commands of the searches.
     /// When resuming, a checkpoint must match one of them and the number of `processes`.
     pub fn config(&self, planned: &[String], processes: usize) -> Result<Option<CheckpointConfig>> {

@@ -28,7 +28,7 @@ const MAX_STATES_WITH_PARENTS: usize = 1 << 22;
 #[derive(Args)]
 pub struct WorkerOptions {
     /// The search engine
-    #[arg(long, value_enum, default_value_t, conflicts_with_all = ["workers", "hosts", "checkpoint", "resume", "spill"])]
+    #[arg(long, value_enum, default_value_t, conflicts_with_all = ["workers", "hosts", "checkpoint", "resume"])]
     engine: Engine,
     /// Search with N processes on this machine
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..), conflicts_with = "hosts")]
@@ -68,7 +68,6 @@ impl WorkerOptions {
         let processes = hosts.as_ref().map_or(local_workers, Hosts::count);
         let mut limits = Limits {
             checkpoint: self.checkpoints.config(&planned, processes)?,
-            spill: self.checkpoints.spill_directory()?,
             max_states_with_parents: MAX_STATES_WITH_PARENTS,
             ..self.limits(limits)
         };

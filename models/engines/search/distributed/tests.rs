@@ -270,37 +270,6 @@ fn resumed_search_finds_the_same_results() {
 }
 
 #[test]
-fn spilled_states_are_explored_in_order() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());
-    let few = Limits {
-        batch_size: 32, // This keeps only a few thousand states in memory.
-        ..Limits::none_in_tests(1)
-    };
-    let spill = Some(directory);
-    let model = NumberModel {
-        below: 3 * ALL,
-        forbidden: 3 * ALL,
-    };
-    let alone = |limits| {
-        Report::of(
-            &model,
-            &engine::search(&model, limits, &Progress::default()),
-        )
-    };
-    assert_eq!(alone(Limits { spill, ..few }), alone(few));
-    let expected = search_distributed(2, model, few);
-    assert_eq!(
-        search_distributed(2, model, Limits { spill, ..few }),
-        expected
-    );
-    let missing: &'static Path = Box::leak(directory.join("missing").into_boxed_path());
-    let spill = Some(missing);
-    assert_eq!(alone(Limits { spill, ..few }).end, End::Failed);
-    std::fs::remove_dir(directory).expect("nothing is left in it");
-}
-
-#[test]
 fn corrupt_checkpoint_is_rejected() {
     let directory = tempfile::tempdir().expect("a directory");
     let directory: &'static Path = Box::leak(directory.keep().into_boxed_path());

@@ -6,8 +6,11 @@
 
 use super::distributed::DistributedSearch;
 use super::frontier::{CHUNK, Level, Piece};
-use super::level::{most_in_memory, share};
+use super::level::share;
 use crate::workers::Failure;
+
+/// The size limit of one transfer. With the default batch size, it is about a million states.
+const MAX_TRANSFER_BATCHES: usize = 128;
 
 /// Plans transfers `(from, to, count)` that even out `sizes`. A small imbalance is left alone.
 fn transfers(sizes: &[usize], least: usize) -> Vec<(usize, usize, usize)> {
@@ -72,7 +75,7 @@ impl DistributedSearch<'_, '_> {
         {
             // A transfer is held in memory uncompressed, so limit it. The rest moves after the next
             // level.
-            let count = most_in_memory(batch_size).min(*count);
+            let count = (MAX_TRANSFER_BATCHES * batch_size).min(*count);
             for batch in level.take_last(space, count) {
                 let packed = batch.pieces(CHUNK).filter_map(|piece| space.pack(piece));
                 packed.for_each(|packed| given[*to].extend(words(&packed)));

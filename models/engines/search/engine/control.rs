@@ -3,7 +3,6 @@
 use super::checkpoint::CheckpointConfig;
 use crate::watchdog::Activity;
 use crate::workers::WorkerGroup;
-use std::path::Path as FilePath;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
@@ -34,8 +33,6 @@ pub struct Limits {
     /// them to halve its memory, and repeats the search if it finds a violation; see
     /// [`Outcome::has_path`](super::Outcome::has_path).
     pub max_states_with_parents: usize,
-    /// The directory to which a large frontier is spilled, which leaves memory for the visited set.
-    pub spill: Option<&'static FilePath>,
 }
 
 impl Limits {
@@ -53,7 +50,6 @@ impl Limits {
             workers: None,
             checkpoint: None,
             max_states_with_parents: usize::MAX,
-            spill: None,
         }
     }
 

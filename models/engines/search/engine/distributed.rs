@@ -295,7 +295,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         end: Option<End>,
     ) -> Result<(Option<End>, u64), Failure> {
         let space = &*self.search.space;
-        let batches = std::mem::take(level).next_batch(space, usize::MAX)?;
+        let batches = std::mem::take(level).next_batch(usize::MAX);
         let pieces = batches.iter().flat_map(|batch| batch.pieces(usize::MAX));
         let hashes: Vec<u64> = pieces.flat_map(|piece| space.hashes(piece)).collect();
         let sum = hashes.iter().copied().fold(depth as u64, u64::wrapping_add);
@@ -344,7 +344,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         let mut responses = vec![Vec::new(); self.workers.count()];
         let mut new = 0;
         let mut in_flight = VecDeque::from([Vec::new()]);
-        let mut offers = self.expand_next(&mut waiting, depth, &mut least)?;
+        let mut offers = self.expand_next(&mut waiting, depth, &mut least);
         let mut is_last = false;
         loop {
             let message = RoundProgress {
@@ -356,7 +356,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
             self.send_round(&offers, responses, &message, level.len());
             in_flight.push_back(std::mem::take(&mut offers));
             if !is_last {
-                offers = self.expand_next(&mut waiting, depth, &mut least)?;
+                offers = self.expand_next(&mut waiting, depth, &mut least);
             }
 
             let received = self.workers.receive()?;
@@ -364,7 +364,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
                 .iter()
                 .map(|words| RoundMessage::of(words))
                 .collect();
-            self.keep_new(in_flight.pop_front().unwrap_or_default(), &received, level)?;
+            self.keep_new(in_flight.pop_front().unwrap_or_default(), &received, level);
             let status = self.sum_progress(&received);
             found += status.found;
             progress.distinct.fetch_add(status.found, Relaxed);
@@ -396,14 +396,14 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         waiting: &mut Level,
         depth: usize,
         least: &mut [u64],
-    ) -> Result<Vec<Expansion>, Failure> {
-        let batch = self.search.next_batch(waiting)?;
+    ) -> Vec<Expansion> {
+        let batch = self.search.next_batch(waiting);
         let process = Some((self.workers.index(), self.workers.count()));
         let offers = self.search.expand(&batch, depth, process, &mut self.spare);
         for (property, hash) in offers.iter().flat_map(|offers| &offers.discovered) {
             least[*property] = least[*property].min(*hash);
         }
-        Ok(offers)
+        offers
     }
 
     /// Sends each process its offers, the responses to its earlier offers, and this process's
@@ -442,7 +442,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         mut offers: Vec<Expansion>,
         received: &[RoundMessage<'_>],
         next: &mut Level,
-    ) -> Result<(), Failure> {
+    ) {
         for (owner, message) in received.iter().enumerate() {
             let marks = offers.iter().flat_map(|offers| {
                 offers.keys[owner]
@@ -456,9 +456,8 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
                 );
             }
         }
-        self.search.keep_new(&mut offers, next)?;
+        self.search.keep_new(&mut offers, next);
         self.spare.append(&mut offers);
-        Ok(())
     }
 
     /// Sums the progress of all processes and records their loads.

@@ -16,7 +16,6 @@ use super::frontier::{Batch, Level, Piece};
 use super::space::{Expansion, PARTITIONS, PREFETCH_STATES, Space, Task};
 use crate::memory;
 use crate::visited::{NO_PARENT, Partition, Visited};
-use crate::workers::Failure;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -34,19 +33,11 @@ pub struct Search<'a> {
     /// A bit mask of the properties that have not been discovered yet.
     pub open: u64,
     pub discoveries: Vec<Discovery>,
-    /// The error that ended the search, if any.
-    pub failure: Option<Failure>,
 }
 
 /// Returns the number of states that a thread takes from a batch at a time.
 pub const fn share(batch_size: usize) -> usize {
     batch_size / 32
-}
-
-/// Returns the number of frontier states in memory above which they are spilled to disk, if
-/// spilling is enabled. With the default batch size, it is about one million.
-pub const fn most_in_memory(batch_size: usize) -> usize {
-    batch_size * 128
 }
 
 /// Calls `run` for each work item on up to `threads` threads, which take items until none are left.
@@ -86,7 +77,6 @@ impl<'a> Search<'a> {
             started: cfg!(not(target_family = "wasm")).then(Instant::now),
             visited: Visited::default(),
             discoveries: Vec::new(),
-            failure: None,
         }
     }
 
@@ -126,10 +116,7 @@ impl<'a> Search<'a> {
             }
             *depth += 1;
             self.progress.depth.store(*depth, Relaxed);
-            let stopped = self.explore(level, *depth).unwrap_or_else(|failure| {
-                self.failure = Some(failure);
-                Some(End::Failed)
-            });
+            let stopped = self.explore(level, *depth);
             self.drop_parents_if_large();
             if self.is_violated() && self.limits.stop_at_first {
                 return Some(End::Violation);
@@ -142,13 +129,13 @@ impl<'a> Search<'a> {
 
     /// Expands `level` and replaces it with the next level. Returns the reason if the search must
     /// stop.
-    fn explore(&mut self, level: &mut Level, depth: usize) -> Result<Option<End>, Failure> {
+    fn explore(&mut self, level: &mut Level, depth: usize) -> Option<End> {
         let mut waiting = std::mem::take(level);
         let mut buffers = Vec::new();
         loop {
-            let batch = self.next_batch(&mut waiting)?;
+            let batch = self.next_batch(&mut waiting);
             if batch.is_empty() {
-                return Ok(None);
+                return None;
             }
             let mut expansions = self.expand(&batch, depth, None, &mut buffers);
             let progress = self.progress;
@@ -165,20 +152,20 @@ impl<'a> Search<'a> {
                 insert_successors(&mut part, owner, &expansions, progress);
             });
 
-            self.keep_new(&mut expansions, level)?;
+            self.keep_new(&mut expansions, level);
             buffers.append(&mut expansions);
             let expanded = batch.iter().map(Batch::len).sum();
             progress.queue.fetch_sub(expanded, Relaxed);
             if let Some(end) = self.must_stop() {
-                return Ok(Some(end));
+                return Some(end);
             }
         }
     }
 
     /// Removes the next batch from `waiting`, and lets the model grow its caches.
-    pub fn next_batch(&mut self, waiting: &mut Level) -> Result<Vec<Batch>, Failure> {
+    pub fn next_batch(&mut self, waiting: &mut Level) -> Vec<Batch> {
         self.space.grow_caches();
-        waiting.next_batch(self.space, self.limits.batch_size)
+        waiting.next_batch(self.limits.batch_size)
     }
 
     /// The first pass: expands each share of a batch. It takes empty buffers from `buffers`. See
@@ -211,11 +198,10 @@ impl<'a> Search<'a> {
     }
 
     /// The third pass: adds the successors that are marked as new to the `next` level.
-    pub fn keep_new(&self, expansions: &mut [Expansion], next: &mut Level) -> Result<(), Failure> {
+    pub fn keep_new(&self, expansions: &mut [Expansion], next: &mut Level) {
         let Limits {
             threads,
             batch_size,
-            spill,
             ..
         } = self.limits;
         let mut kept: Vec<Option<Batch>> = expansions.iter().map(|_| None).collect();
@@ -226,12 +212,6 @@ impl<'a> Search<'a> {
         });
         for batch in kept.into_iter().flatten() {
             next.add(batch, share(batch_size));
-        }
-        match spill {
-            Some(directory) => {
-                next.spill_if_large(self.space, directory, most_in_memory(batch_size))
-            }
-            None => Ok(()),
         }
     }
 
