@@ -11,13 +11,13 @@ COPY . .
 ARG SOURCE_DATE_EPOCH
 RUN deploy/static.sh /out && mkdir /empty
 
-# The checker, for distributed jobs (deploy/kubernetes/simulate.yaml).
+# The checker, for distributed jobs (simulate.yaml and search.yaml in deploy/kubernetes).
 #   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
 #   docker run --rm keepright-check:0.1.0 check run zab --writes 1
 FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .
-RUN cargo install --locked --root /out --path models/frontends/cli
+RUN cargo install --locked --root /out --path models/frontends/cli --features distributed
 
 FROM debian:stable-slim AS check
 COPY --from=build-check /out/bin/check /usr/local/bin/

@@ -125,6 +125,28 @@ fn interrupting_one_worker_ends_a_series_of_searches_in_both() {
 }
 
 #[test]
+fn single_process_resumes_from_its_checkpoint() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let search = "zab --writes 1 --timeouts 1 --crashes 1";
+    let whole = found(&check(search).output().expect("check starts"));
+    let run = |options: &str| {
+        let mut command = check(&format!("{search} {options}"));
+        found(
+            &command
+                .arg(directory.path())
+                .output()
+                .expect("check starts"),
+        )
+    };
+    let limit = whole[0]["distinct"].as_u64().expect("a count") * 3 / 4;
+    let part = run(&format!(
+        "--max-states {limit} --checkpoint-interval 0 --checkpoint"
+    ));
+    assert_eq!(part[0]["end"], "stopped");
+    assert_eq!(run("--resume"), whole);
+}
+
+#[test]
 fn killed_worker_is_reported_and_the_search_can_be_resumed() {
     let directory = tempfile::tempdir().expect("a directory");
     let checkpoints = directory.path().join("checkpoints");

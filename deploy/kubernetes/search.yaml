@@ -1,5 +1,5 @@
 # One exhaustive search that uses the memory of several machines. It needs the image of
-# simulate.yaml.
+# simulate.yaml, in which `check` has the Cargo feature `distributed`.
 #   kubectl apply -f search.yaml
 #   kubectl wait --for=jsonpath='{.status.ready}'=4 --timeout=10m job/keepright-search
 #   kubectl logs -f -l job-name=keepright-search,batch.kubernetes.io/job-completion-index=0

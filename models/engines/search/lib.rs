@@ -3,7 +3,7 @@
 //! This crate does not depend on any protocol.
 
 pub mod collisions;
-#[cfg(not(target_family = "wasm"))]
+#[cfg(feature = "distributed")]
 pub mod distributed;
 pub mod engine;
 pub mod fair;

@@ -1,6 +1,8 @@
 //! The interface through which the processes of a distributed search communicate.
 
+use std::collections::VecDeque;
 use std::fmt::Debug;
+use std::sync::{Mutex, PoisonError};
 
 /// An error that ends a search. The field is a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,5 +35,31 @@ pub trait WorkerGroup: Debug + Sync {
     fn exchange(&self, words: Vec<Vec<u64>>) -> Result<Vec<Vec<u64>>, Failure> {
         self.send(words);
         self.receive()
+    }
+}
+
+/// A group that contains only this process. A local search needs it to write checkpoints.
+#[derive(Debug, Default)]
+pub struct SingleWorker {
+    messages: Mutex<VecDeque<Vec<Vec<u64>>>>,
+}
+
+impl WorkerGroup for SingleWorker {
+    fn index(&self) -> usize {
+        0
+    }
+
+    fn count(&self) -> usize {
+        1
+    }
+
+    fn send(&self, words: Vec<Vec<u64>>) {
+        let mut messages = self.messages.lock().unwrap_or_else(PoisonError::into_inner);
+        messages.push_back(words);
+    }
+
+    fn receive(&self) -> Result<Vec<Vec<u64>>, Failure> {
+        let mut messages = self.messages.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(messages.pop_front().expect("a message was sent before"))
     }
 }

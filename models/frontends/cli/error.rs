@@ -30,6 +30,7 @@ pub enum Error {
     Journal(#[from] replay::Error),
     #[error(transparent)]
     Simulation(#[from] simulate::Error),
+    #[cfg(feature = "distributed")]
     #[error(transparent)]
     Distributed(#[from] search::distributed::Error),
 }

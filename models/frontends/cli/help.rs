@@ -86,7 +86,7 @@ Examples:
   check run paxos                          also find the known weaknesses of Paxos
   check run paxos --proposers 2 --acceptors 3 --timeouts 0 --crashes 1
   check run two_phase --claim coordinator_blocks --svg it.svg
-  check run election --workers 2           use two processes
+  check run election --threads 2           use two threads
 
 Without a bound option, a model is searched in all its recorded configurations (see check list MODEL). If you give any bound, the other bounds take their defaults.";
 

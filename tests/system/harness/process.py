@@ -18,7 +18,8 @@ def locate(name, directory=None):
     """Return the path of `check` or `keepright`. Without a directory, make a release build."""
     if not directory:
         server = ["-p", "keepright", "--features", "kerberos,opentelemetry"]
-        selection = server if name == "keepright" else ["--bin", name]
+        checker = ["--bin", name, "--features", "keepright-check/distributed"]
+        selection = server if name == "keepright" else checker
         run("cargo", "build", "--release", "--quiet", *selection, cwd=ROOT)
         directory = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release"
     return str(Path(directory, name).resolve(strict=True))

@@ -102,12 +102,6 @@ impl fmt::Debug for Member {
 }
 
 impl Member {
-    /// Creates a group that contains only this process. A local search needs such a group to write
-    /// checkpoints.
-    pub fn alone() -> Self {
-        Self::new(0, vec![None])
-    }
-
     fn new(index: usize, streams: Vec<Option<TcpStream>>) -> Self {
         let (loopback, arrivals) = channel();
         let by_sender = vec![VecDeque::new(); streams.len()];
