@@ -27,7 +27,7 @@
 //!
 //! If no ZooKeeper voter responds, the gateway does nothing, and Zab elects a leader as usual.
 //!
-//! Like Zab, this crate has no I/O or clock, so the model checker runs the same code as a server.
+//! Like Zab, this crate has no I/O or clock, so the simulator runs the same code as a server.
 //!
 //! Spec: `spec/server/migration.md`.
 

@@ -19,7 +19,6 @@ Messages can be lost, duplicated, delayed or reordered. The bounds limit all oth
   service:    scenario (servers, elections, crashes, reconnects, expirations)
   replica:    scenario: budgets; most scenarios deliver some messages once and in order
   disk:       start (devices, writes, crashes)
-  mixed:      (elections, writes, crashes)
   unbounded:  the number of transactions in flight at one time
 \"pending\" means that saves take time and a crash can lose them. Other bounds: check run --help-all
 ";

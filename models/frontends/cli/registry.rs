@@ -13,7 +13,6 @@ pub fn all() -> &'static [Entry] {
         let mut all = zab_models::entries();
         all.extend(service_models::entries());
         all.push(disk::entry());
-        all.push(mixed::entry());
         all.extend(protocols::ALL.iter().map(Kind::entry));
         all
     });

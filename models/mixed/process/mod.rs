@@ -276,7 +276,9 @@ impl Process {
                 };
                 Output::Send(link, packet)
             }
-            Msg::Elected(_) | Msg::Listed(_) | Msg::Proposed(_) | Msg::Write | Msg::Work => {
+            #[cfg(test)]
+            Msg::Elected(_) => unreachable!("a process holds elections"),
+            Msg::Listed(_) | Msg::Proposed(_) | Msg::Write | Msg::Work => {
                 return None;
             }
         })

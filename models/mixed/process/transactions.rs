@@ -1,6 +1,6 @@
 //! The content of the transactions, of which the ZooKeeper actor knows only the zxids.
 
-use crate::keepright::Zxids;
+use crate::payload::Zxids;
 use crate::zookeeper::Disk;
 use migration::Packet;
 use service::ZooKeeper;

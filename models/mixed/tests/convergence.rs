@@ -4,16 +4,14 @@
 //! it. That leader must be a ZooKeeper server if one runs, and each keepright server must know which
 //! servers run ZooKeeper. The invariants apply to every step.
 
-use crate::invariants;
-use crate::keepright::Stimulus;
-use crate::shared::Shared;
-use crate::world::{Internal, Item, Run, Server, Setup, Timer, World};
+use super::keepright::Stimulus;
+use super::world::{Internal, Item, Run, Server, Setup, Timer, World};
 use crate::zookeeper::{Disk, ZooKeeper};
-use explore::fault_free::{Driver, End};
 use migration::{Event, Link, POLL_INTERVAL};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use stateright::actor::Actor;
+use std::rc::Rc;
 use std::time::Duration;
 use types::quorum::ServerSet;
 use types::small::VecMap;
@@ -57,10 +55,10 @@ impl Simulation {
             lists: None,
         };
         let mut world = World::default();
-        let down = |id| (id, Shared::new(Server::Down(disk.clone())));
+        let down = |id| (id, Rc::new(Server::Down(disk.clone())));
         world.servers = zookeeper.voters.iter().map(down).collect();
         Self {
-            setup: Setup::new(zookeeper, None),
+            setup: Setup::new(zookeeper),
             world,
             rng: ChaCha8Rng::seed_from_u64(seed),
             now: Duration::ZERO,
@@ -113,12 +111,8 @@ impl Simulation {
             }
         }
         self.world.observe();
-        // Timers repair a learner here, so the last invariant does not apply.
-        for index in 0..invariants::ALL.len() - 1 {
-            self.ensure(
-                self.world.violation(index).is_none(),
-                invariants::ALL[index].id,
-            );
+        if let Some(problem) = self.world.violation() {
+            self.ensure(false, &problem);
         }
     }
 
@@ -178,16 +172,20 @@ impl Simulation {
     fn start(&mut self, id: ServerId) {
         if let Server::Down(disk) = (*self.world.servers[&id]).clone() {
             let is_keepright = self.below(2) == 0;
-            self.log.push(format!(
-                "{:?} start {id}, keepright: {is_keepright}",
-                self.now
-            ));
-            self.timers.insert((id, None), self.now + POLL_INTERVAL);
-            self.act(|run| {
-                run.start(id, disk, is_keepright);
-                run.stimulate(id, Stimulus::Timeout(zab::Timer::Heartbeat));
-            });
+            self.start_from(id, disk, is_keepright);
         }
+    }
+
+    fn start_from(&mut self, id: ServerId, disk: Disk, is_keepright: bool) {
+        self.log.push(format!(
+            "{:?} start {id}, keepright: {is_keepright}",
+            self.now
+        ));
+        self.timers.insert((id, None), self.now + POLL_INTERVAL);
+        self.act(|run| {
+            run.start(id, disk, is_keepright);
+            run.stimulate(id, Stimulus::Timeout(zab::Timer::Heartbeat));
+        });
     }
 
     fn inject_fault(&mut self) {
@@ -267,7 +265,7 @@ fn ensemble_converges_whenever_a_quorum_runs() {
         }
         let mut leader = None;
         let mut since = 0;
-        let run = Driver::new(MAX_ROUNDS).run(&mut it, |it, round| {
+        let is_stable = (0..MAX_ROUNDS).any(|round| {
             it.write();
             it.advance(ROUND);
             let current = it.converged();
@@ -275,8 +273,35 @@ fn ensemble_converges_whenever_a_quorum_runs() {
                 leader = current;
                 since = round;
             }
-            leader.filter(|_| round == since + STABLE_ROUNDS)
+            leader.is_some() && round == since + STABLE_ROUNDS
         });
-        it.ensure(run.end != End::Limit, "no stable leader");
+        it.ensure(is_stable, "no stable leader");
+    }
+}
+
+/// Returns a disk whose first transaction is followed by `last`.
+fn disk_ending_with(last: Zxid) -> Disk {
+    Disk {
+        accepted: last.epoch(),
+        current: last.epoch(),
+        log: vec![Zxid::new(Epoch(1), 1), last],
+        ..Disk::default()
+    }
+}
+
+#[test]
+fn leader_of_either_kind_replaces_a_snapshot_that_was_never_committed() {
+    for is_keepright in [false, true] {
+        let mut it = Simulation::new(1);
+        let mut discarded = disk_ending_with(Zxid::new(Epoch(1), 2));
+        discarded.snapshot = discarded.last();
+        let kept = disk_ending_with(Zxid::new(Epoch(2), 1));
+        it.start_from(ServerId(2), kept.clone(), is_keepright);
+        it.start_from(ServerId(3), kept.clone(), is_keepright);
+        it.advance(Duration::from_secs(5));
+        it.start_from(ServerId(1), discarded, true);
+        it.advance(Duration::from_secs(5));
+        let served = it.world.servers[&ServerId(1)].served().unwrap_or_default();
+        it.ensure(served.starts_with(&kept.log), "server 1 has not joined");
     }
 }

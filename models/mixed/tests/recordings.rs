@@ -4,13 +4,41 @@
 //! packets on each connection after each command. The actor must send the same packets for the same
 //! script.
 
-use crate::explain::describe_packet;
-use crate::model::SERVERS;
-use crate::shared::Shared;
-use crate::world::{Channel, Internal, Run, Server, Setup, World};
+use super::world::{Channel, Internal, Run, Server, Setup, World};
+use crate::payload::Zxids;
 use crate::zookeeper::{Disk, ZooKeeper};
+use migration::Packet;
+use std::rc::Rc;
 use types::ServerId;
 use types::small::VecMap;
+
+const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
+
+/// Describes a packet with ZooKeeper's name for it.
+fn describe_packet(packet: &Packet<Zxids>) -> String {
+    match packet {
+        Packet::Info { accepted_epoch, .. } => format!("FOLLOWERINFO {accepted_epoch}"),
+        Packet::LeaderInfo(epoch) => format!("LEADERINFO {epoch}"),
+        Packet::AckEpoch {
+            current_epoch,
+            last_zxid,
+        } => {
+            let epoch = current_epoch.map_or(-1, |epoch| i64::from(epoch.0));
+            format!("ACKEPOCH {epoch} {last_zxid}")
+        }
+        Packet::Diff => "DIFF".to_owned(),
+        Packet::Trunc(zxid) => format!("TRUNC {zxid}"),
+        Packet::Snap(snapshot) => format!("SNAP {}", snapshot.zxid),
+        Packet::NewLeader(epoch, _) => format!("NEWLEADER {epoch}"),
+        Packet::UpToDate => "UPTODATE".to_owned(),
+        Packet::Ack(zxid) => format!("ACK {zxid}"),
+        Packet::Proposal(entry) => format!("PROPOSAL {}", entry.zxid),
+        Packet::Inform(entry) => format!("INFORM {}", entry.zxid),
+        Packet::Commit(zxid) => format!("COMMIT {zxid}"),
+        Packet::Ping(_) => "PING".to_owned(),
+        Packet::Sync => "SYNC".to_owned(),
+    }
+}
 
 /// Runs the commands of a recording, and returns them with the packets that the actor sends.
 fn replay(recording: &str, epoch_first: bool) -> String {
@@ -20,10 +48,10 @@ fn replay(recording: &str, epoch_first: bool) -> String {
         snap: false,
         epoch_first,
     };
-    let setup = Setup::new(zookeeper, None);
+    let setup = Setup::new(zookeeper);
     let mut world = World::default();
     world.servers = SERVERS
-        .map(|id| (id, Shared::new(Server::Down(Disk::default()))))
+        .map(|id| (id, Rc::new(Server::Down(Disk::default()))))
         .into();
     let mut run = Run::new(&setup, &mut world);
     let mut text = String::new();

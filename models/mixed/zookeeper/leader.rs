@@ -1,7 +1,7 @@
 //! The leader of the ZooKeeper actor.
 
 use super::{Leader, Learner, Msg, PING_INTERVAL, Role, Server, Step, Timer};
-use crate::keepright::Zxids;
+use crate::payload::Zxids;
 use migration::{Link, Packet};
 use std::sync::Arc;
 use types::quorum::ServerSet;

@@ -8,7 +8,7 @@
 mod leader;
 mod reconfiguration;
 
-use crate::keepright::Zxids;
+use crate::payload::Zxids;
 use members::{VersionedList, ZooKeeperLists};
 use migration::{Link, Notification, Packet, PeerState};
 use stateright::actor::{Actor, Id, Out};
@@ -24,7 +24,7 @@ use zab::{Entry, StateSummary};
 #[derive(Clone, Debug)]
 pub struct ZooKeeper {
     pub voters: ServerSet,
-    /// Whether the servers hold elections. Otherwise an oracle sends [`Msg::Elected`].
+    /// Whether the servers hold elections. Otherwise a test chooses the leader.
     pub elects: bool,
     /// Whether a leader's log is too short for any DIFF.
     pub snap: bool,
@@ -41,7 +41,8 @@ pub enum Msg {
     Packet(Link, Packet<Zxids>),
     /// To the runtime, which closes the connection. From the runtime, the connection has ended.
     Close(Link),
-    /// From the oracle.
+    /// From a test, which chooses the leader.
+    #[cfg(test)]
     Elected(ServerId),
     /// From the election port: the sender's active list, which precedes its notification.
     Listed(VersionedList),
@@ -218,6 +219,7 @@ impl Actor for ZooKeeper {
             Msg::Packet(Link::Follower(_), packet) => server.on_learner_packet(from, packet),
             Msg::Close(Link::Leader(_)) => server.look(),
             Msg::Close(Link::Follower(_)) => server.drop_learner(from),
+            #[cfg(test)]
             Msg::Elected(leader) => {
                 server.look();
                 server.conclude((StateSummary::default(), leader));

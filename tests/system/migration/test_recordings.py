@@ -1,4 +1,4 @@
-"""Records the packets between real ZooKeeper servers, for the tests of the mixed model.
+"""Records the packets between real ZooKeeper servers, for the tests of the ZooKeeper actor.
 
 Each server reaches the quorum ports of the others through a proxy. After each command of SCRIPT,
 the recording lists the packets that each server has sent to each other one, except heartbeats.

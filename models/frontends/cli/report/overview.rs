@@ -134,8 +134,8 @@ impl Overview<'_> {
     pub fn print_scope(&self, progress: Option<&Conclusion>) {
         print_heading("Also checked");
         print_item(
-            "Membership changes, observers, snapshots, repair, watches, and migration from \
-             ZooKeeper. For comparison: Paxos, Raft and other protocols, with their known weaknesses.",
+            "Membership changes, observers, snapshots, repair and watches. For comparison: \
+             Paxos, Raft and other protocols, with their known weaknesses.",
         );
         if let Some(claim) = self
             .runs

@@ -330,8 +330,7 @@ fn short() -> Limits {
 fn no_line_of_a_report_is_wider_than_a_terminal() {
     let models = registry::all().iter();
     // These models are omitted to keep the test short.
-    let models =
-        models.filter(|it| !["unbounded", "replica", "disk", "mixed"].contains(&it.name()));
+    let models = models.filter(|it| !["unbounded", "replica", "disk"].contains(&it.name()));
     let recorded = models.flat_map(|model| &model.recorded);
     let runs: Vec<Run> = recorded.map(|it| it.unmodified().run(short())).collect();
     let table = summary::runs();
@@ -495,7 +494,6 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "service",
         "replica",
         "disk",
-        "mixed",
     ]
     .into_iter();
     assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());

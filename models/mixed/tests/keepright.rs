@@ -1,38 +1,16 @@
 //! A keepright server: the production code of Zab and of the gateway, with a disk.
 
-use crate::bug::Bug;
+use crate::payload::Zxids;
 use crate::zookeeper::Disk;
-use migration::{Event, Gateway, Host, Input, Output, Replay};
+use migration::{Event, Gateway, Host, Input, Output};
 use service::replica::Restriction;
 use stateright::actor::{Actor, Command, Out};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use types::{ServerId, Zxid};
 use zab::{
-    Contact, Elections, Entry, History, Message, Msg, Notification, Payload, PeerState, Snapshot,
-    State, Storage, Timer, Zab,
+    Contact, History, Message, Msg, Notification, PeerState, Snapshot, State, Storage, Timer, Zab,
 };
-
-/// A payload whose transactions are only their zxids.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Zxids;
-
-impl Payload for Zxids {
-    type Txn = ();
-    type Snapshot = Vec<Zxid>;
-
-    fn noop() -> Option<()> {
-        Some(())
-    }
-}
-
-impl Replay for Zxids {
-    fn replay(state: &mut Vec<Zxid>, entry: &Entry<()>) {
-        if !state.contains(&entry.zxid) {
-            state.push(entry.zxid);
-        }
-    }
-}
 
 /// Returns all transactions of a history, including those in its snapshot.
 pub fn transactions(history: &History<Zxids>) -> Vec<Zxid> {
@@ -69,7 +47,7 @@ impl From<&Disk> for Storage<Zxids> {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keepright {
     pub zab: Cow<'static, State<Zxids>>,
     pub gateway: Gateway<Zxids>,
@@ -89,10 +67,7 @@ pub enum Effect {
 pub enum Stimulus {
     Gateway(Event<Zxids>),
     Zab(Msg<Zxids>),
-    #[cfg(test)]
     Timeout(Timer),
-    /// The oracle's choice, for which the server first leaves its role.
-    Elected(ServerId),
     Saved,
 }
 
@@ -121,13 +96,7 @@ impl Keepright {
     }
 
     /// Handles an input as one iteration of the event loop does.
-    pub fn handle(
-        &mut self,
-        id: ServerId,
-        zab: &Zab<Zxids>,
-        bug: Option<Bug>,
-        stimulus: Stimulus,
-    ) -> Vec<Effect> {
+    pub fn handle(&mut self, id: ServerId, zab: &Zab<Zxids>, stimulus: Stimulus) -> Vec<Effect> {
         let mut server = Server {
             id,
             zab,
@@ -139,29 +108,11 @@ impl Keepright {
         match stimulus {
             Stimulus::Gateway(event) => self.gateway.handle(&mut server, event),
             Stimulus::Zab(msg) => server.receive(id, msg),
-            #[cfg(test)]
             Stimulus::Timeout(timer) => server.time_out(timer),
-            Stimulus::Elected(leader) => {
-                server.time_out(Timer::Abandon);
-                server.decline(true);
-                server.decline(*server.restriction == Restriction::Declines);
-                for peer in self.gateway.zookeeper_servers().iter() {
-                    self.gateway.handle(&mut server, Event::Disconnected(peer));
-                }
-                self.gateway.handle(&mut server, Event::Poll);
-                self.gateway.review(&mut server);
-                // The gateway follows a ZooKeeper leader only when that one has responded.
-                if leader != ServerId::default() {
-                    server.receive(id, Msg::Elected(leader));
-                }
-            }
             Stimulus::Saved => {
                 self.disk = server.saves.pop_front().expect("a save is pending");
                 server.receive(id, Msg::Saved(1));
             }
-        }
-        if bug == Some(Bug::SavesAreInstant) {
-            server.receive(id, Msg::Saved(usize::MAX));
         }
         self.gateway.review(&mut server);
         server.effects
@@ -212,9 +163,6 @@ impl Host<Zxids> for Server<'_> {
 
     fn run(&mut self, input: Input<Zxids>) {
         match input {
-            Input::Follow(leader) if self.zab.config.elections == Elections::External => {
-                self.receive(self.id, Msg::Elected(leader));
-            }
             Input::Follow(leader) => {
                 let leading = Notification {
                     round: self.state.role().round(),
@@ -228,7 +176,7 @@ impl Host<Zxids> for Server<'_> {
                 let has_data = true;
                 self.receive(self.id, Msg::Contact(Contact { peer, has_data }));
             }
-            Input::Members(_) => unreachable!("the gateway of this model has no member lists"),
+            Input::Members(_) => unreachable!("these tests never change the member list"),
             Input::Restrict(restriction) => {
                 *self.restriction = restriction;
                 self.decline(restriction == Restriction::Declines);

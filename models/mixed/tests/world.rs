@@ -3,44 +3,36 @@
 //! All channels keep their order. A connection between quorum ports loses the packets in flight to
 //! the side that closes it, and the other side notices after it has received the rest.
 
-use crate::bug::Bug;
-use crate::invariants::Ghost;
-use crate::keepright::{Effect, Keepright, Stimulus, Zxids};
-use crate::shared::Shared;
+use super::invariants::Ghost;
+use super::keepright::{Effect, Keepright, Stimulus};
+use crate::payload::Zxids;
 use crate::zookeeper::{self, Disk, Msg, Role, ZooKeeper};
-use members::VersionedList;
-use migration::{Event, Link, Notification, Output, Packet, PeerState};
+use members::{VersionedList, ZooKeeperLists};
+use migration::{Event, Gateway, Link, Notification, Output, Packet};
 use service::replica::Restriction;
 use stateright::actor::{Actor, Command, Out};
 use std::borrow::Cow;
 use std::collections::VecDeque;
+use std::rc::Rc;
 use std::time::Duration;
 use types::quorum::Membership;
 use types::small::{VecMap, VecSet};
 use types::{ServerId, Zxid};
-use zab::{Elections, Message, StateSummary, Zab};
+use zab::{Message, Zab};
 
 /// The programs that the servers run.
 pub struct Setup {
     pub zookeeper: ZooKeeper,
     pub zab: Zab<Zxids>,
-    pub bug: Option<Bug>,
     pub list: VersionedList,
 }
 
 impl Setup {
-    pub fn new(zookeeper: ZooKeeper, bug: Option<Bug>) -> Self {
+    pub fn new(zookeeper: ZooKeeper) -> Self {
         let mut config = zab::Config::new(Membership::majority(zookeeper.voters.clone()))
             .without(zab::Feature::ALL);
         config.provisional_snapshots = true;
-        if zookeeper.elects {
-            config.flow_control = Some(zab::FlowControl::default());
-        } else {
-            config.elections = Elections::External;
-            // The gateway must not avoid a leader that the oracle has chosen.
-            config.peer_timeout = Duration::ZERO;
-        }
-        bug.inspect(|bug| bug.configure(&mut config));
+        config.flow_control = Some(zab::FlowControl::default());
         let zab = Zab::new(config);
         let lines = zookeeper
             .voters
@@ -52,15 +44,25 @@ impl Setup {
             zookeeper,
             list,
             zab,
-            bug,
         }
+    }
+
+    /// Returns a gateway that knows the member list. `reconfig` is the value of `reconfigEnabled`.
+    pub fn gateway(&self, reconfig: bool) -> Gateway<Zxids> {
+        let mut config = service::Config::new(ServerId(1), 0, Duration::from_secs(2));
+        config.reconfig = reconfig;
+        config.lists_in_files = Some(ZooKeeperLists {
+            active: self.list.clone(),
+            next: None,
+        });
+        Gateway::new(&config)
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "the world keeps each server in an `Arc`"
+    reason = "the world keeps each server in an `Rc`"
 )]
 pub enum Server {
     ZooKeeper(zookeeper::State),
@@ -74,6 +76,17 @@ impl Server {
             Self::ZooKeeper(state) => &state.disk,
             Self::Keepright(Keepright { disk, .. }) | Self::Down(disk) => disk,
         }
+    }
+
+    pub fn describe(&self, id: ServerId) -> String {
+        let kind = match self {
+            Self::ZooKeeper(_) => "ZooKeeper",
+            Self::Keepright(_) => "keepright",
+            Self::Down(_) => "down",
+        };
+        let leading = if self.is_leading() { ", leading" } else { "" };
+        let serving = self.served().map_or("", |_| ", serving");
+        format!("s{id} {kind}{leading}{serving}: {:?}", self.disk())
     }
 
     pub fn is_keepright(&self) -> bool {
@@ -111,7 +124,7 @@ pub enum Lane {
 /// A sender, a recipient and a lane.
 pub type Channel = (ServerId, ServerId, Lane);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
     Packet(Packet<Zxids>),
     /// The sender has closed the connection.
@@ -120,7 +133,7 @@ pub enum Item {
     Notification(Notification),
 }
 
-/// A step that needs no budget.
+/// A step of the network or of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Internal {
     /// The server's dialing succeeds.
@@ -130,10 +143,10 @@ pub enum Internal {
     Deliver(Channel),
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct World {
-    pub servers: VecMap<ServerId, Shared<Server>>,
-    pub channels: VecMap<Channel, Shared<VecDeque<Item>>>,
+    pub servers: VecMap<ServerId, Rc<Server>>,
+    pub channels: VecMap<Channel, VecDeque<Item>>,
     /// The leader that each learner dials.
     dialing: VecMap<ServerId, ServerId>,
     /// The open connections, as learner and leader.
@@ -148,12 +161,11 @@ pub enum Timer {
 }
 
 impl World {
-    #[cfg(test)]
     pub fn is_open(&self, learner: ServerId, leader: ServerId) -> bool {
         self.open.contains(&(learner, leader))
     }
 
-    /// Returns the enabled internal steps. The first one is next in turn.
+    /// Returns the enabled internal steps.
     pub fn internal_steps(&self) -> impl Iterator<Item = Internal> {
         // ZooKeeper listens only while it leads, and keepright always does.
         let accepts = |(learner, leader): &(&ServerId, &ServerId)| match &*self.servers[leader] {
@@ -161,7 +173,7 @@ impl World {
             other => other.is_leading(),
         };
         let connects = self.dialing.iter().filter(accepts);
-        let has_work = |(_, server): &(_, &Shared<Server>)| match &***server {
+        let has_work = |(_, server): &(_, &Rc<Server>)| match &***server {
             Server::ZooKeeper(state) => !state.steps.is_empty(),
             Server::Keepright(it) => !it.saves.is_empty(),
             Server::Down(_) => false,
@@ -203,12 +215,12 @@ impl<'a> Run<'a> {
     pub fn start(&mut self, id: ServerId, disk: Disk, is_keepright: bool) {
         if is_keepright {
             let (server, effects) = Keepright::start(id, &self.setup.zab, disk);
-            (self.world.servers).insert(id, Shared::new(Server::Keepright(server)));
+            (self.world.servers).insert(id, Rc::new(Server::Keepright(server)));
             self.carry_out(id, effects);
         } else {
             let mut out = Out::new();
             let state = (self.setup.zookeeper).on_start(id.into(), &Some(disk), &mut out);
-            (self.world.servers).insert(id, Shared::new(Server::ZooKeeper(state)));
+            (self.world.servers).insert(id, Rc::new(Server::ZooKeeper(state)));
             self.execute(id, out);
         }
     }
@@ -216,7 +228,7 @@ impl<'a> Run<'a> {
     /// Stops a server, and returns its disk.
     pub fn crash(&mut self, id: ServerId) -> Disk {
         let disk = self.world.servers[&id].disk().clone();
-        let down = Shared::new(Server::Down(disk.clone()));
+        let down = Rc::new(Server::Down(disk.clone()));
         self.world.servers.insert(id, down);
         self.world.channels.retain(|(from, to, lane), _| {
             *to != id && (*from != id || matches!(lane, Lane::ToLeader | Lane::ToLearner))
@@ -229,26 +241,12 @@ impl<'a> Run<'a> {
         disk
     }
 
-    /// Makes the server leave its role, and lead or follow `leader`.
+    /// Makes a ZooKeeper server leave its role, and lead or follow `leader`.
     pub fn assign(&mut self, id: ServerId, leader: ServerId) {
-        if !self.world.servers[&id].is_keepright() {
-            return self.send_to_actor(id, id, Msg::Elected(leader));
-        }
-        if self.world.servers[&leader].is_keepright() {
-            return self.stimulate(id, Stimulus::Elected(leader));
-        }
-        self.stimulate(id, Stimulus::Elected(ServerId::default()));
-        let leading = Notification {
-            state: PeerState::Leading,
-            leader,
-            summary: StateSummary::default(),
-            round: 1,
-        };
-        self.receive((leader, id, Lane::Election), Item::Notification(leading));
+        self.send_to_actor(id, id, Msg::Elected(leader));
     }
 
     /// Breaks a connection. The server `id` notices that at once.
-    #[cfg(test)]
     pub fn break_connection(&mut self, id: ServerId, link: Link) {
         self.receive(Self::resolve(id, link).1[1], Item::End);
     }
@@ -272,10 +270,7 @@ impl<'a> Run<'a> {
             }
             Internal::Deliver(channel) => {
                 let mut queue = self.world.channels.remove(&channel).unwrap_or_default();
-                let item = queue
-                    .make_mut()
-                    .pop_front()
-                    .expect("the channel is not empty");
+                let item = queue.pop_front().expect("the channel is not empty");
                 if !queue.is_empty() {
                     self.world.channels.insert(channel, queue);
                 }
@@ -298,18 +293,13 @@ impl<'a> Run<'a> {
             };
         }
 
-        let events = match (item, self.setup.bug) {
-            (Item::Packet(packet), Some(bug)) => {
-                bug.on_receive(link, packet, &self.world.servers[&to])
-            }
-            (Item::Packet(packet), None) => vec![Event::Received(link, packet)],
-            (Item::End, _) => vec![Event::Closed(link)],
-            (Item::Message(message), _) => vec![Event::Peer(from, message)],
-            (Item::Notification(it), _) => vec![Event::Notified(from, it, self.setup.list.clone())],
+        let event = match item {
+            Item::Packet(packet) => Event::Received(link, packet),
+            Item::End => Event::Closed(link),
+            Item::Message(message) => Event::Peer(from, message),
+            Item::Notification(it) => Event::Notified(from, it, self.setup.list.clone()),
         };
-        for event in events {
-            self.stimulate(to, Stimulus::Gateway(event));
-        }
+        self.stimulate(to, Stimulus::Gateway(event));
     }
 
     /// Passes an input to the server if it runs keepright.
@@ -319,9 +309,9 @@ impl<'a> Run<'a> {
             .servers
             .get_mut(&id)
             .filter(|it| it.is_keepright())
-            && let Server::Keepright(server) = server.make_mut()
+            && let Server::Keepright(server) = Rc::make_mut(server)
         {
-            let effects = server.handle(id, &self.setup.zab, self.setup.bug, stimulus);
+            let effects = server.handle(id, &self.setup.zab, stimulus);
             self.carry_out(id, effects);
         }
     }
@@ -343,7 +333,7 @@ impl<'a> Run<'a> {
             let mut out = Out::new();
             run(&self.setup.zookeeper, &mut state, &mut out);
             if let Cow::Owned(state) = state {
-                let server = Shared::new(Server::ZooKeeper(state));
+                let server = Rc::new(Server::ZooKeeper(state));
                 self.world.servers.insert(id, server);
             }
             self.execute(id, out);
@@ -406,21 +396,13 @@ impl<'a> Run<'a> {
                 Output::ToPeer(to, message) if is_keepright(self, to) => {
                     self.push((id, to, Lane::Native), Item::Message(message));
                 }
-                Output::Notify(to, it)
-                    if self.setup.zookeeper.elects && !is_keepright(self, to) =>
-                {
+                Output::Notify(to, it) if !is_keepright(self, to) => {
                     self.push((id, to, Lane::Election), Item::Notification(it));
                 }
                 Output::Dial(leader) => drop(self.world.dialing.insert(id, leader)),
                 Output::Send(link, packet) => {
-                    let packet = match self.setup.bug {
-                        Some(bug) => bug.on_send(packet, &self.world.servers[&id]),
-                        None => Some(packet),
-                    };
-                    if let Some(packet) = packet {
-                        (self.world.ghost).on_send(id, self.world.servers[&id].disk(), &packet);
-                        self.send(id, link, packet);
-                    }
+                    (self.world.ghost).on_send(id, self.world.servers[&id].disk(), &packet);
+                    self.send(id, link, packet);
                 }
                 Output::Close(link) => self.close(id, link),
                 Output::ToPeer(..) | Output::Notify(..) | Output::Synced(_) | Output::Warn(_) => {}
@@ -446,7 +428,7 @@ impl<'a> Run<'a> {
     fn send(&mut self, id: ServerId, link: Link, packet: Packet<Zxids>) {
         let (connection, [outgoing, incoming]) = Self::resolve(id, link);
         // A leader that has not noticed the end of the previous connection still writes to that one.
-        let is_old = |queue: &Shared<VecDeque<Item>>| queue.contains(&Item::End);
+        let is_old = |queue: &VecDeque<Item>| queue.contains(&Item::End);
         if self.world.open.contains(&connection)
             && !self.world.channels.get(&incoming).is_some_and(is_old)
         {
@@ -467,7 +449,7 @@ impl<'a> Run<'a> {
         let mut queue = self.world.channels.remove(&incoming).unwrap_or_default();
         // If the learner has connected again, the leader closes only the previous connection.
         if let Some(end) = queue.iter().position(|item| *item == Item::End) {
-            queue.make_mut().drain(..=end);
+            queue.drain(..=end);
         } else if !matches!(queue.front(), Some(Item::Packet(Packet::Info { .. }))) {
             self.world.open.remove(&connection);
             return self.push(outgoing, Item::End);
@@ -478,10 +460,10 @@ impl<'a> Run<'a> {
     }
 
     fn push(&mut self, channel: Channel, item: Item) {
-        let is_up = |it: &Shared<Server>| !matches!(**it, Server::Down(_));
+        let is_up = |it: &Rc<Server>| !matches!(**it, Server::Down(_));
         if self.world.servers.get(&channel.1).is_some_and(is_up) {
             let queue = self.world.channels.entry(channel).or_default();
-            queue.make_mut().push_back(item);
+            queue.push_back(item);
         }
     }
 }

@@ -1,33 +1,22 @@
-//! The invariants of the mixed model. They are those of Zab, stated for servers of both kinds.
-//!
-//! Spec: `spec/invariants.toml`.
+//! The invariants of a mixed ensemble. They are those of Zab, stated for servers of both kinds.
 
-use crate::keepright::{Zxids, transactions};
-use crate::world::{Server, World, is_start};
-use crate::zookeeper::{Disk, Learner, Role};
-use explore::checked::{InvariantIds, ids};
+use super::keepright::transactions;
+use super::world::{Server, World, is_start};
+use crate::payload::Zxids;
+use crate::zookeeper::{Disk, Role};
 use migration::Packet;
 use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 
-/// All invariants, each with its witness.
-pub const ALL: [InvariantIds; 5] = [
-    ids("mixed_one_leader_per_epoch", "both_kinds_lead"),
-    ids("mixed_committed_survives", "commit_crosses_protocols"),
-    ids("mixed_durable_before_sent", "proposal_of_zookeeper_acked"),
-    ids("mixed_snapshot_is_exact", "snapshot_of_zookeeper_saved"),
-    ids("mixed_learner_keeps_up", "keepright_serves_under_zookeeper"),
-];
-
 /// The facts about the past that the invariants need.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Ghost {
-    /// The server that has completed discovery in each epoch, and whether it ran keepright.
-    leaders: VecMap<Epoch, (ServerId, bool)>,
+    /// The server that has completed discovery in each epoch.
+    leaders: VecMap<Epoch, ServerId>,
     /// The longest sequence of transactions that a server has served to clients.
     pub committed: Vec<Zxid>,
-    /// The first violation of each of the first three invariants.
-    violations: [Option<String>; 3],
+    /// The first violation that a step has caused.
+    violation: Option<String>,
 }
 
 impl Ghost {
@@ -45,8 +34,8 @@ impl Ghost {
             _ => true,
         };
         if !is_true {
-            let problem = format!("server {id} sends {packet:?}, but its disk has {disk}");
-            self.violations[2].get_or_insert(problem);
+            let problem = format!("server {id} sends {packet:?}, but its disk has {disk:?}");
+            self.violation.get_or_insert(problem);
         }
     }
 }
@@ -92,32 +81,28 @@ impl World {
         let ghost = &mut self.ghost;
         for (id, server) in &self.servers {
             if let Some(epoch) = server.leads()
-                && let (other, _) =
-                    *(ghost.leaders.entry(epoch)).or_insert((*id, server.is_keepright()))
+                && let other = *ghost.leaders.entry(epoch).or_insert(*id)
                 && other != *id
             {
                 let problem = format!("the servers {other} and {id} both lead epoch {epoch}");
-                ghost.violations[0].get_or_insert(problem);
+                ghost.violation.get_or_insert(problem);
             }
             let served = server.served().unwrap_or_default();
             if served.starts_with(&ghost.committed) {
                 ghost.committed = served;
             } else if !ghost.committed.starts_with(&served) {
                 let problem = format!("server {id} serves {served:?} after {:?}", ghost.committed);
-                ghost.violations[1].get_or_insert(problem);
+                ghost.violation.get_or_insert(problem);
             }
         }
     }
 
-    /// Describes how this state violates the invariant with this index, if it does.
-    pub(crate) fn violation(&self, index: usize) -> Option<String> {
-        let recorded = self.ghost.violations.get(index).cloned().flatten();
-        recorded.or_else(|| match index {
-            1 => self.losable_commit(),
-            3 => self.inexact_snapshot(),
-            4 => self.stuck_learner(),
-            _ => None,
-        })
+    /// Describes how this state violates an invariant, if it does.
+    pub(crate) fn violation(&self) -> Option<String> {
+        let recorded = self.ghost.violation.clone();
+        recorded
+            .or_else(|| self.losable_commit())
+            .or_else(|| self.inexact_snapshot())
     }
 
     /// Finds a server that lacks a committed transaction, although a quorum could elect it.
@@ -134,7 +119,7 @@ impl World {
         })?;
         let committed = &self.ghost.committed;
         Some(format!(
-            "{committed:?} is committed, but a quorum could elect server {id} with {disk}"
+            "{committed:?} is committed, but a quorum could elect server {id} with {disk:?}"
         ))
     }
 
@@ -148,56 +133,5 @@ impl World {
             let last = *snapshot.state.last()?;
             (last > zxid).then(|| format!("the snapshot of server {id} at {zxid} includes {last}"))
         })
-    }
-
-    /// Finds a keepright learner that takes part in its leader's epoch, but does not keep up although
-    /// nothing is in flight.
-    fn stuck_learner(&self) -> Option<String> {
-        if self.internal_steps().next().is_some() {
-            return None;
-        }
-        self.servers.iter().find_map(|(id, server)| {
-            let Server::Keepright(learner) = &**server else {
-                return None;
-            };
-            let leader = &self.servers[&learner.zab.following()?];
-            let is_admitted = leader.leads().is_some() && leader.leads() == learner.zab.epoch();
-            let owes_ack = matches!(&**leader, Server::ZooKeeper(state)
-                if matches!(&state.role, Role::Leading(it)
-                    if matches!(it.learners.get(id), Some(Learner::UpToDate(Some(_))))));
-            // A keepright leader would repeat its commit on the next heartbeat.
-            let must_serve = !leader.is_keepright() && leader.can_propose();
-            let has_joined = Some(learner.disk.current) == leader.leads()
-                && (!must_serve || server.served().is_some());
-            (is_admitted && (owes_ack || !has_joined))
-                .then(|| format!("server {id} does not keep up with its leader"))
-        })
-    }
-
-    /// Returns whether this state is a witness of the invariant with this index.
-    pub(crate) fn is_witness(&self, index: usize) -> bool {
-        let leaders = &self.ghost.leaders;
-        let kinds = |epochs: &dyn Fn(&Epoch) -> bool| {
-            let mut kinds = leaders.iter().filter(|it| epochs(it.0)).map(|it| it.1.1);
-            kinds.clone().any(|it| it) && kinds.any(|it| !it)
-        };
-        let mut learners = self.servers.values().filter_map(|server| match &**server {
-            Server::Keepright(it) => it.gateway.leader().map(|_| it),
-            _ => None,
-        });
-        match index {
-            0 => kinds(&|_| true),
-            1 => (self.ghost.committed.last()).is_some_and(|last| {
-                leaders.contains_key(&last.epoch()) && kinds(&|epoch| *epoch >= last.epoch())
-            }),
-            2 => learners.any(|it| {
-                it.disk
-                    .log
-                    .last()
-                    .is_some_and(|last| last.epoch() == it.disk.current)
-            }),
-            3 => learners.any(|it| it.disk.snapshot.epoch() == it.disk.current),
-            _ => learners.next().is_some(),
-        }
     }
 }
