@@ -60,7 +60,7 @@ use service::replica::Restriction;
 use std::time::Duration;
 use types::ServerId;
 use types::quorum::ServerSet;
-use zab::{Message, Payload};
+use zab::{Message, Payload, StateSummary, Vote};
 
 /// The interval of [`Event::Poll`].
 ///
@@ -199,7 +199,7 @@ impl<P: Replay> Gateway<P> {
         (self.election.servers().union(&others)).union(&self.handover.servers())
     }
 
-    fn on_peer(&mut self, host: &mut impl Host<P>, peer: ServerId, message: Message<P>) {
+    fn on_peer(&mut self, host: &mut impl Host<P>, peer: ServerId, mut message: Message<P>) {
         // The connection to the ZooKeeper server that it replaces may not have failed yet.
         self.election.on_disconnected(peer);
         self.election.conflicts.remove(peer);
@@ -213,14 +213,33 @@ impl<P: Replay> Gateway<P> {
         // Zab would count the promises for an adopted history before it knows the lists of that history.
         // The learner repeats its report, and can join once the discovery is over.
         let offers_history = matches!(&message, Message::AckEpoch(it) if it.newer.is_some());
-        if offers_history
-            && host.state().broadcast().is_none()
-            && self.lists.as_ref().is_some_and(|it| it.may_change())
-        {
+        if offers_history && host.state().broadcast().is_none() && self.lists_may_change() {
             return;
+        }
+        // A server that declines to lead supports any candidate. If that one is behind, it wins and
+        // then drops this server's promise, as above. Each new election restarts the wait for
+        // ZooKeeper, so this would repeat forever. Zab therefore learns only the round of such a vote.
+        if let Message::Notification(notification) = &mut message
+            && let zab::PeerState::Looking(vote) = notification.peer_state
+            && self.withholds_support(host, vote)
+        {
+            notification.peer_state = zab::PeerState::Asking;
         }
         resync::on_message(host, peer, message);
         self.update_lists(host, |_| {});
+    }
+
+    /// Returns whether this server waits for ZooKeeper in an election, and the candidate of `vote`
+    /// could not count its promise.
+    fn withholds_support(&self, host: &impl Host<P>, vote: Vote) -> bool {
+        let is_looking = host.state().leader(host.id()).is_none();
+        let is_waiting = is_looking && self.restriction == Restriction::Declines;
+        let is_behind = StateSummary::from(vote) < host.state().summary();
+        is_waiting && is_behind && vote.leader != host.id() && self.lists_may_change()
+    }
+
+    fn lists_may_change(&self) -> bool {
+        self.lists.as_ref().is_some_and(|it| it.may_change())
     }
 
     fn on_poll(&mut self, host: &mut impl Host<P>) {

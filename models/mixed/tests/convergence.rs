@@ -7,7 +7,7 @@
 use super::keepright::Stimulus;
 use super::world::{Internal, Item, Run, Server, Setup, Timer, World};
 use crate::zookeeper::{Disk, ZooKeeper};
-use migration::{Event, Link, POLL_INTERVAL};
+use migration::{Event, Link, Notification, POLL_INTERVAL, PeerState};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
 use stateright::actor::Actor;
@@ -303,5 +303,39 @@ fn leader_of_either_kind_replaces_a_snapshot_that_was_never_committed() {
         it.advance(Duration::from_secs(5));
         let served = it.world.servers[&ServerId(1)].served().unwrap_or_default();
         it.ensure(served.starts_with(&kept.log), "server 1 has not joined");
+    }
+}
+
+#[test]
+fn lagging_server_does_not_stall_the_election_while_zookeeper_is_frozen() {
+    let frozen = ServerId(3);
+    for (ahead, behind, reconfig) in [(1, 2, true), (2, 1, true), (1, 2, false)] {
+        let [ahead, behind] = [ahead, behind].map(ServerId);
+        let mut it = Simulation::new(0);
+        let recent = disk_ending_with(Zxid::new(Epoch(1), 2));
+        it.start_from(ahead, recent.clone(), true);
+        it.start_from(behind, it.world.servers[&behind].disk().clone(), true);
+        for server in it.world.servers.values_mut() {
+            if let Server::Keepright(server) = Rc::make_mut(server) {
+                server.gateway = it.setup.gateway(reconfig);
+            }
+        }
+        // Only the server that is ahead has a connection to ZooKeeper, which then stays silent.
+        let leading = Notification {
+            state: PeerState::Leading,
+            leader: frozen,
+            summary: zab::StateSummary {
+                current_epoch: recent.current,
+                last_zxid: recent.last(),
+            },
+            round: 1,
+        };
+        let event = Event::Notified(frozen, leading, it.setup.list.clone());
+        it.act(|run| run.stimulate(ahead, Stimulus::Gateway(event)));
+        it.advance(Duration::from_secs(5));
+        for id in [ahead, behind] {
+            let served = it.world.servers[&id].served().unwrap_or_default();
+            it.ensure(served.starts_with(&recent.log), "the quorum does not serve");
+        }
     }
 }
