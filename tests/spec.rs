@@ -231,7 +231,7 @@ fn every_source_file_starts_with_a_summary() {
 #[test]
 fn every_relative_link_has_a_target() {
     let mut documents = files("spec", "md");
-    documents.extend(["README.md", "ARCHITECTURE.md", "CHANGELOG.md"].map(str::to_owned));
+    documents.extend(["README.md", "ARCHITECTURE.md"].map(str::to_owned));
     let mut broken = Vec::new();
     for file in documents {
         let directory = root().join(Path::new(&file).parent().unwrap());

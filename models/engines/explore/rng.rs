@@ -57,7 +57,7 @@ impl Rng {
 mod tests {
     use super::*;
 
-    /// A change here invalidates all recorded seeds and must be mentioned in the changelog.
+    /// A change here invalidates all recorded seeds.
     #[test]
     fn seed_gives_the_recorded_numbers() {
         let mut rng = Rng::of(1);
