@@ -6,7 +6,6 @@ One client sets 100 bytes and waits for each response. Other work on the machine
 and the servers' timers then add events. The writes are therefore counted in short windows, and only
 the fastest quarter of the windows is used. The servers also get the highest CPU priority. With
 --check, their data is in memory, because a slow disk would add timer events to every write.
-Busy polling is off, because its calls measure the time that a server waits.
 """
 
 import argparse
@@ -50,7 +49,7 @@ BUDGETS = {
 def ensemble(program, voters):
     """Yield running servers, and a function that returns their counts."""
     with contextlib.redirect_stdout(None):
-        servers = Ensemble(program, voters, [*PRODUCTION_SETTINGS, "busyPolling=false"])
+        servers = Ensemble(program, voters, PRODUCTION_SETTINGS)
     with servers.running():
         time.sleep(SETTLE_S)
         pids = servers.pids

@@ -204,10 +204,6 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// them.
         "clientThreads": Clamped(0, 16) => config.throttling.threads,
             default "cores minus 2, up to 8", zookeeper "no";
-        /// Lets the event loop [poll instead of sleeping](../operators/performance.md#busy-polling)
-        /// while the log is flushed about 700 times per second or more. It then uses up to one core.
-        "busyPolling": Switch => config.throttling.busy_polling,
-            default "on with at least two cores", zookeeper "no";
         /// The total of outstanding requests above which each connection is limited to one.
         "globalOutstandingLimit": POSITIVE => config.throttling.outstanding,
             default "1,000 requests", zookeeper "property";

@@ -14,8 +14,6 @@ pub struct Throttling {
     /// The number of threads that serve connections (`clientThreads`). With 0, the event loop's
     /// thread serves them.
     pub threads: usize,
-    /// Whether the event loop polls instead of sleeping between frequent writes (`busyPolling`).
-    pub busy_polling: bool,
     /// The number of outstanding requests beyond which each connection is limited to one
     /// (`globalOutstandingLimit`).
     pub outstanding: usize,
@@ -59,7 +57,6 @@ impl Default for Throttling {
         Self {
             // The event loop and the log writer need two processors.
             threads: processors.saturating_sub(2).min(8),
-            busy_polling: processors >= 2,
             outstanding: 1000,
             max_concurrent_requests: 0,
             large_request_bytes: 100 << 20,

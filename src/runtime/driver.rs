@@ -204,7 +204,6 @@ fn on_log_event(
         LogEvent::Saved(count) => count,
         LogEvent::Failed(error) => return Err(LoopError::Storage(error)),
     };
-    crate::busy_poll::on_flush(at);
     event_loop.app.on_flush(at, count);
     event_loop.on_saved(count);
     Ok(())

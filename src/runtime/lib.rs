@@ -6,7 +6,6 @@
 //! | --- | --- |
 //! | [`event_loop`] | defines the work for each event and for the end of an iteration, without I/O |
 //! | [`driver`] | waits for the events of a real machine; the simulation takes its place |
-//! | [`busy_poll`] | keeps the thread awake between frequent writes |
 //! | [`setup`] | derives the settings of Zab and of the transport from the configuration |
 //! | [`bootstrap`] | classifies an empty data directory |
 //!
@@ -16,7 +15,6 @@
 //! Spec: `spec/server/server.md`.
 
 pub mod bootstrap;
-pub mod busy_poll;
 pub mod driver;
 pub mod event_loop;
 pub mod setup;

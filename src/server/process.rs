@@ -130,7 +130,9 @@ pub fn run(
     on_hangup: impl Fn(),
 ) -> Result<(), RunError> {
     let examined = examine(&mut config, file)?;
-    let runtime = runtime::busy_poll::runtime(config.throttling.busy_polling)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
     let traces = Traces::from_environment(config.my_id);
     let journal = journal.map(Path::to_owned);
     let (sender, mut hangups) = mpsc::unbounded_channel();
