@@ -54,31 +54,14 @@ pub struct Kind {
 }
 
 /// Calls [`Ensemble::new`] and erases the model's type, so that the search is compiled only once.
-type Constructor =
-    &'static (dyn Fn(Bounds, Option<&'static str>, Vec<&'static str>, bool) -> AnyModel + Sync);
+type Constructor = fn(Bounds, Option<&'static str>, Vec<&'static str>, bool) -> AnyModel;
 
 impl Kind {
     /// Erases the type of a protocol. Call [`Self::main`] to check it.
     pub fn of<P: Protocol>() -> Self {
-        Self::configured::<P>(|_, _| {})
-    }
-
-    /// Like [`Self::of`], for a protocol that `check spawn` can run.
-    pub(crate) fn deployable<P: Deployable>() -> Self {
-        Self {
-            deploy: Some(Deployment::of::<P>),
-            ..Self::of::<P>()
-        }
-    }
-
-    /// Like [`Self::of`], for a protocol with settings besides its bounds. `configure` receives the
-    /// result of [`Roles::new`](crate::protocol::Roles::new) before each search.
-    pub fn configured<P: Protocol>(configure: impl Fn(&mut P, &Bounds) + Sync + 'static) -> Self {
-        let model: Constructor = Box::leak(Box::new(move |bounds, mutant, ids, witnesses| {
-            let mut model = Ensemble::<P>::new(bounds, mutant, ids, witnesses);
-            configure(&mut model.protocol, &bounds);
-            AnyModel::of(model)
-        }));
+        let model: Constructor = |bounds, mutant, ids, witnesses| {
+            AnyModel::of(Ensemble::<P>::new(bounds, mutant, ids, witnesses))
+        };
         let mut invariants = Vec::new();
         let mut mutants = Vec::new();
         let mut claims = Vec::new();
@@ -115,6 +98,14 @@ impl Kind {
             claims,
             mutants,
             model,
+        }
+    }
+
+    /// Like [`Self::of`], for a protocol that `check spawn` can run.
+    pub(crate) fn deployable<P: Deployable>() -> Self {
+        Self {
+            deploy: Some(Deployment::of::<P>),
+            ..Self::of::<P>()
         }
     }
 

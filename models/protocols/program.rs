@@ -124,12 +124,6 @@ impl Kind {
         }
     }
 
-    /// Searches the unmodified protocol within `bounds` or the default bounds, and stops at the
-    /// first violation. Prints only progress, so it suits a test.
-    pub fn search(&self, bounds: Option<Bounds>) -> Vec<Run> {
-        search(self.runs(bounds), |_| {})
-    }
-
     fn execute(&self, arguments: Vec<OsString>) -> Result<bool, Error> {
         let matches = Cli::command()
             .about(self.info.about)
