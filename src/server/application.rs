@@ -9,13 +9,13 @@
 
 use crate::diagnosis::{Diagnosis, Links};
 use crate::journal::Journal;
+use crate::runtime::{Application, Context, Event, EventLoop};
 use crate::state_log::StateLogger;
 use crate::zookeeper::{Action, Migration};
 use members::PeerAddress;
 use peer::link_layer::{Event as LinkEvent, LinkLayer};
 use peer::transport::Datagrams;
 use port::ConnectionId;
-use runtime::{Application, Context, Event, EventLoop};
 use service::Input;
 use service::clock::Time;
 use service::replica::{State, Timer};

@@ -19,6 +19,7 @@ pub mod journal;
 mod member_files;
 pub mod process;
 mod recovery;
+pub mod runtime;
 mod shutdown;
 mod state_log;
 mod systemd;

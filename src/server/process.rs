@@ -1,6 +1,6 @@
 //! Runs a server on a real machine.
 //!
-//! This module opens the ports, recovers the data, and passes the server to [`runtime::driver`]. It
+//! This module opens the ports, recovers the data, and passes the server to [`driver`]. It
 //! also connects the actor to the client port, the signals and the metrics.
 //!
 //! Spec: `spec/server/server.md`.
@@ -11,6 +11,9 @@ use crate::fsync::FsyncMonitor;
 use crate::journal::Journal;
 use crate::member_files::MemberFiles;
 use crate::recovery::{Examined, Recovered, examine};
+use crate::runtime::driver::{self, Exit, LoopError, Process, TimedLogEvent};
+use crate::runtime::setup::{random, transport, zab_config};
+use crate::runtime::{Application, Context};
 use crate::shutdown::{DelayedShutdown, View};
 use crate::systemd;
 use crate::zookeeper::{Action, ports::Ports};
@@ -28,9 +31,6 @@ use port::{
     Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, Listener, OutputBuffer, StartupTimes,
     Status, StatusRequest, Threads,
 };
-use runtime::driver::{self, Exit, LoopError, Process, TimedLogEvent};
-use runtime::setup::{random, transport, zab_config};
-use runtime::{Application, Context};
 use service::Input;
 use service::capacity::Resources;
 use service::clock::Time;

@@ -3,10 +3,10 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::member_files::MemberFiles;
+use crate::runtime::bootstrap;
+use crate::runtime::driver::{TimedLogEvent, report_to};
 use config::{Config, ConfigFile};
 use port::StartupTimes;
-use runtime::bootstrap;
-use runtime::driver::{TimedLogEvent, report_to};
 use service::ZooKeeper;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -16,10 +16,10 @@ use config::Config;
 use members::PeerAddress;
 use peer::link_layer::LinkLayer;
 use peer::transport::Datagrams;
-use runtime::bootstrap;
 use server::application::{App, Io, ServerLoop};
 use server::clock::Clock;
 use server::journal::Journal;
+use server::runtime::bootstrap;
 use service::clock::Time;
 use service::replica::State;
 use service::sessions::secret::SECRET_BYTES;
@@ -441,7 +441,7 @@ impl Machine {
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
         let quic_seed = std::array::from_fn(|_| rng.next_u64() as u8);
-        let transport = runtime::setup::transport(&config, rng.next_u64(), quic_seed)
+        let transport = server::runtime::setup::transport(&config, rng.next_u64(), quic_seed)
             .map_err(|error| error.to_string())?;
         let (wall, true_time) = times;
         let recovered = self

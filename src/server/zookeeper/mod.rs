@@ -10,11 +10,11 @@ pub(crate) mod ports;
 pub(crate) mod secure;
 
 use crate::application::{App, Io};
+use crate::runtime::{Application, Context};
 use members::VersionedList;
 use migration::audit::Audit;
 use migration::requests::Translator;
 use migration::{Event, Gateway, Host, Link, Notification, Output, Packet};
-use runtime::{Application, Context};
 use service::digest::Comparison;
 use service::{Input, PeerMsg, ZooKeeper};
 use std::sync::Arc;

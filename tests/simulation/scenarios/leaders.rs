@@ -147,7 +147,7 @@ pub fn forged_datagram(world: &mut World) {
     let members = world.settings.initial_members();
     let root = root.join("attacker");
     let config = Machine::new(sid, &Settings::PLAIN, members, &root, None, world.now).configure();
-    let transport = runtime::setup::transport(&config, 1, [0; 32]);
+    let transport = server::runtime::setup::transport(&config, 1, [0; 32]);
     let mut forger = LinkLayer::new(transport.expect("no credentials are configured"));
     let hosts = [leader, ServerId(u64::from(sid))].map(|id| (id, String::new()));
     forger.transport().set_members(hosts.into());

@@ -4,12 +4,12 @@
 //! [`Context`] until [`EventLoop::end_iteration`], so they share their packets and their flush.
 //!
 //! This module never waits, and it reaches sockets, disks and clocks only through the
-//! [`Application`]. [`crate::driver`] calls it on a real machine, and `tests/simulation` on a
+//! [`Application`]. [`super::driver`] calls it on a real machine, and `tests/simulation` on a
 //! simulated one.
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::timers::Timers;
+use super::timers::Timers;
 use metrics::DiskMonitor;
 use peer::encoding::Wire;
 use peer::link_layer::{self, LinkLayer};

@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::event_loop::{Application, Context, EventLoop};
-use crate::wake_timer::WakeTimer;
+use super::event_loop::{Application, Context, EventLoop};
+use super::wake_timer::WakeTimer;
 use peer::network::Network;
 use peer::stall::Iteration;
 use std::future::poll_fn;
