@@ -10,8 +10,10 @@
 pub use crate::process::Sockets;
 pub use crate::recovery::Memory;
 
-use crate::process::{Control, RunError, Server, start};
+use crate::error::RunError;
+use crate::process::start;
 use crate::recovery::examine;
+use crate::runtime::machine::{Control, Server};
 use config::{Config, ConfigFile};
 use service::Input;
 use service::replica::Timer;
@@ -107,7 +109,7 @@ impl EmbeddedServer {
     /// Returns the state of the server, or `None` if it is paused or has ended.
     pub fn status(&self) -> Option<Status> {
         self.call(|server| {
-            let replica = server.app.replica();
+            let replica = server.replica();
             let state = server.state();
             let memberships = replica.zab().voter_config(state.zab()).memberships();
             Status {
@@ -132,7 +134,7 @@ impl EmbeddedServer {
     /// Loses all traffic on the connections that this server dials to `peers`, and to no other
     /// server. A paused server applies the change when it resumes.
     pub fn disconnect(&self, peers: ServerSet) {
-        self.send(move |server| server.app.io.network.disconnect(peers));
+        self.send(move |server| server.io.network.disconnect(peers));
         self.call(|_| ());
     }
 
@@ -142,7 +144,7 @@ impl EmbeddedServer {
     /// `advanced` is the sum of all earlier calls, so that fractions of a tick add up.
     pub fn advance_clock(&self, advanced: Duration, time: Duration, active: Vec<SessionId>) {
         self.send(move |server| {
-            let config = server.app.replica().config();
+            let config = server.replica().config();
             let me = config.sid;
             let tick = config.session_tick;
             let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
@@ -152,7 +154,7 @@ impl EmbeddedServer {
                 Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
             let most = count(longest) + 3;
             let ticks = (count(advanced + time) - count(advanced)).min(most);
-            server.app.io.clock.advance(time);
+            server.io.clock.advance(time);
             server.update_clock();
             // The jump has ended the leases of this server's connections.
             server.step(Input::Renew(active.clone()));
@@ -172,7 +174,7 @@ impl EmbeddedServer {
         let (confirm, confirmed) = channel::<()>();
         let _ = self.events.send(Control::Call(Box::new(move |server| {
             // The lock also stops the keepalive thread.
-            let _transport = server.context.link_layer.transport();
+            let _transport = server.link_layer.transport();
             drop(confirm);
             resumed.recv().map_or(Break(()), Continue)
         })));

@@ -2,18 +2,18 @@
 //!
 //! This crate connects the actor to sockets, files and clocks. It has two layers:
 //!
-//! * [`application`] passes inputs to the actor and carries out the actor's commands. It reaches
-//!   the outside world through the [`application::Io`] trait, so the simulator runs the same code.
-//! * [`process`] implements that trait for a real machine. Its entry point is [`run`].
-//!   [`embedded`] runs the same server on a thread of a test process.
+//! * [`runtime`] passes inputs to the actor and carries out the actor's commands. It reaches the
+//!   outside world through the [`runtime::Io`] trait, so the simulator runs the same code.
+//! * [`process`] starts it on a real machine. Its entry point is [`run`]. [`embedded`] runs the same
+//!   server on a thread of a test process.
 //!
 //! Spec: `spec/server/server.md`.
 
-pub mod application;
 pub mod clock;
 pub mod config_check;
 mod diagnosis;
 pub mod embedded;
+mod error;
 mod fsync;
 pub mod journal;
 mod member_files;
@@ -26,7 +26,8 @@ mod systemd;
 pub mod version;
 mod zookeeper;
 
-pub use process::{RunError, run};
+pub use error::RunError;
+pub use process::run;
 pub use recovery::on_corruption;
 pub use zookeeper::Action;
 pub use zookeeper::secure::try_handshake;

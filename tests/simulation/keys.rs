@@ -45,7 +45,7 @@ impl World {
         }
         match Identity::load(&self.machines[&sid].configure()) {
             Ok(identity) => self.iterate(sid, |server| {
-                server.context.link_layer.transport().set_identity(identity);
+                server.link_layer.transport().set_identity(identity);
             }),
             Err(error) => self.fail(error.to_string()),
         }

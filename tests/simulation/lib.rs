@@ -50,7 +50,7 @@ use promises::client::Client;
 use promises::event_queue::EventQueue;
 use promises::oracle::Oracle;
 use routes::{Route, Routes};
-use server::application::ServerLoop;
+use server::runtime::EventLoop;
 use sockets::Sent;
 use stateright::actor::Id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -449,7 +449,7 @@ impl World {
         if let Some(process) = &mut self.machine(sid).process {
             process.receives_at = None;
         }
-        self.iterate(sid, ServerLoop::on_timers);
+        self.iterate(sid, EventLoop::on_timers);
     }
 
     fn dispatch(&mut self, event: Event) {
@@ -541,8 +541,8 @@ impl World {
         self.fingerprint = self.fingerprint.rotate_left(5) ^ summary;
         run_log::set_moment(now - self.began, to);
         if let Some(process) = &mut self.machine(to).process {
-            let io = &process.event_loop.app.io;
-            let link_layer = &process.event_loop.context.link_layer;
+            let io = &process.event_loop.io;
+            let link_layer = &process.event_loop.link_layer;
             io.sockets
                 .receive(now, &mut link_layer.transport(), route, &bytes);
             process.receives_at.get_or_insert(now + WAKE_UP);
@@ -550,7 +550,7 @@ impl World {
     }
 
     /// Runs one iteration of a server's event loop, checks its state, and schedules its outputs.
-    fn iterate(&mut self, sid: u8, act: impl FnOnce(&mut ServerLoop<Around>)) {
+    fn iterate(&mut self, sid: u8, act: impl FnOnce(&mut EventLoop<Around>)) {
         let now = self.now;
         let elapsed = self.now - self.began;
         run_log::set_moment(elapsed, sid);
@@ -562,28 +562,20 @@ impl World {
             return;
         };
         let server = &mut process.event_loop;
-        (
-            server.app.io.now,
-            server.app.io.wall,
-            server.app.io.true_time,
-        ) = (now, wall, BEGINNING + elapsed);
+        (server.io.now, server.io.wall, server.io.true_time) = (now, wall, BEGINNING + elapsed);
         let logged = server.state().zab().storage().history.last_zxid();
-        let readings = [wall, server.app.io.last_reading];
+        let readings = [wall, server.io.last_reading];
         act(server);
         server.end_iteration();
-        let encodings = server.context.link_layer.take_encodings();
-        let sockets = &mut server.app.io.sockets;
-        sockets.resolve(
-            now,
-            &mut server.context.link_layer.transport(),
-            &self.routes,
-        );
+        let encodings = server.link_layer.take_encodings();
+        let sockets = &mut server.io.sockets;
+        sockets.resolve(now, &mut server.link_layer.transport(), &self.routes);
         // The timers of the real runtime also have a resolution of one millisecond.
         let wake_ms = (server.deadline() - self.began)
             .as_nanos()
             .div_ceil(1_000_000);
         process.wake = self.began + Duration::from_millis(wake_ms as u64);
-        let io = &mut server.app.io;
+        let io = &mut server.io;
         let sent = std::mem::take(&mut io.sockets.sent);
         let outputs = std::mem::take(&mut io.outputs);
         let saves = std::mem::take(&mut io.saves);
@@ -605,7 +597,7 @@ impl World {
         let expiries = self.oracle.expiries();
         let checked = match machine.foreign_data {
             None if self.health.is_monitored => {
-                let actor = (process.event_loop.app.replica(), state);
+                let actor = (process.event_loop.replica(), state);
                 let limit = self.settings.memory_limit.unwrap_or(usize::MAX);
                 let checked = self
                     .limits
@@ -620,7 +612,7 @@ impl World {
         };
         let checked = checked.and_then(|()| clocks::check_timestamps(state, logged, readings));
         if sent.iter().any(|sent| sent.bytes.len() > 1000) {
-            let transport = process.event_loop.context.link_layer.transport();
+            let transport = process.event_loop.link_layer.transport();
             let peers = transport.links();
             let kept = peers.iter().map(|peer| transport.buffered_bytes(peer));
             self.kept = kept.fold(self.kept, usize::max);

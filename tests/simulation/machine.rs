@@ -16,10 +16,10 @@ use config::Config;
 use members::PeerAddress;
 use peer::link_layer::LinkLayer;
 use peer::transport::Datagrams;
-use server::application::{App, Io, ServerLoop};
 use server::clock::Clock;
 use server::journal::Journal;
 use server::runtime::bootstrap;
+use server::runtime::{EventLoop, Io};
 use service::clock::Time;
 use service::replica::State;
 use service::sessions::secret::SECRET_BYTES;
@@ -265,7 +265,7 @@ impl Io for Around {
 pub struct Process {
     /// A random id that identifies this process among all restarts.
     pub process_id: u64,
-    pub event_loop: ServerLoop<Around>,
+    pub event_loop: EventLoop<Around>,
     pub port: Port,
     pub(super) log: Log,
     /// The saves that are not durable yet, oldest first.
@@ -469,8 +469,8 @@ impl Machine {
         let mut link_layer = LinkLayer::new(transport);
         // An encoding runs on this thread, so it must not wait for the stream.
         link_layer.max_encoded_chunks = 1 << 20;
-        let mut event_loop = App::start(replica, journal, storage, link_layer, seed, io);
-        event_loop.app.set_recovered_state(end);
+        let mut event_loop = EventLoop::start(replica, journal, storage, link_layer, seed, io);
+        event_loop.set_recovered_state(end);
         self.process = Some(Process {
             process_id: rng.next_u64(),
             event_loop,
@@ -499,8 +499,8 @@ impl Machine {
             // The process is dead, so the result is irrelevant.
             let _ = process.log.save(process.queue.drain(..));
         }
-        self.last_monitor = process.event_loop.app.io.monitor;
-        self.paused_until = process.event_loop.app.io.now;
+        self.last_monitor = process.event_loop.io.monitor;
+        self.paused_until = process.event_loop.io.now;
         self.buffered = 0;
     }
 
@@ -508,7 +508,7 @@ impl Machine {
     pub fn stop(&mut self) {
         if let Some(process) = self.process.take() {
             let Process { mut log, queue, .. } = process;
-            self.last_monitor = process.event_loop.app.io.monitor;
+            self.last_monitor = process.event_loop.io.monitor;
             if log.save(queue.into_iter()).is_ok() {
                 log.close();
             }

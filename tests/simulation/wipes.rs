@@ -24,7 +24,7 @@ impl Machine {
     pub(super) fn update_data(&mut self) {
         if let Some(process) = self.process.as_ref().filter(|_| !self.has_data) {
             let server = &process.event_loop;
-            self.has_data = reports_serving(server.app.replica(), server.state());
+            self.has_data = reports_serving(server.replica(), server.state());
         }
     }
 }

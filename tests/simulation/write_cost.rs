@@ -186,19 +186,10 @@ impl Ensemble {
         let server = &mut process.event_loop;
         let now = self.now;
         let time = BEGINNING + self.elapsed;
-        (
-            server.app.io.now,
-            server.app.io.wall,
-            server.app.io.true_time,
-        ) = (now, time, time);
+        (server.io.now, server.io.wall, server.io.true_time) = (now, time, time);
         for (route, bytes) in datagrams.drain(..) {
-            let sockets = &server.app.io.sockets;
-            sockets.receive(
-                now,
-                &mut server.context.link_layer.transport(),
-                route,
-                &bytes,
-            );
+            let sockets = &server.io.sockets;
+            sockets.receive(now, &mut server.link_layer.transport(), route, &bytes);
         }
         server.process_peer_messages();
         if saved > 0 {
@@ -218,18 +209,14 @@ impl Ensemble {
         }
         drop(due);
         server.end_iteration();
-        for encoding in server.context.link_layer.take_encodings() {
+        for encoding in server.link_layer.take_encodings() {
             encoding.run(|| ());
         }
-        let sockets = &mut server.app.io.sockets;
-        sockets.resolve(
-            now,
-            &mut server.context.link_layer.transport(),
-            &self.routes,
-        );
-        let sent = std::mem::take(&mut server.app.io.sockets.sent);
-        let outputs = std::mem::take(&mut server.app.io.outputs);
-        let saves = std::mem::take(&mut server.app.io.saves);
+        let sockets = &mut server.io.sockets;
+        sockets.resolve(now, &mut server.link_layer.transport(), &self.routes);
+        let sent = std::mem::take(&mut server.io.sockets.sent);
+        let outputs = std::mem::take(&mut server.io.outputs);
+        let saves = std::mem::take(&mut server.io.saves);
         process.queue(saves);
         for sent in sent {
             self.write_cost.datagrams += 1;

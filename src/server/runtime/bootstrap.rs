@@ -7,9 +7,10 @@
 //! Spec: `spec/extensions/lineage.md`, `spec/extensions/bootstrap.md`.
 
 use config::Config;
-use storage::{Codec, DataDir, StorageError};
+use service::ZooKeeper;
+use storage::{DataDir, StorageError, ZooKeeperCodec};
 use types::Epoch;
-use zab::{DiskState, Payload};
+use zab::DiskState;
 
 /// The marker file, next to `version-2`, with which an operator declares that a server is new.
 const INITIALIZE: &str = "initialize";
@@ -19,9 +20,9 @@ const INITIALIZE: &str = "initialize";
 /// # Errors
 ///
 /// Returns an error if the disk state cannot be written.
-pub fn resolve_disk_state<P: Payload>(
+pub fn resolve_disk_state(
     config: &Config,
-    dir: &mut DataDir<P, impl Codec<P>>,
+    dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
 ) -> Result<(), StorageError> {
     let file = config.data_dir.join(INITIALIZE);
     let declared_new = file.exists();

@@ -1,11 +1,10 @@
-//! The event loop that connects an actor on Zab to its peers, its disk and its timers.
-//!
-//! The ZooKeeper server and `keepright-machine` are its two *applications*.
+//! The event loop that connects the replica actor to its peers, its disk and its timers.
 //!
 //! | module | job |
 //! | --- | --- |
 //! | [`event_loop`] | defines the work for each event and for the end of an iteration, without I/O |
-//! | [`driver`] | waits for the events of a real machine; the simulation takes its place |
+//! | `machine` | implements [`Io`] for a real machine, and handles its clients and signals |
+//! | `driver` | waits for the events of a real machine; the simulation takes its place |
 //! | [`setup`] | derives the settings of Zab and of the transport from the configuration |
 //! | [`bootstrap`] | classifies an empty data directory |
 //!
@@ -15,10 +14,13 @@
 //! Spec: `spec/server/server.md`.
 
 pub mod bootstrap;
-pub mod driver;
+pub(crate) mod driver;
 pub mod event_loop;
+mod io;
+pub(crate) mod machine;
 pub mod setup;
 mod timers;
 mod wake_timer;
 
-pub use event_loop::{Application, Context, Event, EventLoop};
+pub use event_loop::EventLoop;
+pub use io::Io;

@@ -12,7 +12,7 @@ use types::version::Build;
 /// # Errors
 ///
 /// Returns an error if the operating system's random number generator fails.
-pub fn random<const N: usize>() -> std::io::Result<[u8; N]> {
+pub(crate) fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)?;
     Ok(bytes)

@@ -4,7 +4,7 @@
 //! Spec: `spec/server/migration.md`.
 
 use super::ports::{Context, READ_BYTES, limit, malformed, read};
-use crate::process::{Control, Server};
+use crate::runtime::machine::{Control, Server};
 use migration::audit::{self, Download, Progress};
 use migration::wire::{self, Decoder, Frame};
 use service::digest::Comparison;
@@ -38,7 +38,7 @@ pub(super) fn start(context: &Rc<Context>, layout: Layout) -> Result<(), Storage
             "data tree may have differed from ZooKeeper's before the restart"
         );
         let restore = move |server: &mut Server| {
-            if let Some(migration) = &mut server.app.migration {
+            if let Some(migration) = &mut server.migration {
                 migration.audit.restore_alarm(zxid);
             }
             ControlFlow::Continue(())
@@ -58,7 +58,7 @@ async fn store_alarm(
     mut stored: Option<Zxid>,
 ) -> io::Result<()> {
     loop {
-        let alarm = ask(&context, |it| it.app.migration.as_ref()?.audit.alarm()).await?;
+        let alarm = ask(&context, |it| it.migration.as_ref()?.audit.alarm()).await?;
         if alarm.is_some() != stored.is_some() {
             let layout = layout.clone();
             match spawn_blocking(move || layout.store_tree_alarm(alarm)).await? {
@@ -78,7 +78,7 @@ async fn run(context: Rc<Context>) {
     let mut previous = None;
     let mut backoff = MIN_BACKOFF;
     let mut not_before = Instant::now();
-    let query = |it: &mut Server| it.app.zookeeper_leader().zip(it.app.zookeeper_tree());
+    let query = |it: &mut Server| it.zookeeper_leader().zip(it.zookeeper_tree());
     while let Ok(found) = ask(&context, query).await {
         if let Some(((leader, epoch), comparison)) = found {
             if previous.replace(epoch) != Some(epoch) {
@@ -116,7 +116,7 @@ async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Resul
     let query = move |server: &mut Server| {
         let history = &server.state().zab().storage().history;
         let own = audit::latest_tree(history, server.state().service());
-        (server.app.zookeeper_leader() == Some((leader, epoch))).then(|| (history.clone(), own))
+        (server.zookeeper_leader() == Some((leader, epoch))).then(|| (history.clone(), own))
     };
     let (history, own) = loop {
         let found = ask(context, query).await?;
@@ -142,7 +142,7 @@ async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Resul
     }
     let is_equal = result.is_ok();
     let report = move |server: &mut Server| {
-        if let Some(migration) = &mut server.app.migration {
+        if let Some(migration) = &mut server.migration {
             migration.audit.on_compared(epoch, zxid, is_equal);
         }
     };

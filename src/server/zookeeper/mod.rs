@@ -9,8 +9,7 @@ mod comparison;
 pub(crate) mod ports;
 pub(crate) mod secure;
 
-use crate::application::{App, Io};
-use crate::runtime::{Application, Context};
+use crate::runtime::{EventLoop, Io};
 use members::VersionedList;
 use migration::audit::Audit;
 use migration::requests::Translator;
@@ -59,27 +58,26 @@ impl Migration {
 
 /// The server as the host of its gateway.
 struct Server<'a, S: Io> {
-    app: &'a mut App<S>,
-    context: &'a mut Context<App<S>>,
+    event_loop: &'a mut EventLoop<S>,
     translator: &'a mut Translator,
     audit: &'a mut Audit,
 }
 
-impl<S: Io> App<S> {
+impl<S: Io> EventLoop<S> {
     /// Passes an event to the gateway. Does nothing unless the server takes part in a migration.
-    pub fn on_zookeeper(&mut self, event: Event<ZooKeeper>, context: &mut Context<Self>) {
-        self.with_gateway(context, |gateway, host| gateway.handle(host, event));
+    pub fn on_zookeeper(&mut self, event: Event<ZooKeeper>) {
+        self.with_gateway(|gateway, host| gateway.handle(host, event));
     }
 
     /// Lets the gateway react to the actor's steps, and forwards the service's messages to a
     /// ZooKeeper leader.
-    pub(crate) fn review_migration(&mut self, context: &mut Context<Self>) {
-        self.with_gateway(context, |gateway, host| {
+    pub(crate) fn review_migration(&mut self) {
+        self.with_gateway(|gateway, host| {
             gateway.review(host);
             if gateway.leader().is_none() && host.state().serving() {
                 host.audit.release();
             }
-            while let Some((peer, message)) = host.app.for_zookeeper.pop_front() {
+            while let Some((peer, message)) = host.event_loop.for_zookeeper.pop_front() {
                 if gateway.leader() == Some(peer) {
                     host.forward(peer, message);
                 }
@@ -99,78 +97,75 @@ impl<S: Io> App<S> {
         self.migration.as_ref()?.audit.status(epoch)
     }
 
-    fn with_gateway(
-        &mut self,
-        context: &mut Context<Self>,
-        run: impl FnOnce(&mut Gateway<ZooKeeper>, &mut Server<'_, S>),
-    ) {
+    fn with_gateway(&mut self, run: impl FnOnce(&mut Gateway<ZooKeeper>, &mut Server<'_, S>)) {
         let Some(mut migration) = self.migration.take() else {
             return;
         };
         let mut host = Server {
-            app: self,
-            context,
+            event_loop: self,
             translator: &mut migration.translator,
             audit: &mut migration.audit,
         };
         run(&mut migration.gateway, &mut host);
         self.zookeeper_servers = migration.gateway.zookeeper_servers();
-        context.link_layer.transport().foreign = self.zookeeper_servers.clone();
+        self.link_layer.transport().foreign = self.zookeeper_servers.clone();
         self.migration = Some(migration);
     }
 }
 
 impl<S: Io> Server<'_, S> {
     fn forward(&mut self, leader: ServerId, message: PeerMsg) {
-        let tree = self.app.state().service().tree();
+        let tree = self.event_loop.state().service().tree();
         let mut bytes = Vec::new();
         let is_quorum = self.is_quorum_with(leader);
         let response = self
             .translator
             .translate(message, tree, is_quorum, &mut bytes);
-        self.app.io.act_on_zookeeper(Action::Forward(leader, bytes));
+        self.event_loop
+            .io
+            .act_on_zookeeper(Action::Forward(leader, bytes));
         if let Some(response) = response {
-            self.app.step(Input::Peer(leader, response), self.context);
+            self.event_loop.step(Input::Peer(leader, response));
         }
     }
 }
 
 impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
     fn id(&self) -> ServerId {
-        self.app.replica().config().sid
+        self.event_loop.replica().config().sid
     }
 
     fn zab(&self) -> &Zab<ZooKeeper> {
-        self.app.replica().zab()
+        self.event_loop.replica().zab()
     }
 
     fn state(&self) -> &State<ZooKeeper> {
-        self.app.state().zab()
+        self.event_loop.state().zab()
     }
 
     fn is_final(&self) -> bool {
-        self.app.state().is_final()
+        self.event_loop.state().is_final()
     }
 
     fn audit(&mut self, entries: &mut [Entry<Arc<Txn>>]) {
-        let state = self.app.state();
+        let state = self.event_loop.state();
         let history = &state.zab().storage().history;
         self.audit.on_entries(history, state.service(), entries);
     }
 
     fn run(&mut self, input: migration::Input<ZooKeeper>) {
         if matches!(input, migration::Input::Members(_)) {
-            self.app.members_version = None;
+            self.event_loop.members_version = None;
         }
         for input in input.for_replica(self.state()) {
-            self.app.step(input, self.context);
+            self.event_loop.step(input);
         }
     }
 
     fn emit(&mut self, output: Output<ZooKeeper>) {
         let action = match output {
             Output::Notify(peer, notification) => {
-                let lists = self.app.state().service().zookeeper_lists();
+                let lists = self.event_loop.state().service().zookeeper_lists();
                 Action::Notify(peer, notification, lists.map(|it| it.active.clone()))
             }
             Output::Dial(leader) => {
@@ -180,12 +175,15 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
             Output::Send(link, packet) => Action::Send(link, packet),
             Output::Close(link) => Action::Close(link),
             Output::ToPeer(peer, message) => {
-                return self.context.link_layer.send(peer, &PeerMsg::Zab(message));
+                return self
+                    .event_loop
+                    .link_layer
+                    .send(peer, &PeerMsg::Zab(message));
             }
             Output::Synced(committed) => {
                 let response = self.translator.on_synced(committed);
                 if let (Some(leader), Some(response)) = (self.state().following(), response) {
-                    self.app.step(Input::Peer(leader, response), self.context);
+                    self.event_loop.step(Input::Peer(leader, response));
                 }
                 return;
             }
@@ -193,6 +191,6 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
                 return tracing::warn!(%problem, "cannot work with a ZooKeeper server");
             }
         };
-        self.app.io.act_on_zookeeper(action);
+        self.event_loop.io.act_on_zookeeper(action);
     }
 }

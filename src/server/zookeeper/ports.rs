@@ -7,7 +7,8 @@
 
 use super::Action;
 use super::secure::{Security, Stream};
-use crate::process::{Control, RunError, Server};
+use crate::error::RunError;
+use crate::runtime::machine::{Control, Server};
 use config::Config;
 use members::{Endpoint, Members, PeerAddress};
 use migration::wire::{self, Decoder, Frame, WireError};
@@ -130,9 +131,7 @@ impl Ports {
         spawn_local(async move {
             loop {
                 sleep(POLL_INTERVAL).await;
-                polling
-                    .call(|it| it.app.on_zookeeper(Event::Poll, &mut it.context))
-                    .await;
+                polling.call(|it| it.on_zookeeper(Event::Poll)).await;
             }
         });
         Ok(Self {
@@ -211,7 +210,7 @@ impl Ports {
 }
 
 fn ports(server: &mut Server) -> &mut Ports {
-    (server.app.io.zookeeper.as_mut()).expect("only the tasks of open ports call this")
+    (server.io.zookeeper.as_mut()).expect("only the tasks of open ports call this")
 }
 
 /// Forgets the connection with this key, if there is one, and notifies the gateway.
@@ -221,7 +220,7 @@ fn end_connection(server: &mut Server, key: Key) {
             Key::Election(peer) => Event::Disconnected(peer),
             Key::Quorum(link) => Event::Closed(link),
         };
-        server.app.on_zookeeper(event, &mut server.context);
+        server.on_zookeeper(event);
     }
 }
 
@@ -233,7 +232,7 @@ fn adopt_callers(server: &mut Server) {
         let must_call_back = matches!(key, Key::Election(peer) if peer < ports(server).context.me);
         ports(server).start(key, (!must_call_back).then_some(open));
         for event in events {
-            server.app.on_zookeeper(event, &mut server.context);
+            server.on_zookeeper(event);
         }
     }
 }
@@ -401,7 +400,7 @@ impl Task {
         let each = move |server: &mut Server| {
             for event in events {
                 if is_open(server, key, serial) {
-                    server.app.on_zookeeper(event, &mut server.context);
+                    server.on_zookeeper(event);
                 }
             }
         };

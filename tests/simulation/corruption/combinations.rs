@@ -115,7 +115,7 @@ impl World {
             let processes = world.machines.values().flat_map(|it| &it.process);
             let mut servers = processes.map(|process| &process.event_loop);
             world.now >= quiet_until
-                && servers.all(|it| is_exact(it.app.replica().quorum(it.state()).lost))
+                && servers.all(|it| is_exact(it.replica().quorum(it.state()).lost))
         });
     }
 }

@@ -44,9 +44,9 @@ pub fn majority_wiped_and_moved(world: &mut World) {
     without_majority(world, |world| {
         world.iterate(3, |server| {
             for peer in [1, 2] {
-                let now = server.app.io.now;
+                let now = server.io.now;
                 let previous = Ok(vec![address(90 + peer)]);
-                let mut transport = server.context.link_layer.transport();
+                let mut transport = server.link_layer.transport();
                 transport.set_addresses(now, ServerId(u64::from(peer)), previous);
             }
         });

@@ -133,7 +133,7 @@ fn nothing_is_sent_to_or_queued_for_a_dead_follower() {
         let dead = learners[0];
         let other = learners[1];
         let queued = |ensemble: &Ensemble| {
-            let transport = ensemble.server(leader).context.link_layer.transport();
+            let transport = ensemble.server(leader).link_layer.transport();
             transport.buffered_bytes(ServerId(u64::from(dead)))
         };
         // An earlier rejoin must not make the leader keep sending.

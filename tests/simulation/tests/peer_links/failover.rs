@@ -151,7 +151,6 @@ fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
         ensemble.world.iterate(leader, |server| {
             let notice = PeerMsg::Zab(Message::Notice(Notice::NotLeading(Some(ended))));
             server
-                .context
                 .link_layer
                 .send(ServerId(u64::from(follower)), &notice);
         });

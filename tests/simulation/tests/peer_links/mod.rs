@@ -15,7 +15,7 @@ use crate::machine::Around;
 use crate::{CONNECTIONS, Settings, World};
 use bytes::Bytes;
 use jute::{ConnectRequest, CreateMode, Request};
-use server::application::ServerLoop;
+use server::runtime::EventLoop;
 use service::replica::State;
 use service::{ClientInput, Input};
 use std::net::{IpAddr, Ipv4Addr};
@@ -70,7 +70,7 @@ impl Ensemble {
         1..=self.world.settings.servers
     }
 
-    fn server(&self, sid: u8) -> &ServerLoop<Around> {
+    fn server(&self, sid: u8) -> &EventLoop<Around> {
         let process = self.world.machines[&sid].process.as_ref();
         &process.expect("the server is running").event_loop
     }

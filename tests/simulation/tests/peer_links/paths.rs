@@ -18,7 +18,7 @@ impl Ensemble {
     }
 
     fn link(&self, from: u8, to: u8) -> PeerStatus {
-        self.server(from).context.link_layer.transport().status()[&ServerId(u64::from(to))].clone()
+        self.server(from).link_layer.transport().status()[&ServerId(u64::from(to))].clone()
     }
 
     /// Writes a value, and asserts that all servers apply it within `limit_ms`.
