@@ -5,19 +5,17 @@
 //! the stream accepts it, and the receiver adds each frame to its new snapshot. Neither server ever
 //! holds the whole encoded form.
 //!
-//! [`Wire`] describes the messages of one service. ZooKeeper's are the default.
-//!
 //! Spec: `spec/server/server.md`.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use service::PeerMsg;
-use std::any::Any;
+use serde::{Deserialize, Serialize};
+use service::{PeerMsg, ZooKeeper};
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::Sender;
-use types::{ServerId, Zxid, version::EnsembleVersion};
+use types::{ServerId, Zxid};
 use zab::{Difference, Message, Payload, Proposal, Snapshot};
+use znode::{ReceivedZnode, SessionId, Tree, TreeBuilder, Txn};
 
 /// A synchronization message with more data than this is sent as a transfer.
 const MAX_INLINE_BYTES: usize = 16 << 10;
@@ -31,78 +29,19 @@ const MESSAGE_TAG: u8 = 0;
 /// The size of a frame's length.
 const LENGTH_BYTES: usize = 4;
 
-/// The messages that the servers of one service exchange: those of Zab, and the service's own.
-///
-/// A snapshot travels as a sequence of *heads*, followed by a sequence of *bodies*. For ZooKeeper,
-/// these are the sessions and the znodes.
-pub trait Wire: Clone + Serialize + DeserializeOwned + Send + 'static {
-    /// The data that Zab replicates.
-    type Payload: Payload<Txn: Serialize + DeserializeOwned + Send + Sync>;
-    /// A part of the first section of a snapshot.
-    type Head: Serialize + DeserializeOwned;
-    /// A part of the second section of a snapshot, as the receiver decodes it.
-    type Body: DeserializeOwned;
-    /// A snapshot whose parts are still arriving.
-    type Builder: Send;
-
-    /// Returns the Zab message, if this is one.
-    fn zab(&self) -> Option<&Message<Self::Payload>>;
-    /// Returns the Zab message for modification, if this is one.
-    fn zab_mut(&mut self) -> Option<&mut Message<Self::Payload>>;
-    /// Returns whether this message forwards writes to the leader. Such messages stay in order.
-    fn is_forward(&self) -> bool;
-    /// Returns whether this is the status that the service repeats periodically. An unchanged one
-    /// may wait for a link heartbeat.
-    fn is_status(&self) -> bool {
-        false
-    }
-
-    /// Converts the message for a peer that supports only this older version. Returns `None` if the
-    /// message has not changed since that version.
-    fn for_version(&self, _: EnsembleVersion) -> Option<Self> {
-        None
-    }
-    /// Converts a received message of any supported version to the form that the actor expects.
-    fn into_latest(self) -> Self {
-        self
-    }
-
-    /// Splits a snapshot into the argument of [`Self::begin`], the heads and the bodies.
-    fn split(
-        snapshot: &StateOf<Self>,
-    ) -> (
-        Zxid,
-        impl Iterator<Item = Self::Head>,
-        impl Iterator<Item = impl Serialize>,
-    );
-    /// Describes how a snapshot was corrupted in memory, if it was and the service can tell.
-    fn find_corruption(_: &StateOf<Self>) -> Option<String> {
-        None
-    }
-    /// Starts to rebuild a snapshot.
-    fn begin(last_zxid: Zxid) -> Self::Builder;
-    /// Adds a head to a snapshot.
-    fn add_head(builder: &mut Self::Builder, head: Self::Head);
-    /// Adds a body to a snapshot. Returns `None` if it does not fit the earlier parts.
-    fn add_body(builder: &mut Self::Builder, body: Self::Body) -> Option<()>;
-    /// Completes a snapshot. Returns `None` if its parts are inconsistent.
-    fn finish(builder: Self::Builder) -> Option<StateOf<Self>>;
-}
-
-/// The state in a snapshot of the service whose messages are `M`.
-pub type StateOf<M> = <<M as Wire>::Payload as Payload>::Snapshot;
 /// A transaction with its zxid.
-type Logged<M> = zab::Entry<<<M as Wire>::Payload as Payload>::Txn>;
+type Logged = zab::Entry<Arc<Txn>>;
 
 /// The unit of data on a stream. The sender uses references where it can.
 #[derive(Serialize, Deserialize)]
-enum Frame<M, H = (), B = (), E = ()> {
+enum Frame<M, Z = (), E = ()> {
     /// A complete message.
     Message(M),
     /// Starts a transfer: the message's [`outline`], and the last zxid of its snapshot.
     Begin(M, Zxid),
-    Head(H),
-    Body(B),
+    /// A session, and its timeout in milliseconds.
+    Session(SessionId, i32),
+    Znode(Z),
     Entry(E),
     End,
 }
@@ -111,19 +50,19 @@ enum Frame<M, H = (), B = (), E = ()> {
 ///
 /// # Errors
 /// Fails if a field cannot be serialized, or if the message has 4 GiB or more.
-pub fn encode(message: &impl Wire) -> postcard::Result<Vec<u8>> {
+pub fn encode(message: &PeerMsg) -> postcard::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     append(&mut bytes, message).map(|()| bytes)
 }
 
 /// Encodes messages. A leader sends the same proposal to all followers, so the encoder keeps the
 /// frame of the last one.
-pub(crate) struct Encoder<M: Wire> {
-    proposal: Option<Proposal<M::Payload>>,
+pub(crate) struct Encoder {
+    proposal: Option<Proposal<ZooKeeper>>,
     frame: Vec<u8>,
 }
 
-impl<M: Wire> Encoder<M> {
+impl Encoder {
     pub(crate) fn new() -> Self {
         let proposal = None;
         let frame = Vec::new();
@@ -131,9 +70,9 @@ impl<M: Wire> Encoder<M> {
     }
 
     /// Encodes a message as one frame. Only a large frame is returned as a copy.
-    pub(crate) fn encode(&mut self, message: &M) -> postcard::Result<Cow<'_, [u8]>> {
-        let proposal = match message.zab() {
-            Some(Message::Propose(proposal)) => Some(proposal),
+    pub(crate) fn encode(&mut self, message: &PeerMsg) -> postcard::Result<Cow<'_, [u8]>> {
+        let proposal = match message {
+            PeerMsg::Zab(Message::Propose(proposal)) => Some(proposal),
             _ => None,
         };
         if proposal.is_none() || self.proposal.as_ref() != proposal {
@@ -177,7 +116,7 @@ impl postcard::ser_flavors::Flavor for Appender<'_> {
     }
 }
 
-fn append(bytes: &mut Vec<u8>, message: &impl Wire) -> postcard::Result<()> {
+fn append(bytes: &mut Vec<u8>, message: &PeerMsg) -> postcard::Result<()> {
     append_frame(bytes, &Frame::<_>::Message(message))
 }
 
@@ -194,28 +133,30 @@ fn append_frame(bytes: &mut Vec<u8>, frame: &impl Serialize) -> postcard::Result
 }
 
 /// Returns whether a message must be sent as a transfer.
-pub(crate) fn is_long<M: Wire>(message: &M) -> bool {
+pub(crate) fn is_long(message: &PeerMsg) -> bool {
     let (state, entries) = content(message);
-    let sizes = entries.iter().map(|entry| M::Payload::weight(&entry.txn));
+    let sizes = entries.iter().map(|entry| ZooKeeper::weight(&entry.txn));
     // Each transaction has at least one byte, so this many of them decide the result.
     let bytes: usize = sizes.take(MAX_INLINE_BYTES + 1).sum();
-    bytes + state.map_or(0, M::Payload::snapshot_weight) > MAX_INLINE_BYTES
+    bytes + state.map_or(0, ZooKeeper::snapshot_weight) > MAX_INLINE_BYTES
 }
 
 /// Sets `corruption` if a message has a corrupt snapshot. Its receiver rejects such a snapshot, but
 /// only the sender can replace it.
-pub(crate) fn verify<M: Wire>(message: &M, corruption: &OnceLock<String>) {
-    if let Some(problem) = content(message).0.and_then(M::find_corruption) {
-        corruption.get_or_init(|| problem);
+pub(crate) fn verify(message: &PeerMsg, corruption: &OnceLock<String>) {
+    if let (Some(tree), _) = content(message)
+        && let Some(problem) = tree.walk_verified().find_map(Result::err)
+    {
+        corruption.get_or_init(|| problem.to_string());
     }
 }
 
 /// Returns the snapshot and the transactions of a synchronization message.
-fn content<M: Wire>(message: &M) -> (Option<&StateOf<M>>, &[Logged<M>]) {
-    let step = match message.zab() {
-        Some(Message::Sync(sync)) => Some(&sync.step),
-        Some(Message::AckEpoch(ack)) => ack.newer.as_deref(),
-        Some(Message::RepairResponse(response)) => response.step.as_ref(),
+fn content(message: &PeerMsg) -> (Option<&Tree>, &[Logged]) {
+    let step = match message {
+        PeerMsg::Zab(Message::Sync(sync)) => Some(&sync.step),
+        PeerMsg::Zab(Message::AckEpoch(ack)) => ack.newer.as_deref(),
+        PeerMsg::Zab(Message::RepairResponse(response)) => response.step.as_ref(),
         _ => None,
     };
     match step {
@@ -227,12 +168,11 @@ fn content<M: Wire>(message: &M) -> (Option<&StateOf<M>>, &[Logged<M>]) {
 
 /// Replaces the snapshot and the transactions of a synchronization message. Returns `None` for any
 /// other message, and if the message needs a snapshot and gets none.
-fn with_content<M: Wire>(
-    mut message: M,
-    state: Option<StateOf<M>>,
-    logged: Vec<Logged<M>>,
-) -> Option<M> {
-    let step = match message.zab_mut()? {
+fn with_content(mut message: PeerMsg, state: Option<Tree>, logged: Vec<Logged>) -> Option<PeerMsg> {
+    let PeerMsg::Zab(inner) = &mut message else {
+        return None;
+    };
+    let step = match inner {
         Message::Sync(sync) => &mut sync.step,
         Message::AckEpoch(ack) => ack.newer.as_deref_mut()?,
         Message::RepairResponse(response) => response.step.as_mut()?,
@@ -252,21 +192,21 @@ fn with_content<M: Wire>(
 
 /// Returns a synchronization message without its snapshot and its transactions. Two transfers with
 /// the same outline are attempts at the same step.
-pub(crate) fn outline<M: Wire>(message: &M) -> Option<M> {
+pub(crate) fn outline(message: &PeerMsg) -> Option<PeerMsg> {
     with_content(message.clone(), Some(Default::default()), Vec::new())
 }
 
 /// A job that encodes one transfer on another thread.
-pub struct Encoding<M = PeerMsg> {
+pub struct Encoding {
     pub(crate) peer: ServerId,
     /// A clone of the message, which shares its data with the original.
-    pub(crate) message: M,
+    pub(crate) message: PeerMsg,
     /// The channel to the stream.
     pub(crate) chunks: Sender<Bytes>,
     pub(crate) corruption: Arc<OnceLock<String>>,
 }
 
-impl<M: Wire> Encoding<M> {
+impl Encoding {
     /// Returns the recipient.
     pub fn to(&self) -> ServerId {
         self.peer
@@ -282,14 +222,14 @@ impl<M: Wire> Encoding<M> {
             corruption,
         } = self;
         let (state, entries) = content(&message);
-        let parts = state.map(M::split);
-        let last_zxid = parts.as_ref().map_or(Zxid::ZERO, |parts| parts.0);
-        let (heads, bodies) = parts.map(|(_, heads, bodies)| (heads, bodies)).unzip();
+        let last_zxid = state.map_or(Zxid::ZERO, Tree::last_zxid);
+        let sessions = state.into_iter().flat_map(|tree| tree.sessions().iter());
+        let znodes = state.into_iter().flat_map(|tree| tree.znodes_to_send());
         let begin = outline(&message).map(|outline| Frame::Begin(outline, last_zxid));
         let frames = begin
             .into_iter()
-            .chain(heads.into_iter().flatten().map(Frame::Head))
-            .chain(bodies.into_iter().flatten().map(Frame::Body))
+            .chain(sessions.map(|(id, timeout_ms)| Frame::Session(*id, *timeout_ms)))
+            .chain(znodes.map(Frame::Znode))
             .chain(entries.iter().map(Frame::Entry))
             .chain([Frame::End]);
         let mut chunk = Vec::new();
@@ -312,32 +252,36 @@ impl<M: Wire> Encoding<M> {
 }
 
 /// A message whose frames have all arrived.
-pub enum Received<M: Wire> {
+pub enum Received {
     /// A message of one frame.
-    Message(M),
+    Message(PeerMsg),
     /// A message of one large frame, with its length, that is not yet decoded.
     Encoded(Vec<u8>),
     /// A transfer whose snapshot is not yet complete.
-    Transfer(Box<Transfer<M>>),
+    Transfer(Box<Transfer>),
     /// A frame that cannot be decoded, or that is out of place.
     Invalid,
-    /// A transfer with a corrupt snapshot, which the service has rejected and reported.
+    /// A transfer with a corrupt snapshot, which is already reported in the log.
     Rejected,
 }
 
-/// The received parts of a transfer: its outline, its snapshot and its transactions.
-pub struct Transfer<M: Wire>(M, M::Builder, Vec<Logged<M>>);
+/// The received parts of a transfer.
+pub struct Transfer {
+    outline: PeerMsg,
+    tree: TreeBuilder,
+    entries: Vec<Logged>,
+}
 
-impl<M: Wire> Received<M> {
+impl Received {
     /// Returns the message, or `None` if it is invalid. Completing a large tree may take seconds.
-    pub fn finish(self) -> Option<M> {
+    pub fn finish(self) -> Option<PeerMsg> {
         match self {
             Self::Message(message) => Some(message),
             Self::Encoded(frame) => match postcard::from_bytes(frame.get(LENGTH_BYTES..)?) {
-                Ok(Frame::<M>::Message(message)) => Some(message),
+                Ok(Frame::<PeerMsg>::Message(message)) => Some(message),
                 _ => None,
             },
-            Self::Transfer(it) => with_content(it.0, M::finish(it.1), it.2),
+            Self::Transfer(it) => with_content(it.outline, it.tree.finish().ok(), it.entries),
             Self::Invalid | Self::Rejected => None,
         }
     }
@@ -348,9 +292,8 @@ impl<M: Wire> Received<M> {
 pub struct Decoder {
     /// The bytes that are not decoded yet.
     pub buffer: Vec<u8>,
-    /// The first frame of the current transfer, and its [`Transfer`]. That type is erased, so that
-    /// the transport does not depend on the type of the messages.
-    transfer: Option<(Vec<u8>, Box<dyn Any + Send>)>,
+    /// The first frame of the current transfer, and its parts.
+    transfer: Option<(Vec<u8>, Box<Transfer>)>,
     /// The first frame of the last complete transfer.
     previous: Vec<u8>,
     /// Whether the remaining frames of a rejected transfer are being skipped.
@@ -359,7 +302,7 @@ pub struct Decoder {
 
 impl Decoder {
     /// Decodes the complete frames in the buffer, and passes each finished message to `deliver`.
-    pub fn decode<M: Wire>(&mut self, mut deliver: impl FnMut(Received<M>)) {
+    pub fn decode(&mut self, mut deliver: impl FnMut(Received)) {
         if let Some(frame) = self.take_large_message() {
             deliver(Received::Encoded(frame));
         }
@@ -401,39 +344,40 @@ impl Decoder {
         }
     }
 
-    fn on_frame<M: Wire>(
-        &mut self,
-        frame: &[u8],
-        mut deliver: impl FnMut(Received<M>),
-    ) -> Option<()> {
-        match postcard::from_bytes::<Frame<M, M::Head, M::Body, Logged<M>>>(frame).ok()? {
+    fn on_frame(&mut self, frame: &[u8], mut deliver: impl FnMut(Received)) -> Option<()> {
+        match postcard::from_bytes::<Frame<PeerMsg, ReceivedZnode, Logged>>(frame).ok()? {
             Frame::Message(message) => deliver(Received::Message(message)),
             Frame::Begin(outline, last_zxid) => {
                 self.is_skipping = false;
-                let transfer = Transfer(outline, M::begin(last_zxid), Vec::new());
+                let transfer = Transfer {
+                    outline,
+                    tree: TreeBuilder::new(last_zxid),
+                    entries: Vec::new(),
+                };
                 self.transfer = Some((frame.to_vec(), Box::new(transfer)));
             }
-            Frame::Head(_) | Frame::Body(_) | Frame::Entry(_) if self.is_skipping => {}
+            Frame::Session(..) | Frame::Znode(_) | Frame::Entry(_) if self.is_skipping => {}
             Frame::End if self.is_skipping => self.is_skipping = false,
-            Frame::Head(head) => M::add_head(&mut self.transfer::<M>()?.1, head),
-            Frame::Body(body) => {
-                if M::add_body(&mut self.transfer::<M>()?.1, body).is_none() {
+            Frame::Session(id, timeout_ms) => self.transfer()?.tree.session(id, timeout_ms),
+            Frame::Znode(znode) => {
+                if let Err(error) = self.transfer()?.tree.receive(znode) {
+                    tracing::error!(%error, "rejected snapshot from peer");
                     self.transfer = None;
                     self.is_skipping = true;
                     deliver(Received::Rejected);
                 }
             }
-            Frame::Entry(entry) => self.transfer::<M>()?.2.push(entry),
+            Frame::Entry(entry) => self.transfer()?.entries.push(entry),
             Frame::End => {
                 let (first_frame, transfer) = self.transfer.take()?;
                 self.previous = first_frame;
-                deliver(Received::Transfer(transfer.downcast().ok()?));
+                deliver(Received::Transfer(transfer));
             }
         }
         Some(())
     }
 
-    fn transfer<M: Wire>(&mut self) -> Option<&mut Transfer<M>> {
-        self.transfer.as_mut()?.1.downcast_mut()
+    fn transfer(&mut self) -> Option<&mut Transfer> {
+        Some(&mut self.transfer.as_mut()?.1)
     }
 }

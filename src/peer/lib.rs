@@ -12,8 +12,6 @@
 //! [`identity`] configures TLS, and [`status`] describes each link for operators. `quinn-proto`
 //! provides encryption, retransmission, congestion control and path MTU discovery.
 //!
-//! The layers carry the messages of any service that implements [`encoding::Wire`].
-//!
 //! Only [`network`] does network I/O, so the other layers also run in a deterministic simulation.
 //!
 //! Spec: `spec/server/server.md`.
@@ -27,4 +25,4 @@ pub mod status;
 #[cfg(test)]
 mod tests;
 pub mod transport;
-mod zookeeper;
+mod versions;

@@ -6,16 +6,17 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::encoding::{self, Encoder, Encoding, Received, Wire};
+use crate::encoding::{self, Encoder, Encoding, Received};
 use crate::transport::links::{MIN_TIMEOUT_TICKS, Pace};
 use crate::transport::{Datagrams, Transport, schedule::Role};
+use crate::versions;
 use parking_lot::{Mutex, MutexGuard};
-use service::PeerMsg;
+use service::{PeerMsg, ZooKeeper};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use types::{ServerId, quorum::ServerSet, version::Build};
-use zab::{Contact, Payload, PeerSummary, State, Zab};
+use zab::{Contact, PeerSummary, State, Zab};
 
 /// An incoming message counts as making progress for this time after a part of it has arrived.
 const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
@@ -23,7 +24,7 @@ const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
 const MIN_PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A fact that the link layer reports to the actor.
-pub enum Event<M> {
+pub enum Event {
     /// Another server has contacted this one, and has reported whether it has data.
     Contact(Contact),
     /// A new process of this server has connected. This precedes all of its messages.
@@ -33,24 +34,24 @@ pub enum Event<M> {
     /// The servers to which this server now has a working link in both directions.
     Links(ServerSet),
     /// A message has arrived from this server.
-    Message(ServerId, M),
+    Message(ServerId, PeerMsg),
 }
 
-/// The peer link layer of one server, which exchanges messages of the type `M`.
-pub struct LinkLayer<M: Wire = PeerMsg> {
+/// The peer link layer of one server.
+pub struct LinkLayer {
     /// The number of chunks by which an [`Encoding`] job may run ahead of its stream.
     pub max_encoded_chunks: usize,
     /// The transport, which [`crate::network`] keeps running while the event loop is busy.
     pub(crate) transport: Arc<Mutex<Transport>>,
     /// Received messages that are not yet processed, each with its sender.
-    arrived: VecDeque<(ServerId, Received<M>)>,
+    arrived: VecDeque<(ServerId, Received)>,
     /// The time at which a part of a long message last arrived from each peer.
     progress: BTreeMap<ServerId, Instant>,
     /// The number of messages that could not be decoded. The caller may reset it.
     pub undecodable: u64,
     /// The encoding jobs that no thread has taken yet.
-    to_encode: Vec<Encoding<M>>,
-    encoder: Encoder<M>,
+    to_encode: Vec<Encoding>,
+    encoder: Encoder,
     /// The tick in which the summary was last updated.
     described_at: u32,
     /// Whether the actor's timeouts allow a repeated status to wait.
@@ -60,7 +61,7 @@ pub struct LinkLayer<M: Wire = PeerMsg> {
     corruption: Arc<OnceLock<String>>,
 }
 
-impl<M: Wire> LinkLayer<M> {
+impl LinkLayer {
     /// Creates a link layer on top of `transport`.
     pub fn new(transport: Transport) -> Self {
         Self {
@@ -85,12 +86,7 @@ impl<M: Wire> LinkLayer<M> {
 
     /// Describes the actor's state to the transport. `has_readers` is false if no client could
     /// notice that this server applies a transaction slightly later.
-    pub fn describe(
-        &mut self,
-        zab: &Zab<M::Payload>,
-        state: &State<M::Payload>,
-        has_readers: bool,
-    ) {
+    pub fn describe(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>, has_readers: bool) {
         let mut transport = self.transport.lock();
         let me = transport.own.from;
         let role = match state.is_ready() {
@@ -122,11 +118,11 @@ impl<M: Wire> LinkLayer<M> {
 
     /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
     /// connection, if the queue is full, or if it is a transaction that is already in transit.
-    pub fn send(&mut self, to: ServerId, message: &M) {
+    pub fn send(&mut self, to: ServerId, message: &PeerMsg) {
         let mut transport = self.transport.lock();
         let older = transport
             .older_version(to)
-            .and_then(|it| message.for_version(it));
+            .and_then(|it| versions::to_older(message, it));
         let message = older.as_ref().unwrap_or(message);
         let has_transfer = || transport.serving(to).any(|it| it.outgoing.has_transfer());
         let is_long = encoding::is_long(message);
@@ -171,7 +167,7 @@ impl<M: Wire> LinkLayer<M> {
     }
 
     /// Takes the encoding jobs. Run each one on a thread that may block.
-    pub fn take_encodings(&mut self) -> Vec<Encoding<M>> {
+    pub fn take_encodings(&mut self) -> Vec<Encoding> {
         std::mem::take(&mut self.to_encode)
     }
 
@@ -194,12 +190,12 @@ impl<M: Wire> LinkLayer<M> {
     }
 
     /// Returns the next message that [`Self::receive`] has read, and its sender.
-    pub fn take_message(&mut self) -> Option<(ServerId, M)> {
+    pub fn take_message(&mut self) -> Option<(ServerId, PeerMsg)> {
         loop {
             let (peer, received) = self.arrived.pop_front()?;
             let is_rejected = matches!(received, Received::Rejected);
             match received.finish() {
-                Some(message) => return Some((peer, message.into_latest())),
+                Some(message) => return Some((peer, versions::to_latest(message))),
                 None if is_rejected => {}
                 None => self.undecodable += 1,
             }
@@ -211,11 +207,7 @@ impl<M: Wire> LinkLayer<M> {
     ///
     /// The first report of links waits until all voters are reachable or had time to connect. A
     /// link that was down only briefly is reported as down once.
-    pub fn next_event(
-        &mut self,
-        zab: &Zab<M::Payload>,
-        state: &State<M::Payload>,
-    ) -> Option<Event<M>> {
+    pub fn next_event(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Event> {
         let mut transport = self.transport();
         if let Some((peer, build)) = transport.builds.pop_first() {
             return Some(Event::Build(peer, build));
@@ -270,7 +262,7 @@ impl<M: Wire> LinkLayer<M> {
 
     /// Returns the next time at which there is an input to deliver or a datagram to send, even
     /// without new events.
-    pub fn deadline(&self, now: Instant, state: &State<M::Payload>) -> Option<Instant> {
+    pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
         let transport = self.transport();
         let has_news = are_known(&transport, state) && !transport.lost.is_empty();
         (has_news || self.has_backlog()).then_some(now).or_else(|| {
@@ -285,6 +277,6 @@ impl<M: Wire> LinkLayer<M> {
 
 /// Returns whether the actor already knows its links, or the startup period for detecting them is
 /// over.
-fn are_known(transport: &Transport, state: &State<impl Payload>) -> bool {
+fn are_known(transport: &Transport, state: &State<ZooKeeper>) -> bool {
     state.links().is_some() || transport.own.tick > MIN_TIMEOUT_TICKS
 }

@@ -15,7 +15,7 @@
 use crate::stall::{Iteration, StallDetector};
 use crate::status::Problem;
 use crate::transport::{Datagrams, HEARTBEAT_INTERVAL, Socket, Transport};
-use crate::{encoding::Wire, identity::Identity, link_layer::LinkLayer};
+use crate::{identity::Identity, link_layer::LinkLayer};
 use config::Config;
 use members::{Endpoint, PeerAddress};
 use parking_lot::Mutex;
@@ -104,7 +104,7 @@ impl Network {
         config: &Config,
         own: Option<&PeerAddress>,
         bound: Option<UdpSocket>,
-        link_layer: &LinkLayer<impl Wire>,
+        link_layer: &LinkLayer,
     ) -> Result<Arc<Self>, OpenError> {
         let is_wildcard = own.is_some_and(|own| own.peer().is_wildcard());
         let network = Arc::new(Self {

@@ -5,8 +5,9 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::encoding::{Wire, encode};
+use crate::encoding::encode;
 use crate::transport::links::Heartbeat;
+use crate::versions;
 use jute::{CreateMode, Reconfiguration};
 use service::replica::read_index::{RoundId, RoundStep};
 use service::replica::renewal::{RenewalId, RenewalStep, Touch};
@@ -476,11 +477,10 @@ fn recorded_messages_of_each_supported_version_are_read_and_written() {
             if name == "transport heartbeat" {
                 postcard::from_bytes::<Heartbeat>(&bytes).expect(name);
             } else if name != "transport frame" {
-                let message = postcard::from_bytes::<PeerMsg>(&bytes)
-                    .expect(name)
-                    .into_latest();
+                let message = postcard::from_bytes::<PeerMsg>(&bytes).expect(name);
+                let message = versions::to_latest(message);
                 let sent = older
-                    .and_then(|it| message.for_version(it))
+                    .and_then(|it| versions::to_older(&message, it))
                     .unwrap_or(message);
                 assert_eq!(postcard::to_stdvec(&sent), Ok(bytes), "{name} in {path}");
             }

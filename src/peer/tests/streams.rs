@@ -208,7 +208,7 @@ fn large_message_is_decoded_late_and_keeps_its_place() {
         proposal(3, 1),
     ];
     let mut decoder = Decoder::default();
-    let mut found = Vec::<Received<PeerMsg>>::new();
+    let mut found = Vec::<Received>::new();
     let bytes = sent.each_ref().map(|it| encode(it).unwrap()).concat();
     for part in bytes.chunks(LARGE_FRAME_BYTES) {
         decoder.buffer.extend(part);

@@ -5,7 +5,7 @@
 use super::delays::Urgency;
 use super::links::{Activity, HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
-use crate::encoding::{Decoder, Received, Wire};
+use crate::encoding::{Decoder, Received};
 use crate::status::{Path, Problem};
 use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig};
 use quinn_proto::{Connection as Quic, ConnectionEvent, Dir, ReadError, StreamId, Transmit};
@@ -292,7 +292,7 @@ impl Connection {
 
     /// Passes the messages that have arrived to `deliver`. Returns whether a part of a long message
     /// has arrived.
-    pub(crate) fn read<M: Wire>(&mut self, mut deliver: impl FnMut(Received<M>)) -> bool {
+    pub(crate) fn read(&mut self, mut deliver: impl FnMut(Received)) -> bool {
         (self.is_readable, self.is_dirty) = (false, true);
         while let Some(id) = self.quic.streams().accept(Dir::Uni) {
             self.incoming.push((id, Decoder::default()));

@@ -11,7 +11,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::encoding::Wire;
+use service::PeerMsg;
 use std::time::{Duration, Instant};
 use zab::Message;
 
@@ -68,13 +68,14 @@ impl Delays {
 
     /// Records a message and its frame. Returns `false` if it is a repetition that waits here
     /// instead of in a queue, which requires `may_hold`.
-    pub(super) fn admit(&mut self, message: &impl Wire, frame: &[u8], may_hold: bool) -> bool {
+    pub(super) fn admit(&mut self, message: &PeerMsg, frame: &[u8], may_hold: bool) -> bool {
         let [protocol, service] = &mut self.statuses;
-        let (urgency, status) = match message.zab() {
-            Some(Message::Commit(_)) => (Urgency::Commit, Some(protocol)),
-            Some(Message::Ack(_)) => (Urgency::Other, Some(protocol)),
-            Some(Message::Propose(_)) => (Urgency::Proposal, None),
-            _ => (Urgency::Other, message.is_status().then_some(service)),
+        let (urgency, status) = match message {
+            PeerMsg::Zab(Message::Commit(_)) => (Urgency::Commit, Some(protocol)),
+            PeerMsg::Zab(Message::Ack(_)) => (Urgency::Other, Some(protocol)),
+            PeerMsg::Zab(Message::Propose(_)) => (Urgency::Proposal, None),
+            PeerMsg::Capacity(_) => (Urgency::Other, Some(service)),
+            _ => (Urgency::Other, None),
         };
         if let Some(status) = status {
             if status.frame != frame {

@@ -11,9 +11,10 @@
 //! Spec: `spec/server/server.md`.
 
 use super::delays::{Delays, Urgency};
-use crate::encoding::{self, Wire};
+use crate::encoding;
 use bytes::Bytes;
 use quinn_proto::{Connection, Dir, StreamId};
+use service::PeerMsg;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -67,17 +68,17 @@ struct Queue {
 
 impl Outgoing {
     /// Returns whether a message has only transactions that are already in transit.
-    pub(crate) fn is_in_transit(&self, message: &impl Wire) -> bool {
+    pub(crate) fn is_in_transit(&self, message: &PeerMsg) -> bool {
         range(message).is_some_and(|(after, last)| self.log.is_in_transit(after, last))
     }
 
     /// Returns whether the queue for this message can take it.
-    pub(crate) fn has_room(&mut self, message: &impl Wire) -> bool {
+    pub(crate) fn has_room(&mut self, message: &PeerMsg) -> bool {
         self.queue(message).bytes < MAX_QUEUED_BYTES
     }
 
     /// Queues the frame of a message. With `may_hold`, a repeated status may wait.
-    pub(crate) fn send(&mut self, message: &impl Wire, frame: Cow<'_, [u8]>, may_hold: bool) {
+    pub(crate) fn send(&mut self, message: &PeerMsg, frame: Cow<'_, [u8]>, may_hold: bool) {
         if !self.delays.admit(message, &frame, may_hold) {
             return;
         }
@@ -95,18 +96,19 @@ impl Outgoing {
         queue.batches.extend(batch);
     }
 
-    fn queue(&mut self, message: &impl Wire) -> &mut Queue {
-        let has_payload = match message.zab() {
-            Some(Message::Propose(_) | Message::Inform(_) | Message::Sync(_)) => true,
-            _ => message.is_forward(),
-        };
+    fn queue(&mut self, message: &PeerMsg) -> &mut Queue {
+        let has_payload = matches!(
+            message,
+            PeerMsg::Forward(_)
+                | PeerMsg::Zab(Message::Propose(_) | Message::Inform(_) | Message::Sync(_))
+        );
         let Self { log, control, .. } = self;
         let is_in_order = has_payload || (log.bytes <= CONGESTED_BYTES && !is_repair(message));
         if is_in_order { log } else { control }
     }
 
     /// Starts the transfer of `message`, whose chunks will come from `source`.
-    pub(crate) fn start_transfer(&mut self, message: &impl Wire, source: Receiver<Bytes>) {
+    pub(crate) fn start_transfer(&mut self, message: &PeerMsg, source: Receiver<Bytes>) {
         let outline = encoding::outline(message).and_then(|it| encoding::encode(&it).ok());
         let is_repeated = outline == self.latest.0;
         (self.source, self.latest) = (Some(source), (outline, is_repeated));
@@ -198,19 +200,21 @@ impl Outgoing {
 }
 
 /// Returns the zxid before the batch of a message, and the last zxid in it.
-fn range(message: &impl Wire) -> Option<(Zxid, Zxid)> {
-    match message.zab()? {
-        Message::Propose(it) | Message::Inform(it) => Some((it.after, it.batch.last_zxid())),
+fn range(message: &PeerMsg) -> Option<(Zxid, Zxid)> {
+    match message {
+        PeerMsg::Zab(Message::Propose(it) | Message::Inform(it)) => {
+            Some((it.after, it.batch.last_zxid()))
+        }
         _ => None,
     }
 }
 
 /// Returns whether a message is part of a repair. It then belongs to no role, so it must not be
 /// abandoned with the backlog of a former leader or learner.
-fn is_repair(message: &impl Wire) -> bool {
+fn is_repair(message: &PeerMsg) -> bool {
     matches!(
-        message.zab(),
-        Some(Message::RepairRequest(_) | Message::RepairResponse(_))
+        message,
+        PeerMsg::Zab(Message::RepairRequest(_) | Message::RepairResponse(_))
     )
 }
 

@@ -330,12 +330,12 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    fn next_link_event(&mut self) -> Option<Event<PeerMsg>> {
+    fn next_link_event(&mut self) -> Option<Event> {
         let state = self.state.as_ref().expect(HAS_STATE);
         self.link_layer.next_event(self.replica.zab(), state.zab())
     }
 
-    fn on_link_event(&mut self, event: Event<PeerMsg>) {
+    fn on_link_event(&mut self, event: Event) {
         let input = match event {
             Event::Message(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
                 return self.on_zookeeper(migration::Event::Peer(peer, message));

@@ -113,7 +113,7 @@ pub const STREAMS: Target = Target {
             let mut messages = Vec::new();
             for part in [&stream[..split], &stream[split..]] {
                 decoder.buffer.extend(part);
-                decoder.decode::<PeerMsg>(|received| messages.push(received.finish()));
+                decoder.decode(|received| messages.push(received.finish()));
             }
             messages
         };
