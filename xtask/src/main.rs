@@ -31,10 +31,6 @@ enum Task {
     System(Forwarded),
     /// Check that the bugs of the corpus are still detected.
     Corpus(Forwarded),
-    /// Find the branches of the protocol that no model reaches.
-    Coverage(Forwarded),
-    /// Run mutation tests.
-    Mutate(Forwarded),
     /// Run the slow tests, larger searches, fuzzing and mutation. A failure does not stop the run.
     Overnight(steps::Options),
     /// Run a benchmark.
@@ -113,8 +109,6 @@ fn run(task: Task) -> Result<()> {
         Task::Cross(options) => cross::run(sh, &options),
         Task::System(rest) => tools::pytest(sh, &rest.words()),
         Task::Corpus(rest) => tools::corpus(sh, &rest.words()),
-        Task::Coverage(rest) => tools::coverage(sh, &rest.words()),
-        Task::Mutate(rest) => tools::mutate(sh, &rest.words()),
         Task::Overnight(options) => overnight::run(sh, options),
         Task::Bench(benchmark) => bench::run(sh, benchmark),
         Task::Book => tools::book(sh),

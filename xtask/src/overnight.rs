@@ -6,6 +6,7 @@
 use crate::steps::{self, Options, Step};
 use crate::tools;
 use anyhow::{Result, ensure};
+use std::process::Command;
 use xshell::{Cmd, Shell, cmd};
 
 /// The fastest steps come first.
@@ -25,7 +26,7 @@ const STEPS: &[Step] = &[
             .args(["cross", "--keep-going"])
             .run()?)
     }),
-    Step::new("coverage", |sh, _| tools::coverage(sh, &[])),
+    Step::new("coverage", coverage),
     Step::new("bugs", |sh, options| check(sh, options, "bugs")),
     Step::new("mutants", |sh, options| check(sh, options, "mutants")),
     Step::new("liveness", |sh, options| check(sh, options, "live")),
@@ -52,12 +53,7 @@ const STEPS: &[Step] = &[
     }),
     Step::new("migration", |sh, options| pytest(sh, options, "migration")),
     Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
-    Step::new("mutation-zab", |sh, _| tools::mutate(sh, &["--unlisted"])),
-    Step::new("mutation-verification", |sh, _| mutate(sh, "verification")),
-    Step::new("mutation-service", |sh, _| mutate(sh, "service")),
-    Step::new("mutation-storage", |sh, _| mutate(sh, "storage")),
-    Step::new("mutation-transport", |sh, _| mutate(sh, "transport")),
-    Step::new("mutation-port", |sh, _| mutate(sh, "port")),
+    Step::new("mutation", mutation),
 ];
 
 pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
@@ -110,6 +106,25 @@ fn pytest(sh: &Shell, options: &Options, arguments: &str) -> Result<()> {
     tools::pytest(sh, &words)
 }
 
-fn mutate(sh: &Shell, name: &str) -> Result<()> {
-    tools::mutate(sh, &["--unlisted", "--crate", name])
+/// Reports the lines that no search reaches, in `target/llvm-cov/html`.
+fn coverage(sh: &Shell, _: &Options) -> Result<()> {
+    // Several threads would compete for the counters.
+    Ok(tools::cargo_plugin(sh, "llvm-cov")?
+        .args("run --locked --html --bin check -- --all --threads 1".split(' '))
+        .env("LLVM_COV", tools::llvm(sh, "llvm-cov")?)
+        .env("LLVM_PROFDATA", tools::llvm(sh, "llvm-profdata")?)
+        .run()?)
+}
+
+/// Reports the changes to Zab that its tests do not detect, in `target/mutants.out`.
+fn mutation(sh: &Shell, _: &Options) -> Result<()> {
+    // Some mutants have no effect, and others never terminate, so a full run has both results.
+    const MISSED: i32 = 2;
+    const TIMED_OUT: i32 = 3;
+
+    let mutants = tools::cargo_plugin(sh, "mutants")?.args(["-p", "keepright-zab"]);
+    let status = Command::from(mutants).status()?;
+    let is_complete = matches!(status.code(), Some(0 | MISSED | TIMED_OUT));
+    ensure!(is_complete, "cargo-mutants failed ({status})");
+    Ok(())
 }

@@ -1,14 +1,14 @@
 //! Builds the server with profile-guided optimization.
 
 use crate::{Forwarded, bench, tools};
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use std::path::{Path, PathBuf};
 use xshell::{Shell, cmd};
 
 /// Builds an instrumented server, runs `benches/training.py`, and builds with the profile.
 pub fn build(sh: &Shell) -> Result<()> {
-    let host = compiler_property(sh, "host")?;
-    let profdata = profdata(sh, &host)?;
+    let host = tools::compiler_property(sh, "host")?;
+    let profdata = tools::llvm(sh, "llvm-profdata")?;
     let directory = tools::target(sh).join("pgo");
     let raw = directory.join("raw");
     let profile = directory.join("keepright.profdata");
@@ -40,37 +40,4 @@ fn compile(sh: &Shell, host: &str, option: &str, path: &Path) -> Result<PathBuf>
     )
     .run()?;
     Ok(tools::target(sh).join(host).join("release/keepright"))
-}
-
-/// Returns an `llvm-profdata` with the compiler's major version of LLVM, which defines the format.
-fn profdata(sh: &Shell, host: &str) -> Result<PathBuf> {
-    const HINT: &str = "run `rustup component add llvm-tools`";
-
-    let sysroot = cmd!(sh, "rustc --print sysroot").read()?;
-    let bundled = PathBuf::from(format!("{sysroot}/lib/rustlib/{host}/bin/llvm-profdata"));
-    if bundled.exists() {
-        return Ok(bundled);
-    }
-    ensure!(
-        tools::exists("micromamba"),
-        "llvm-profdata is missing; {HINT}"
-    );
-    let program = tools::install(sh, "conda", "llvm-tools")?.join("llvm-profdata");
-    let version = compiler_property(sh, "LLVM version")?;
-    let major = version.split('.').next().unwrap_or_default();
-    let banner = cmd!(sh, "{program} --version").read()?;
-    ensure!(
-        banner.contains(&format!("version {major}.")),
-        "{} does not match the compiler's LLVM {version}; {HINT}",
-        program.display()
-    );
-    Ok(program)
-}
-
-fn compiler_property(sh: &Shell, name: &str) -> Result<String> {
-    let text = cmd!(sh, "rustc --version --verbose").read()?;
-    text.lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-        .map(str::to_owned)
-        .with_context(|| format!("rustc has reported no {name}"))
 }

@@ -69,33 +69,46 @@ pub fn corpus(sh: &Shell, arguments: &[&str]) -> Result<()> {
     Ok(cmd!(sh, "python3 tests/regressions/run.py {arguments...}").run()?)
 }
 
-pub fn coverage(sh: &Shell, arguments: &[&str]) -> Result<()> {
-    Ok(cmd!(
-        sh,
-        "cargo run --locked --manifest-path tests/coverage/Cargo.toml -- {arguments...}"
-    )
-    .run()?)
+/// Returns the command `cargo NAME`. Installs it in the build directory if it is missing.
+pub fn cargo_plugin<'a>(sh: &'a Shell, name: &str) -> Result<Cmd<'a>> {
+    if exists(&format!("cargo-{name}")) {
+        return Ok(cmd!(sh, "cargo {name}"));
+    }
+    let root = target(sh).join("tools");
+    cmd!(sh, "cargo install --locked --root {root} cargo-{name}").run()?;
+    Ok(cmd!(sh, "{root}/bin/cargo-{name} {name}"))
 }
 
-/// Runs the mutation tool. Installs cargo-mutants in the build directory if it is missing.
-pub fn mutate(sh: &Shell, arguments: &[&str]) -> Result<()> {
-    let root = target(sh).join("tools");
-    let _path = sh.push_env(
-        "PATH",
-        format!("{}:{}/bin", sh.var("PATH")?, root.display()),
-    );
-    let is_missing = cmd!(sh, "cargo mutants --version")
-        .ignore_stderr()
-        .read()
-        .is_err();
-    if is_missing && !arguments.contains(&"--help") {
-        cmd!(sh, "cargo install --locked --root {root} cargo-mutants").run()?;
+/// Returns an LLVM program of the compiler's major version, which defines the format of profiles.
+pub fn llvm(sh: &Shell, name: &str) -> Result<PathBuf> {
+    const HINT: &str = "run `rustup component add llvm-tools`";
+
+    let host = compiler_property(sh, "host")?;
+    let sysroot = cmd!(sh, "rustc --print sysroot").read()?;
+    let bundled = PathBuf::from(format!("{sysroot}/lib/rustlib/{host}/bin/{name}"));
+    if bundled.exists() {
+        return Ok(bundled);
     }
-    Ok(cmd!(
-        sh,
-        "cargo run --locked --manifest-path tests/mutation/Cargo.toml -- {arguments...}"
-    )
-    .run()?)
+    ensure!(exists("micromamba"), "{name} is missing; {HINT}");
+    let program = install(sh, "conda", "llvm-tools")?.join(name);
+    let version = compiler_property(sh, "LLVM version")?;
+    let major = version.split('.').next().unwrap_or_default();
+    let banner = cmd!(sh, "{program} --version").read()?;
+    ensure!(
+        banner.contains(&format!("version {major}.")),
+        "{} does not match the compiler's LLVM {version}; {HINT}",
+        program.display()
+    );
+    Ok(program)
+}
+
+/// Returns a field of `rustc --version --verbose`.
+pub fn compiler_property(sh: &Shell, name: &str) -> Result<String> {
+    let text = cmd!(sh, "rustc --version --verbose").read()?;
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+        .map(str::to_owned)
+        .with_context(|| format!("rustc has reported no {name}"))
 }
 
 /// Builds the book, including the WebAssembly module of its lessons.

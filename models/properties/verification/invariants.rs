@@ -9,8 +9,8 @@
 
 /// Returns a [`Violation`] with the formatted message unless the condition is true.
 ///
-/// The coverage and mutation tools do not look into a macro call. Bind a condition that has
-/// operators to a variable first.
+/// cargo-mutants does not look into a macro call. Bind a condition that has operators to a
+/// variable first.
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
         if !$condition {
