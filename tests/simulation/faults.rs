@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/verification/simulation.md`.
 
-use super::experiments::create;
 use super::network::Network;
+use super::scripts::create;
 use super::{CLIENTS, Event, THINK_TIMES_MS, World, run_log};
 use jute::Request;
 pub use promises::faults::FaultKind;

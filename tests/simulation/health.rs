@@ -53,7 +53,7 @@ impl std::ops::AddAssign for Coverage {
 /// The state of the progress check.
 #[derive(Default)]
 pub struct Health {
-    /// Whether the checks of a random run apply. Scenarios and experiments have their own limits.
+    /// Whether the checks of a random run apply. Scenarios and tests have their own limits.
     pub is_monitored: bool,
     /// Whether faults are being injected, so that the time counts toward the coverage.
     pub is_measured: bool,

@@ -5,7 +5,7 @@
 //! simulated. A run depends only on its seed, so every failure can be replayed.
 //!
 //! [`run`] injects random faults and checks that the ensemble recovers. [`SCENARIOS`] are scripted
-//! regression scenarios. The other functions measure the effect of single faults.
+//! regression scenarios.
 //!
 //! Spec: `spec/verification/simulation.md`.
 
@@ -13,7 +13,6 @@ mod clocks;
 mod corruption;
 mod disks;
 mod elections;
-mod experiments;
 mod faults;
 mod foreign;
 mod health;
@@ -25,17 +24,18 @@ mod network;
 mod operator;
 mod phases;
 mod port;
+mod power_loss;
 mod restores;
 mod routes;
 mod run_log;
 mod scenarios;
+mod scripts;
 mod shrink;
 mod sockets;
 mod streams;
 #[cfg(test)]
 mod tests;
 mod wipes;
-mod write_cost;
 
 use faults::End;
 use foreign::Replay;
@@ -63,21 +63,15 @@ use types::rng::Rng;
 use verification::Mutant;
 
 pub use corruption::{COMBINATIONS, corrupt_copies};
-pub use experiments::{
-    SINGLE_FAULTS, Slowdown, count_dropped_followers, exhaust_zxids, measure_late_quorum,
-    measure_loss, move_leader, move_leader_under_faults, one_fault, resynchronize,
-    sweep_power_loss, work, write_large,
-};
 pub use health::Coverage;
-pub use large_trees::on_large_tree;
 pub use machine::Settings;
 pub use phases::Report;
+pub use power_loss::sweep_power_loss;
 pub use promises::faults::{FaultKind, KINDS};
 pub use run_log::MARKS;
 pub use scenarios::{SCENARIOS, Scenario};
 pub use shrink::{Subset, shrink};
 pub use types::shard::Shard;
-pub use write_cost::{WriteCost, write_cost};
 
 /// The duration of an fsync on a healthy disk.
 const FLUSH: Duration = Duration::from_millis(1);
@@ -721,5 +715,10 @@ impl Machine {
     fn serves(&self) -> bool {
         let process = self.process.as_ref();
         process.is_some_and(|process| process.event_loop.state().serving())
+    }
+
+    fn leads(&self) -> bool {
+        let process = self.process.as_ref();
+        process.is_some_and(|process| process.event_loop.state().zab().is_leading())
     }
 }

@@ -117,12 +117,6 @@ impl Settings {
         checks_refinement: true,
     };
 
-    /// Like [`Self::PLAIN`], but without the refinement check.
-    pub const PROFILED: Self = Self {
-        checks_refinement: false,
-        ..Self::PLAIN
-    };
-
     /// Chooses random settings, except for those that `options` fixes.
     pub fn draw(rng: &mut Rng, options: &Options) -> Self {
         let servers = [3, 3, 3, 5][rng.below(4) as usize];

@@ -4,10 +4,8 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use console::{errln, outln};
 use simulation::{
-    COMBINATIONS, Coverage, Failure, FaultKind, KINDS, MARKS, Options, Report, SCENARIOS,
-    SINGLE_FAULTS, Shard, Slowdown, Subset, corrupt_copies, count_dropped_followers, exhaust_zxids,
-    measure_late_quorum, measure_loss, on_large_tree, one_fault, resynchronize, run, shrink,
-    sweep_power_loss, work, write_cost, write_large,
+    COMBINATIONS, Coverage, Failure, FaultKind, KINDS, MARKS, Options, Report, SCENARIOS, Shard,
+    Subset, corrupt_copies, run, shrink, sweep_power_loss,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -62,36 +60,18 @@ struct Arguments {
     /// Cut the power of all servers at each disk operation of the first second, in one run each
     #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant"])]
     power_loss: bool,
-    /// Inject one fault per run, and report the latency before and after it
-    #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "power_loss"])]
-    single_faults: bool,
     /// Corrupt each combination of the copies of four records on three servers, in one run each
-    #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "power_loss", "single_faults"])]
+    #[arg(long, requires = "seed", conflicts_with_all = ["journal", "mutant", "power_loss"])]
     corrupt_copies: bool,
-    /// Run the single faults on a tree of this size; needs ten times as much memory
-    #[arg(long, value_name = "MB", requires = "single_faults")]
-    tree: Option<usize>,
     /// Run a regression scenario
     #[arg(
         long,
         value_name = "NAME",
         requires = "seed",
-        conflicts_with_all = ["journal", "power_loss", "single_faults"],
+        conflicts_with_all = ["journal", "power_loss"],
         value_parser = PossibleValuesParser::new(SCENARIOS.iter().map(|scenario| scenario.name))
     )]
     scenario: Option<String>,
-    /// Run a heavy load without faults for this many seconds, to profile the cost of a request
-    #[arg(
-        long,
-        value_name = "SECONDS",
-        requires = "seed",
-        default_value_t = 0,
-        hide_default_value = true
-    )]
-    work: u64,
-    /// Report the disk operations and datagrams that N writes cost a saturated ensemble
-    #[arg(long, value_name = "N", conflicts_with_all = ["seed", "runs", "from", "mutant"])]
-    writes: Option<u64>,
     /// Highest zxid counter in an epoch [default: random for each run]
     #[arg(long, value_name = "N")]
     max_counter: Option<u32>,
@@ -127,27 +107,11 @@ fn main() -> ExitCode {
         },
         ..Options::default()
     };
-    if let Some(writes) = arguments.writes {
-        return match write_cost(writes, Duration::ZERO) {
-            Ok(write_cost) => {
-                outln!("{write_cost:?}");
-                ExitCode::SUCCESS
-            }
-            Err(problem) => {
-                outln!("FAILED: {problem}");
-                ExitCode::FAILURE
-            }
-        };
-    }
     let mut scenarios = SCENARIOS.iter();
     let scenario = scenarios.find(|scenario| arguments.scenario.as_deref() == Some(scenario.name));
     if let (Some(seed), Some(scenario)) = (arguments.seed, scenario) {
         let done = scenario.run(seed, options.variant);
         return end(done.map(|()| outln!("PASSED: the scenario found no problem")));
-    }
-    if let (Some(seed), Some(megabytes)) = (arguments.seed, arguments.tree) {
-        let done = on_large_tree(seed, megabytes, |line| outln!("{line}"));
-        return end(done.map(|()| outln!("PASSED: all limits were met")));
     }
     match arguments.seed {
         Some(seed) if arguments.power_loss => {
@@ -157,9 +121,6 @@ fn main() -> ExitCode {
             }))
         }
         Some(seed) if arguments.corrupt_copies => end(try_combinations(seed)),
-        Some(seed) if arguments.single_faults => end(single_faults(seed)),
-        Some(seed) if arguments.work > 0 => end(work(seed, Duration::from_secs(arguments.work))
-            .map(|completed| outln!("{completed} requests completed"))),
         Some(seed) => match run(seed, &options) {
             Ok(report) => {
                 outln!("{report:#?}");
@@ -191,50 +152,6 @@ fn try_combinations(seed: u64) -> Result<(), Failure> {
     }
     let lost = COMBINATIONS - recovered;
     outln!("PASSED: {recovered} combinations recovered; in {lost}, the servers reported the loss");
-    Ok(())
-}
-
-/// Runs the single-fault experiments and prints their measurements.
-fn single_faults(seed: u64) -> Result<(), Failure> {
-    let check_slowdown = |slowdown: Slowdown| {
-        if slowdown.is_acceptable() {
-            return Ok(());
-        }
-        Err(Failure {
-            seed,
-            what: format!("latency has more than doubled: {slowdown:?}"),
-            faults: Vec::new(),
-            log: Vec::new(),
-        })
-    };
-    for kind in SINGLE_FAULTS {
-        for hits_leader in [false, true] {
-            let slowdown = one_fault(seed, kind, hits_leader)?;
-            outln!("{kind:?}: {slowdown:?}");
-            check_slowdown(slowdown)?;
-        }
-    }
-    for flush in [1, 100, 500].map(Duration::from_millis) {
-        let rollover = exhaust_zxids(seed, 9, flush)?;
-        outln!("nine zxid rollovers with a leader fsync of {flush:?}: {rollover:?}");
-    }
-    for loss in [1, 10, 30, 100] {
-        let slowdown = measure_loss(seed, loss)?;
-        outln!("{loss} of 1,000 datagrams lost: {slowdown:?}");
-    }
-    for loss in [0, 10, 30] {
-        let took = write_large(seed, 20, loss)?;
-        outln!("{loss} of 1,000 datagrams lost: 20 values of 900 KB take {took:?}");
-    }
-    for loss in [10, 30, 100] {
-        let times = count_dropped_followers(seed, loss)?;
-        outln!("{loss} of 1,000 datagrams lost: a follower is missing in {times} of 1,200 samples");
-    }
-    let (slowdown, took) = resynchronize(seed, 20_000, 5 << 20)?;
-    outln!("resynchronizing 20 MB at 5 MB/s takes {took:?}; {slowdown:?}");
-    check_slowdown(slowdown)?;
-    let took = measure_late_quorum(seed, 20_000, 3 << 20)?;
-    outln!("quorum needs a member that lacks 20 MB, at 3 MB/s: reached after {took:?}");
     Ok(())
 }
 

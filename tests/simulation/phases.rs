@@ -4,8 +4,8 @@
 //!
 //! Spec: `spec/verification/simulation.md`.
 
-use super::experiments::create;
 use super::machine::Machine;
+use super::scripts::create;
 use super::{Coverage, FaultKind, THINK_TIMES_MS, World};
 use promises::client::Client;
 use std::collections::BTreeMap;

@@ -2,10 +2,14 @@
 
 mod peer_links;
 mod progress;
+mod single_faults;
+mod write_cost;
 
 use super::*;
+use single_faults::*;
 use std::sync::Arc;
 use storage::testing::{Faults, Plan};
+use write_cost::write_cost;
 
 fn short() -> Options {
     Options {
@@ -83,7 +87,7 @@ fn a_shrunk_run_fails_in_the_same_way() {
 /// Without a crash, an early acknowledgement has no consequence that another check could detect.
 #[test]
 fn the_refinement_check_rejects_an_early_acknowledgement() {
-    let options = experiments::of(Settings {
+    let options = scripts::of(Settings {
         variant: Mutant::AckBeforeSaved,
         ..Settings::PLAIN
     });
@@ -102,7 +106,7 @@ fn the_refinement_check_rejects_a_restart_that_loses_saves() {
         world.machine(1).disk = Arc::new(Faults::new(&dir, Plan::None));
         world.start(1);
     };
-    let failure = simulate(1, &experiments::of(Settings::PLAIN), act);
+    let failure = simulate(1, &scripts::of(Settings::PLAIN), act);
     let what = failure.expect_err("the run fails").what;
     assert!(what.contains("server 1 recovers the epochs 0/0"), "{what}");
 }
@@ -246,14 +250,17 @@ fn one_fault_costs_the_others_no_more_than_a_second() {
         .flat_map(|kind| [(kind, false), (kind, true)]);
     for (seed, (kind, hits_leader)) in (0..).zip(cases) {
         let slowdown = one_fault(seed, kind, hits_leader).expect("the run passes");
-        assert!(slowdown.is_acceptable(), "{kind:?}: {slowdown:?}");
+        assert!(
+            slowdown.is_acceptable(),
+            "{kind:?} (leader: {hits_leader}): {slowdown:?}"
+        );
     }
 }
 
 #[test]
 #[ignore = "slow; cargo xtask overnight runs it"]
 fn the_limits_hold_on_a_tree_of_large_znodes() {
-    if let Err(failure) = on_large_tree(1, 10, |_| ()) {
+    if let Err(failure) = on_large_tree(1, 10) {
         panic!("{}\n{}", failure.what, failure.log.join("\n"));
     }
 }
@@ -316,7 +323,7 @@ fn leadership_transfer_survives_random_faults() {
 }
 
 /// Guards against unnoticed growth of the cost of a write. After an intended change, update the
-/// limits from `keepright-simulate --writes 5000`.
+/// limits from the message of the failure.
 #[test]
 fn the_io_cost_of_writes_stays_within_its_limits() {
     let write_cost = write_cost(5000, Duration::ZERO).expect("the run passes");

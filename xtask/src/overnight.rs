@@ -39,10 +39,6 @@ const STEPS: &[Step] = &[
         simulate(sh, "--seed 1 --corrupt-copies")?;
         pytest(sh, options, "servers/test_corruption.py --rounds=200")
     }),
-    Step::new("single-faults", |sh, _| {
-        simulate(sh, "--seed 1 --single-faults")?;
-        simulate(sh, "--seed 1 --single-faults --tree 1000")
-    }),
     Step::new("corpus", |sh, _| tools::corpus(sh, &[])),
     Step::new("seeds", |sh, _| simulate(sh, "--runs 10000")),
     Step::new("kills", |sh, options| {

@@ -6,8 +6,8 @@
 
 use super::REPAIR_LIMIT;
 use super::files::{KINDS, Kind};
-use crate::experiments::{create, of};
 use crate::machine::Machine;
+use crate::scripts::{create, of};
 use crate::{Failure, Settings, World, simulate};
 use promises::client::Workload;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! Spec: `spec/verification/simulation.md` and `spec/service/service.md`.
 
 use super::super::World;
-use super::super::experiments::create;
+use super::super::scripts::create;
 use super::{SECOND, SOON};
 use jute::{CreateMode, Request};
 use promises::client::{Client, Workload};

@@ -4,8 +4,8 @@
 //!
 //! Spec: `spec/verification/simulation.md` and `spec/extensions/lineage.md`.
 
-use super::super::experiments::of;
 use super::super::foreign::{Foreign, run_foreign_ensemble};
+use super::super::scripts::of;
 use super::super::{Settings, World, run_log};
 use super::{SECOND, SOON};
 use promises::client::Workload;

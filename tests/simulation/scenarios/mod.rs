@@ -19,8 +19,8 @@ mod slow_learners;
 #[cfg(test)]
 mod tests;
 
-use super::experiments::{ADMINISTERED, of};
 use super::machine::{Machine, line};
+use super::scripts::{ADMINISTERED, of};
 use super::{CLIENTS, Failure, Settings, World, simulate};
 use jute::{Reconfiguration, Request};
 use promises::client::{Client, Workload};

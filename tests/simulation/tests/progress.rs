@@ -1,7 +1,7 @@
 //! Tests of the progress check itself: when it applies, and that it detects a stall.
 
-use crate::experiments::of;
 use crate::health::{Coverage, MAX_STALL};
+use crate::scripts::of;
 use crate::{Failure, FaultKind, Settings, World, simulate};
 use std::time::Duration;
 

@@ -10,8 +10,8 @@ mod failover;
 mod partitions;
 mod paths;
 
-use crate::experiments::of;
 use crate::machine::Around;
+use crate::scripts::of;
 use crate::{CONNECTIONS, Settings, World};
 use bytes::Bytes;
 use jute::{ConnectRequest, CreateMode, Request};

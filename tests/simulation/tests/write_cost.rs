@@ -6,10 +6,10 @@
 //!
 //! Spec: `spec/verification/simulation.md`.
 
-use super::experiments::create;
-use super::machine::{Machine, Settings};
-use super::routes::{Route, Routes};
-use super::{BEGINNING, CONNECTIONS, scratch};
+use crate::machine::{Machine, Settings};
+use crate::routes::{Route, Routes};
+use crate::scripts::create;
+use crate::{BEGINNING, CONNECTIONS, scratch};
 use bytes::Bytes;
 use jute::{ConnectRequest, Request, Response};
 use service::{ClientInput, ClientOutput, Input};
@@ -69,7 +69,10 @@ pub fn write_cost(writes: u64, pause: Duration) -> Result<WriteCost, String> {
     let root = scratch();
     let mut rng = Rng::new(1);
     let now = Instant::now();
-    let settings = Settings::PROFILED;
+    let settings = Settings {
+        checks_refinement: false,
+        ..Settings::PLAIN
+    };
     let mut servers = Vec::new();
     for sid in 1..=settings.servers {
         let mut machine = Machine::new(

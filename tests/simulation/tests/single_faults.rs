@@ -1,19 +1,19 @@
-//! Experiments that inject a single fault and measure its effect.
+//! Injects a single fault, and returns its effect in simulated time for the tests to check.
 //!
 //! Spec: `spec/verification/simulation.md`.
 
-use super::faults::FaultKind;
-use super::machine::Machine;
-use super::run_log::HOLE;
-use super::{CLIENTS, FLUSH, Failure, Options, Settings, World, simulate};
-use jute::{CreateMode, Request};
+use crate::faults::FaultKind;
+use crate::large_trees::ZNODE_BYTES;
+use crate::machine::Machine;
+use crate::network::Network;
+use crate::scripts::{ADMINISTERED, create, of};
+use crate::{CLIENTS, FLUSH, Failure, Options, Settings, World, simulate};
+use jute::Request;
 use promises::client::Client;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
-use storage::testing::{Fault, Plan};
 use types::ServerId;
 use types::quorum::ServerSet;
-use znode::acl;
 
 /// The faults that affect one server or one client.
 pub const SINGLE_FAULTS: [FaultKind; 11] = [
@@ -38,8 +38,6 @@ pub struct Slowdown {
     /// The 99th percentile from one second after the fault starts until it ends. It excludes a
     /// faulty client and the clients of a faulty server.
     pub after: Duration,
-    /// Whether the fault affected the leader.
-    pub hit_leader: bool,
 }
 
 impl Slowdown {
@@ -98,20 +96,6 @@ pub fn measure_late_quorum(seed: u64, znodes: usize, bandwidth: u64) -> Result<D
     simulate(seed, &of(Settings::PLAIN), act).map(|(took, _)| took)
 }
 
-/// Runs a heavy load without faults for `duration`, and returns the number of completed requests.
-/// The run is deterministic, so it is suitable for counting instructions per request.
-///
-/// # Errors
-/// Fails if a server or a response violates a check.
-pub fn work(seed: u64, duration: Duration) -> Result<u64, Failure> {
-    let act = |world: &mut World| {
-        world.think_time_ms = 2;
-        world.advance(duration);
-        world.clients.iter().map(|client| client.completed).sum()
-    };
-    simulate(seed, &of(Settings::PROFILED), act).map(|(completed, _)| completed)
-}
-
 /// Measures the latency before and while `loss` of 1,000 peer datagrams are lost.
 ///
 /// # Errors
@@ -129,7 +113,6 @@ pub fn measure_loss(seed: u64, loss: u64) -> Result<Slowdown, Failure> {
         Slowdown {
             before,
             after: world.slowest(lossy, 0, 99),
-            hit_leader: true,
         }
     };
     simulate(seed, &of(Settings::PLAIN), act).map(|(slowdown, _)| slowdown)
@@ -220,20 +203,6 @@ pub fn move_leader_under_faults(seed: u64, times: u8) -> Result<(), Failure> {
     simulate(seed, &of(ADMINISTERED), act).map(|_| ())
 }
 
-/// Settings with an administrator client, who can reconfigure and move the leader.
-pub(super) const ADMINISTERED: Settings = Settings {
-    reconfigures: true,
-    ..Settings::PLAIN
-};
-
-/// Returns default options with fixed settings.
-pub(super) fn of(settings: Settings) -> Options {
-    Options {
-        settings: Some(settings),
-        ..Options::default()
-    }
-}
-
 /// The effect of zxid rollover on the ensemble.
 #[derive(Clone, Debug)]
 pub struct Rollover {
@@ -276,65 +245,118 @@ pub fn exhaust_zxids(seed: u64, epochs: u32, flush: Duration) -> Result<Rollover
     simulate(seed, &options, act).map(|(rollover, _)| rollover)
 }
 
-/// Cuts the power of all servers in the middle of a disk operation, in one run for every `step`th
-/// operation of the first 1.2 seconds. Returns the number of runs, and the number of logs that had
-/// holes.
+/// The duration of a fault, and of a latency measurement.
+const FAULT_WINDOW: Duration = Duration::from_secs(6);
+
+/// The time that a link needs for the whole tree. This is five times `initLimit`, and about 1
+/// Gbit/s for a gigabyte.
+const TRANSFER_SECONDS: u64 = 10;
+/// The minimum bandwidth in bytes per second. With less, the clients' occasional large values would
+/// dominate the tail latency.
+const MIN_BANDWIDTH: u64 = 20_000_000;
+/// The time to encode a snapshot. It exceeds `initLimit`.
+const ENCODING: Duration = Duration::from_secs(3);
+
+/// Injects the single faults into an ensemble with a tree of `megabytes`.
+///
+/// First the tree grows while a follower is down that the quorum later needs. Then each fault of
+/// [`SINGLE_FAULTS`] hits a follower and the leader. Finally a member loses its disk. All
+/// faults share one run, because growing the tree takes the most time.
 ///
 /// # Errors
-/// Fails if an acknowledged write is lost, or a server does not restart.
-pub fn sweep_power_loss(seed: u64, step: usize) -> Result<(usize, usize), Failure> {
-    const WORK: Duration = Duration::from_millis(1200);
-    let options = Options::default();
-    let count = |world: &mut World| {
-        world.advance(WORK);
-        let machines = world.machines.values();
-        let calls = machines.map(|machine| (machine.sid, machine.disk_calls()));
-        calls.collect::<Vec<_>>()
+/// Fails if latency is more than doubled one second after a fault, if the leader drops a
+/// synchronizing member, or if any other check fails.
+pub fn on_large_tree(seed: u64, megabytes: usize) -> Result<(), Failure> {
+    let bandwidth = ((megabytes * ZNODE_BYTES) as u64 / TRANSFER_SECONDS).max(MIN_BANDWIDTH);
+    // Compress snapshots to save memory: each file is held twice, once for simulating power loss.
+    let settings = Settings {
+        compresses: true,
+        ..Settings::PLAIN
     };
-    let (calls, _) = simulate(seed, &options, count)?;
-    let moments = calls
-        .into_iter()
-        .flat_map(|(sid, calls)| (0..calls).map(move |call| (sid, call)));
-    let mut runs = 0;
-    let mut holes = 0;
-    for (sid, call) in moments.step_by(step) {
-        let act = |world: &mut World| {
-            world.power_fails_with_disk = true;
-            let plan = Plan::Last(call, Fault::Torn(call % 40));
-            world.machine(sid).break_disk(plan);
-            world.advance(WORK);
-            world.power_fails_with_disk = false;
+    let act = |world: &mut World| {
+        world.await_late_quorum(|world| world.grow(megabytes), bandwidth);
+        for (kind, hits_leader) in SINGLE_FAULTS
+            .into_iter()
+            .flat_map(|kind| [(kind, false), (kind, true)])
+        {
+            if world.failure.is_some() {
+                return;
+            }
+            world.spread_clients();
+            let slowdown = world.slow_down(kind, hits_leader);
+            world.check_slowdown(kind, hits_leader, slowdown);
             world.heal();
             world.recover();
-            world.finish();
-        };
-        let ((), marks) = simulate(seed, &options, act).map_err(|failure| Failure {
-            what: format!(
-                "the power failed at call {call} of server {sid}: {}",
-                failure.what
-            ),
-            ..failure
-        })?;
-        runs += 1;
-        holes += marks.get(HOLE).map_or(0, |count| *count as usize);
-    }
-    Ok((runs, holes))
+        }
+        world.spread_clients();
+        world.encoding = ENCODING;
+        let (slowdown, _) = world.lose_disk(bandwidth);
+        world.check_slowdown(FaultKind::EmptyDisk, false, slowdown);
+    };
+    simulate(seed, &of(settings), act).map(|_| ())
 }
-
-pub(super) fn create(path: String, data: Vec<u8>) -> Request {
-    Request::Create {
-        path,
-        data: data.into(),
-        acl: acl::open_unsafe().to_vec(),
-        mode: CreateMode::Persistent,
-        with_stat: false,
-    }
-}
-
-/// The duration of a fault, and of a latency measurement.
-pub(super) const FAULT_WINDOW: Duration = Duration::from_secs(6);
 
 impl World {
+    fn check_slowdown(&mut self, kind: FaultKind, hits_leader: bool, slowdown: Slowdown) {
+        if !slowdown.is_acceptable() {
+            self.fail(format!(
+                "{kind:?} (leader: {hits_leader}): latency has doubled: {slowdown:?}"
+            ));
+        }
+    }
+
+    /// Connects a client to each server. Otherwise clients gather on the servers that had no fault,
+    /// and a later fault could have no clients elsewhere to measure.
+    fn spread_clients(&mut self) {
+        for client in &mut self.clients {
+            client.server = Some(1 + client.number as u8 % self.settings.servers);
+        }
+        self.reconnect();
+        self.advance(Duration::from_secs(1));
+        for client in &mut self.clients {
+            client.server = None;
+        }
+    }
+
+    /// Grows the tree while one follower is down, then kills the other follower and restarts the
+    /// first. Returns the time until there is a quorum again.
+    fn await_late_quorum(&mut self, grow: impl FnOnce(&mut Self), bandwidth: u64) -> Duration {
+        self.advance(Duration::from_secs(2));
+        let [late, gone] = self.followers();
+        self.kill(late);
+        grow(self);
+        self.kill(gone);
+        // Let the leader notice the loss. Otherwise the lagging follower would join the old epoch.
+        self.advance(Duration::from_secs(2));
+        self.network.bandwidth = Some(bandwidth);
+        self.encoding = ENCODING;
+        self.start(late);
+        let took = self.await_sync(late);
+        self.network = Network::good();
+        self.encoding = Duration::ZERO;
+        self.start(gone);
+        self.recover();
+        took
+    }
+
+    /// Wipes a follower's disk. Returns the slowdown for the clients of other servers, and the time
+    /// until the follower serves again.
+    fn lose_disk(&mut self, bandwidth: u64) -> (Slowdown, Duration) {
+        self.network.bandwidth = Some(bandwidth);
+        self.advance(Duration::from_secs(4));
+        let quiet = self.now;
+        self.advance(FAULT_WINDOW);
+        let before = self.slowest(quiet, 0, 99);
+        let [sid, _] = self.followers();
+        let measured_from = self.now + Duration::from_secs(1);
+        self.inject_fault(FaultKind::EmptyDisk, sid, FAULT_WINDOW);
+        let took = self.await_sync(sid);
+        self.advance(FAULT_WINDOW.saturating_sub(took));
+        let after = self.slowest(measured_from, sid, 99);
+        self.recover();
+        (Slowdown { before, after }, took)
+    }
+
     /// Creates `count` znodes of 1 KB.
     fn populate(&mut self, count: usize) {
         let populate =
@@ -361,7 +383,7 @@ impl World {
         self.now - since
     }
 
-    pub(super) fn slow_down(&mut self, kind: FaultKind, hit_leader: bool) -> Slowdown {
+    fn slow_down(&mut self, kind: FaultKind, hit_leader: bool) -> Slowdown {
         self.advance(Duration::from_secs(4));
         let quiet = self.now;
         self.advance(FAULT_WINDOW);
@@ -381,13 +403,12 @@ impl World {
         Slowdown {
             before,
             after: self.slowest(measured_from, sid, 99),
-            hit_leader,
         }
     }
 
     /// Returns a latency percentile of the requests sent after `since`. Excludes faulty clients and
     /// the clients of server `except`.
-    pub(super) fn slowest(&self, since: Instant, except: u8, percentile: usize) -> Duration {
+    fn slowest(&self, since: Instant, except: u8, percentile: usize) -> Duration {
         let behaves = |client: &&Client| {
             let troubles = [
                 client.not_reading_until,
@@ -420,10 +441,5 @@ impl Machine {
         let others =
             learners.map(|all| all.difference(&ServerSet::of(ServerId(u64::from(self.sid)))));
         others.map_or(0, |others| others.len())
-    }
-
-    pub(super) fn leads(&self) -> bool {
-        let process = self.process.as_ref();
-        process.is_some_and(|process| process.event_loop.state().zab().is_leading())
     }
 }
