@@ -8,7 +8,6 @@ the fastest quarter of the windows is used. The servers also get the highest CPU
 --check, their data is in memory, because a slow disk would add timer events to every write.
 """
 
-import argparse
 import contextlib
 import math
 import os
@@ -23,7 +22,9 @@ import time
 from collections import Counter, namedtuple
 from pathlib import Path
 
-from harness import counters, namespaces
+from benches import counters
+from benches.common import add_program, find_program
+from harness import namespaces
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble
 from harness.network import Writer
 from harness.process import LIMIT, background, sh
@@ -164,23 +165,16 @@ def report(options):
     assert not errors, "\n".join([*errors, hint])
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("program", help="the path of a keepright program")
-    parser.add_argument("--voters", type=int, nargs="+", default=[3], help="the idle ensembles")
-    parser.add_argument("--calls", action="store_true", help="list each thread's calls with perf")
-    parser.add_argument("--check", action="store_true", help="fail if a count exceeds its budget")
-    options = parser.parse_args()
-    if not os.access(options.program, os.X_OK):
-        parser.error(f"{options.program} is not a program; build it first")
+def add_arguments(add):
+    add_program(add)
+    add("--voters", type=int, nargs="+", default=[3], help="the idle ensembles")
+    add("--calls", action="store_true", help="list each thread's calls with perf")
+    add("--check", action="store_true", help="fail if a count exceeds its budget")
+
+
+def main(options):
+    options.program = find_program(options.program)
     if not namespaces.are_available():
         print("skipped the counts: needs Linux namespaces")
         return
-    try:
-        namespaces.isolated(lambda: report(options))
-    except AssertionError as error:
-        sys.exit(str(error))
-
-
-if __name__ == "__main__":
-    main()
+    namespaces.isolated(lambda: report(options))

@@ -16,7 +16,7 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.Watcher;
 
 /**
- * The Curator clients of compare.py. Each line of the input is a command, which opens one session
+ * The Curator clients of __init__.py. Each line of the input is a command, which opens one session
  * for each host. The result is a line that starts with `= `.
  *
  * <pre>

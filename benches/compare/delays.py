@@ -13,7 +13,7 @@ import time
 from collections import deque
 from pathlib import Path
 
-from harness.benchmarks import build_library
+from benches.common import build_library
 from harness.process import sh
 
 # The delay of each packet, so a round trip takes twice as long.

@@ -19,7 +19,7 @@ import org.apache.zookeeper.client.ConnectStringParser;
 import org.apache.zookeeper.client.StaticHostProvider;
 
 /**
- * The Java and Curator clients of the failover benchmark. `Client` in failover.py describes the
+ * The Java and Curator clients of the failover benchmark. `Client` in __init__.py describes the
  * commands. The argument is the pause after each write in milliseconds.
  */
 public class Writers {

@@ -1,16 +1,10 @@
-#!/usr/bin/env python3
-"""Prints the tables of the failover benchmark from results that `--save FILE` has saved.
+"""Prints the tables of the failover benchmark.
 
-    benches/failover/report.py FILE...
-
-It merges the files, so the systems can be measured separately or in several parts. A file maps each
-system to its rounds. A round has a fault, the number of acknowledged writes, the seconds in which
-they were started, and the observations of each client of a surviving server.
+The results map each system to its rounds. A round has a fault, the number of acknowledged writes,
+the seconds in which they were started, and the observations of each client of a surviving server.
 """
 
-import json
 import sys
-from pathlib import Path
 from statistics import median
 
 SYSTEMS = {"keepright": "keepright", "zookeeper": "ZooKeeper"}
@@ -30,7 +24,9 @@ def zookeeper_fault(fault):
 
 
 def survivors(rounds, library=None):
-    return [one for each in rounds for one in each["survivors"] if library in (None, one["library"])]
+    return [
+        one for each in rounds for one in each["survivors"] if library in (None, one["library"])
+    ]
 
 
 def events(clients):
@@ -99,20 +95,3 @@ def print_report(results):
         )
     if any(events(survivors(results.get("keepright", [])))):
         sys.exit("FAILED: clients of surviving keepright servers lost their connections")
-
-
-def main():
-    if len(sys.argv) < 2 or sys.argv[1].startswith("-"):
-        sys.exit(__doc__)
-    results = {}
-    for name in sys.argv[1:]:
-        try:
-            for system, rounds in json.loads(Path(name).read_text()).items():
-                results.setdefault(system, []).extend(rounds)
-        except (OSError, ValueError, AttributeError, TypeError) as error:
-            sys.exit(f"error: cannot read the results in {name}: {error}")
-    print_report(results)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,4 +1,4 @@
-"""The kazoo clients of the failover benchmark. `Client` in failover.py describes the commands.
+"""The kazoo clients of the failover benchmark. `Client` in __init__.py describes the commands.
 
 The argument is the pause after each write in milliseconds.
 """

@@ -6,9 +6,26 @@ import os
 import time
 
 from harness.process import eventually
-from swarm import CLOSE, EPHEMERAL, LIMIT_S, PING, connect, create, create_ttl, discard, in_multis
-from swarm import on_all, pipeline, read, send, set_data, watch_missing, watch_recursively
 from zookeeper.wire import OPEN, Op, access, several
+
+from .swarm import (
+    CLOSE,
+    EPHEMERAL,
+    LIMIT_S,
+    PING,
+    connect,
+    create,
+    create_ttl,
+    discard,
+    in_multis,
+    on_all,
+    pipeline,
+    read,
+    send,
+    set_data,
+    watch_missing,
+    watch_recursively,
+)
 
 BURST_MEMORY = "memory for a burst of events, bytes per event"
 BURST_TIME = "CPU time for that burst, ms"
@@ -64,7 +81,9 @@ def watches(run):
     owner, *sockets = run.connect(101)
     with run.phase("set watches"):
         for part in range(10):
-            names = [f"/services/registry/instance-{part}-{it:04}" for it in range(run.scaled(1000))]
+            names = [
+                f"/services/registry/instance-{part}-{it:04}" for it in range(run.scaled(1000))
+            ]
             on_all(sockets, lambda index: [watch_missing([f"{it}-{index:03}" for it in names])])
     run.reports("watches", "mntr", "/metrics", "/", "wchs", "wchp")
     with run.phase("close sessions with watches"):

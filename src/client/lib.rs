@@ -6,8 +6,8 @@
 //! [`wire`] implements message framing and the session handshake. Three interfaces build on it:
 //!
 //! * [`Session`] sends pings, reconnects and restores watches. The command-line tools use it.
-//! * [`Connection`] is a single blocking connection with no background activity. Tests and
-//!   benchmarks use it to control every message.
+//! * [`Connection`] is a single blocking connection with no background activity. Tests use it to
+//!   control every message.
 //! * [`load`] runs many sessions and measures throughput and latency.
 //!
 //! [`status`] finds out the health of an ensemble with four-letter commands.

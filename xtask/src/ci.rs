@@ -1,7 +1,7 @@
 //! The steps that must pass before a change is merged. Those of `tidy` come first.
 
 use crate::steps::{self, Options, Step};
-use crate::{Forwarded, bench, tidy, tools};
+use crate::{tidy, tools};
 use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use xshell::{Shell, cmd};
@@ -16,7 +16,7 @@ const STEPS: &[Step] = &[
     Step::new("install", install).starts_with("clippy"),
     Step::new("book", |sh, _| tools::book_pages(sh)).starts_with("clippy"),
     Step::new("counts", counts),
-    Step::new("instructions", |sh, _| bench::instructions(sh, false)),
+    Step::new("instructions", |sh, _| tools::bench(sh, &["instructions"])),
     Step::new("proof", proof),
     Step::new("system", |sh, options| {
         pytest(sh, options, "ci and not timing", "--numprocesses=3")
@@ -94,8 +94,7 @@ fn install(sh: &Shell, _: &Options) -> Result<()> {
 
 fn counts(sh: &Shell, options: &Options) -> Result<()> {
     let program = programs(sh, options).join("keepright");
-    let arguments = vec![program.display().to_string(), "--check".to_owned()];
-    bench::script(sh, "counts", Forwarded { arguments })
+    tools::bench(sh, &["counts", &program.to_string_lossy(), "--check"])
 }
 
 fn proof(sh: &Shell, options: &Options) -> Result<()> {

@@ -24,7 +24,7 @@ fn workflow(sh: &Shell, _: &Options) -> Result<()> {
     Ok(cmd!(sh, "{bin}/actionlint {files...}").run()?)
 }
 
-/// Type-checks all programs, tests and benchmarks. Fails on a warning.
+/// Type-checks all programs and tests. Fails on a warning.
 fn type_check(sh: &Shell, target: &str) -> Result<()> {
     // The C code of these libraries needs the system's headers. Nothing is linked, so an empty
     // table can replace each build script.

@@ -1,6 +1,5 @@
 //! The project's task runner. Run `cargo xtask --help` in the root of the repository.
 
-mod bench;
 mod ci;
 mod cross;
 mod overnight;
@@ -34,8 +33,7 @@ enum Task {
     /// Run the slow tests, larger searches, fuzzing and mutation. A failure does not stop the run.
     Overnight(steps::Options),
     /// Run a benchmark.
-    #[command(subcommand)]
-    Bench(bench::Benchmark),
+    Bench(Forwarded),
     /// Build the book and its lessons in target/book, and check its links.
     Book,
     /// Build target/pgo/keepright with profile-guided optimization. Compiles the server twice.
@@ -110,7 +108,7 @@ fn run(task: Task) -> Result<()> {
         Task::System(rest) => tools::pytest(sh, &rest.words()),
         Task::Corpus(rest) => tools::corpus(sh, &rest.words()),
         Task::Overnight(options) => overnight::run(sh, options),
-        Task::Bench(benchmark) => bench::run(sh, benchmark),
+        Task::Bench(rest) => tools::bench(sh, &rest.words()),
         Task::Book => tools::book(sh),
         Task::Pgo => pgo::build(sh),
         Task::Release { directory, binary } => release::all(sh, &directory, binary.as_deref()),

@@ -1,6 +1,6 @@
 //! Builds the server with profile-guided optimization.
 
-use crate::{Forwarded, bench, tools};
+use crate::tools;
 use anyhow::Result;
 use std::path::{Path, PathBuf};
 use xshell::{Shell, cmd};
@@ -15,8 +15,7 @@ pub fn build(sh: &Shell) -> Result<()> {
     sh.remove_path(&raw)?;
 
     let instrumented = compile(sh, &host, "profile-generate", &raw)?;
-    let arguments = vec![instrumented.display().to_string()];
-    bench::script(sh, "training", Forwarded { arguments })?;
+    tools::bench(sh, &["training", &instrumented.to_string_lossy()])?;
     cmd!(sh, "{profdata} merge --output {profile} {raw}").run()?;
     let optimized = compile(sh, &host, "profile-use", &profile)?;
 

@@ -21,11 +21,15 @@ fn format(sh: &Shell, _: &Options) -> Result<()> {
     Ok(cmd!(sh, "cargo fmt --check --manifest-path xtask/Cargo.toml").run()?)
 }
 
-/// Lints the system tests, most of which CI does not run, and checks that their fixtures exist.
+/// Lints the Python code, most of which CI does not run, and checks that all fixtures exist.
 fn python(sh: &Shell, _: &Options) -> Result<()> {
     let bin = tools::install(sh, "python", "system")?;
-    cmd!(sh, "{bin}/ruff check --no-cache tests/system").run()?;
-    cmd!(sh, "{bin}/ruff format --no-cache --check tests/system").run()?;
+    cmd!(sh, "{bin}/ruff check --no-cache tests/system benches").run()?;
+    cmd!(
+        sh,
+        "{bin}/ruff format --no-cache --check tests/system benches"
+    )
+    .run()?;
     let plan = cmd!(sh, "{bin}/pytest --setup-plan --quiet tests/system");
     if plan.output().is_err() {
         plan.run()?;

@@ -65,6 +65,13 @@ pub fn pytest(sh: &Shell, arguments: &[&str]) -> Result<()> {
     Ok(())
 }
 
+/// Runs the program in `benches/`, which imports the harness of the system tests.
+pub fn bench(sh: &Shell, arguments: &[&str]) -> Result<()> {
+    let bin = install(sh, "python", "system")?;
+    let _path = sh.push_env("PYTHONPATH", sh.current_dir().join("tests/system"));
+    Ok(cmd!(sh, "{bin}/python -m benches {arguments...}").run()?)
+}
+
 pub fn corpus(sh: &Shell, arguments: &[&str]) -> Result<()> {
     Ok(cmd!(sh, "python3 tests/regressions/run.py {arguments...}").run()?)
 }

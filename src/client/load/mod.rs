@@ -1,11 +1,10 @@
 //! A load generator that measures the throughput and latency of an ensemble.
 //!
-//! `keepright bench` and the benchmarks in `benches/servers` use it. Each client reads and writes
-//! its own ephemeral znode, so a test leaves no data behind with [`Pattern::Sets`].
+//! `keepright bench` uses it. Each client reads and writes its own ephemeral znode, so a test
+//! leaves no data behind with [`Pattern::Sets`].
 
 mod pacer;
 mod results;
-mod table;
 mod worker;
 
 pub use results::Results;
@@ -13,11 +12,9 @@ pub use results::Results;
 use crate::{ConnectString, Connector};
 use futures_util::future::join_all;
 use pacer::Pacer;
-use results::Recorder;
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
@@ -44,18 +41,13 @@ pub struct Workload {
     pub rate: Option<u32>,
 }
 
-/// The kind of requests in a load test. All but [`Self::Sets`] leave persistent znodes behind, so
-/// use them only with disposable ensembles.
+/// The kind of requests in a load test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pattern {
     /// Each write sets the data of the client's znode.
     Sets,
-    /// Each write creates a persistent sequential znode.
+    /// Each write creates a persistent sequential znode, so use it only with disposable ensembles.
     Creates,
-    /// Each client imitates the inserts into a replicated table of a database such as ClickHouse,
-    /// with multis, ephemeral sequential znodes, watches and listings. Three of four requests are
-    /// reads, regardless of [`Workload::read_percent`].
-    Table,
 }
 
 /// The phase that all clients of a test are in.
@@ -70,7 +62,6 @@ enum Phase {
 pub struct LoadTest {
     phase: watch::Sender<Phase>,
     threads: Vec<JoinHandle<io::Result<Results>>>,
-    completed: Arc<AtomicU64>,
     started: Instant,
 }
 
@@ -95,7 +86,6 @@ impl LoadTest {
         let thread_count = cores.min(clients as usize);
         let (phase, _) = watch::channel(Phase::Connecting);
         let (ready, all_ready) = mpsc::channel();
-        let completed = Arc::<AtomicU64>::default();
         let pacer = workload
             .rate
             .map(|rate| Arc::new(Pacer::new(rate, clients)));
@@ -108,8 +98,7 @@ impl LoadTest {
             let workers = (first..clients).step_by(thread_count).map(worker).collect();
             let phase = phase.subscribe();
             let ready = ready.clone();
-            let completed = Arc::clone(&completed);
-            let thread = thread::spawn(move || run(workers, &phase, &ready, completed));
+            let thread = thread::spawn(move || run(workers, &phase, &ready));
             threads.push(thread);
         }
         drop(ready);
@@ -123,14 +112,8 @@ impl LoadTest {
         Ok(Self {
             phase,
             threads,
-            completed,
             started,
         })
-    }
-
-    /// Returns the number of requests that have succeeded so far.
-    pub fn completed(&self) -> u64 {
-        self.completed.load(Ordering::Relaxed)
     }
 
     /// Stops sending, waits for the requests in flight, and returns the results.
@@ -154,10 +137,8 @@ fn run(
     workers: Vec<Worker>,
     phase: &watch::Receiver<Phase>,
     ready: &mpsc::Sender<io::Result<()>>,
-    completed: Arc<AtomicU64>,
 ) -> io::Result<Results> {
-    let results = Results::new();
-    let recorder = Rc::new(RefCell::new(Recorder { results, completed }));
+    let results = Rc::new(RefCell::new(Results::new()));
     LocalSet::new().block_on(&crate::runtime()?, async {
         let connected = join_all(workers.into_iter().map(Worker::start)).await;
         // The receiver is gone if another thread has already reported an error.
@@ -168,12 +149,12 @@ fn run(
         let _ = ready.send(Ok(()));
         let mut running = JoinSet::new();
         for worker in workers {
-            running.spawn_local(worker.run(phase.clone(), Rc::clone(&recorder)));
+            running.spawn_local(worker.run(phase.clone(), Rc::clone(&results)));
         }
         running.join_all().await;
     });
-    let recorder = Rc::into_inner(recorder).ok_or_else(thread_failed)?;
-    Ok(recorder.into_inner().results)
+    let results = Rc::into_inner(results).ok_or_else(thread_failed)?;
+    Ok(results.into_inner())
 }
 
 fn thread_failed() -> io::Error {

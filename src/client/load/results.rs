@@ -1,8 +1,6 @@
 //! The measurements of a load test.
 
 use hdrhistogram::Histogram;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The largest latency that the histograms distinguish: one hour.
@@ -53,22 +51,12 @@ impl Results {
         self.longest_pause = self.longest_pause.max(other.longest_pause);
         self.last_error = self.last_error.take().or(other.last_error);
     }
-}
 
-/// Collects the results of the clients that run on one thread.
-pub(super) struct Recorder {
-    pub(super) results: Results,
-    /// The number of successful requests on all threads.
-    pub(super) completed: Arc<AtomicU64>,
-}
-
-impl Recorder {
     /// Records a request that was due at `due` and succeeded at `now`.
     pub(super) fn on_success(&mut self, now: Instant, due: Instant, is_read: bool) {
-        let Results { reads, writes, .. } = &mut self.results;
+        let Self { reads, writes, .. } = self;
         let latencies = if is_read { reads } else { writes };
         let micros = now.duration_since(due).as_micros();
         latencies.saturating_record(u64::try_from(micros).unwrap_or(MAX_LATENCY_MICROS));
-        self.completed.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -4,8 +4,7 @@
 //! the server. It never sends a request twice.
 
 use super::pacer::Pacer;
-use super::results::Recorder;
-use super::table::Table;
+use super::results::Results;
 use super::{Pattern, Phase, Workload};
 use crate::connector::Stream;
 use crate::requests::{create_with_mode, get_data, set_data};
@@ -38,8 +37,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 const RECEIVE_BUFFER_BYTES: usize = 32 << 10;
 /// Replies arrive in the order of the requests, so all requests can use the same xid.
 const XID: i32 = 1;
-/// The xid of a watch event.
-const EVENT_XID: i32 = -1;
 
 pub(super) struct Worker {
     workload: Workload,
@@ -51,8 +48,6 @@ pub(super) struct Worker {
     create_frame: Vec<u8>,
     read_frame: Vec<u8>,
     write_frame: Vec<u8>,
-    /// The source of the requests, if they are not always the same two.
-    table: Option<Table>,
     /// Grows by the read percentage with each request. A request is a read when this reaches 100.
     read_credit: u8,
     /// The schedule, if the rate is fixed.
@@ -93,8 +88,6 @@ impl Worker {
             create_frame: encode_request(XID, &create),
             read_frame: encode_request(XID, &get_data(path)),
             write_frame: encode_request(XID, &write),
-            table: (workload.pattern == Pattern::Table)
-                .then(|| Table::new(format!("{path}-table"), data())),
             read_credit: 0,
             pacer,
             index: index as usize,
@@ -145,7 +138,7 @@ impl Worker {
     pub(super) async fn run(
         mut self,
         mut phase: watch::Receiver<Phase>,
-        recorder: Rc<RefCell<Recorder>>,
+        results: Rc<RefCell<Results>>,
     ) {
         let started = phase.wait_for(|phase| *phase != Phase::Connecting).await;
         if started.map(drop).is_err() {
@@ -153,7 +146,7 @@ impl Worker {
         }
         loop {
             let error = match self.stream.take() {
-                Some(stream) => match self.serve(stream, &mut phase, &recorder).await {
+                Some(stream) => match self.serve(stream, &mut phase, &results).await {
                     Ok(()) => return,
                     Err(error) => error,
                 },
@@ -165,7 +158,7 @@ impl Worker {
                     }
                 },
             };
-            let results = &mut recorder.borrow_mut().results;
+            let mut results = results.borrow_mut();
             results.lost += self.in_flight.len() as u64;
             results.last_error = Some(error.to_string());
             self.in_flight.clear();
@@ -180,7 +173,7 @@ impl Worker {
         &mut self,
         stream: Stream,
         phase: &mut watch::Receiver<Phase>,
-        recorder: &RefCell<Recorder>,
+        results: &RefCell<Results>,
     ) -> io::Result<()> {
         let (mut reader, mut writer) = split(stream);
         let pacer = self.pacer.clone();
@@ -213,7 +206,7 @@ impl Worker {
                         return Err(ErrorKind::UnexpectedEof.into());
                     }
                     last_received = Instant::now();
-                    self.on_replies(last_received, &mut received, &mut recorder.borrow_mut())?;
+                    self.on_replies(last_received, &mut received, &mut results.borrow_mut())?;
                 }
                 _ = phase.changed(), if !stopping => {}
                 Some(()) = next_due, if !stopping => {}
@@ -239,11 +232,6 @@ impl Worker {
                 _ => break,
             };
             self.sent += 1;
-            if let Some((request, is_read)) = self.table.as_mut().map(Table::next_request) {
-                unsent.extend_from_slice(&encode_request(XID, &request));
-                self.in_flight.push_back((due, is_read));
-                continue;
-            }
             self.read_credit += self.workload.read_percent.min(100);
             let is_read = self.read_credit >= 100;
             if is_read {
@@ -265,20 +253,17 @@ impl Worker {
         &mut self,
         now: Instant,
         received: &mut BytesMut,
-        recorder: &mut Recorder,
+        results: &mut Results,
     ) -> io::Result<()> {
         while let Some(message) = take_frame(received)? {
-            let (xid, _, error) = decode_reply_header(&message).map_err(io::Error::other)?;
-            if xid == EVENT_XID {
-                continue;
-            }
+            let (_, _, error) = decode_reply_header(&message).map_err(io::Error::other)?;
             let (due, is_read) = self.in_flight.pop_front().ok_or(ErrorKind::InvalidData)?;
             match error {
-                0 => recorder.on_success(now, due, is_read),
-                _ => recorder.results.rejected += 1,
+                0 => results.on_success(now, due, is_read),
+                _ => results.rejected += 1,
             }
             if let Some(since) = self.waiting_since.replace(now) {
-                let pause = &mut recorder.results.longest_pause;
+                let pause = &mut results.longest_pause;
                 *pause = now.duration_since(since).max(*pause);
             }
         }

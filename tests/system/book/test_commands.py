@@ -33,7 +33,7 @@ KUBERNETES = ROOT / "docs/src/operators/kubernetes.md"
 
 # The commands that this test does not run, with the reason.
 SKIPPED = {
-    r"^(cargo|mvn|benches/|deploy/|models/|tests/)": "needs a build",
+    r"^(cargo|mvn|deploy/|models/|tests/)": "needs a build",
     r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
     r"^keepright end-session\b": "needs the id of a session; see servers/test_tenants.py",

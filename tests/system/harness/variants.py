@@ -19,7 +19,7 @@ def edited_sources(variant):
     return files
 
 
-def build_variant(variant, release=False):
+def build_variant(variant):
     """Build the server with the edits of a variant, and return the path of the program."""
     copy, changed = ROOT / "target/variants" / variant.stem, edited_sources(variant)
     for name in run("git", "ls-files", cwd=ROOT, capture_output=True).stdout.splitlines():
@@ -29,6 +29,6 @@ def build_variant(variant, release=False):
             if not (copy / name).exists() or (copy / name).read_bytes() != content:
                 (copy / name).parent.mkdir(parents=True, exist_ok=True)
                 (copy / name).write_bytes(content)
-    options = ["--target-dir", "target", "--profile", "release" if release else "dev"]
+    options = ["--target-dir", "target"]
     run("cargo", "build", "--quiet", "-p", "keepright", *options, cwd=copy)
-    return str(copy / "target" / ("release" if release else "debug") / "keepright")
+    return str(copy / "target/debug/keepright")

@@ -5,12 +5,10 @@ The exit status is 1 if an acknowledged write is lost, duplicated or reordered, 
 surviving keepright server loses its connection. Latencies do not affect the exit status.
 """
 
-import argparse
 import base64
 import contextlib
 import hashlib
 import itertools
-import json
 import random
 import shutil
 import signal
@@ -20,11 +18,13 @@ import time
 from collections import Counter, namedtuple
 from pathlib import Path
 
-import report
+from benches.common import UsageError, add_program, find_program
 from harness import packages
 from harness.clients import connected
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, ZooKeeper
-from harness.process import LIMIT, Program, eventually, locate
+from harness.process import LIMIT, Program, eventually
+
+from . import report
 
 HERE = Path(__file__).resolve().parent
 FAULTS = ["kill", "hang", "term", "move"]
@@ -127,7 +127,9 @@ def inject(servers, fault, leader):
         servers.processes.pop(leader).wait(LIMIT)
     elif fault == "move":
         command = [servers.binary, "move-leader", servers.hosts, "--auth", "-"]
-        done = subprocess.run(command, input=f"digest {SUPERUSER}\n", capture_output=True, text=True)
+        done = subprocess.run(
+            command, input=f"digest {SUPERUSER}\n", capture_output=True, text=True
+        )
         assert done.returncode == 0, f"move-leader failed: {done.stderr}"
 
 
@@ -190,7 +192,7 @@ def schedule(system, options):
 def measure(system, options):
     """Run all rounds against one ensemble, and return their records."""
     kind = ZooKeeper if system == "zookeeper" else Ensemble
-    servers = kind(locate("keepright", options.programs), 3, SETTINGS)
+    servers = kind(options.program, 3, SETTINGS)
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(lambda: servers.kill(*servers.processes))
         servers.start_all()
@@ -215,35 +217,19 @@ def measure(system, options):
     return rounds
 
 
-def parse_options():
-    parser = argparse.ArgumentParser(prog="cargo xtask bench failover", description=__doc__)
-    add = parser.add_argument
-    add("--programs", metavar="DIR", help="the directory of keepright (default: build it)")
+def add_arguments(add):
+    add_program(add)
     add("--failures", type=int, default=50, help="the leader failures per system (default: 50)")
     add("--faults", nargs="+", choices=FAULTS, default=FAULTS, help="the faults, used in turn")
     add("--only", choices=report.SYSTEMS, help="measure one system instead of both")
     add("--pause-ms", type=int, default=5, help="a client's pause after each write (default: 5)")
-    add("--save", type=Path, metavar="FILE", help="save the results for report.py")
-    options = parser.parse_args()
+
+
+def main(options):
     if options.failures < 1 or not 1 <= options.pause_ms <= 100:
-        parser.error("--failures must be at least 1, and --pause-ms must be between 1 and 100")
-    return options
-
-
-def main():
-    options = parse_options()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    results = {}
-    for system in [options.only] if options.only else report.SYSTEMS:
-        try:
-            results[system] = measure(system, options)
-        except AssertionError as error:
-            sys.exit(f"FAILED: {system}: {error}")
-        if options.save:
-            options.save.write_text(json.dumps(results))
+        raise UsageError("--failures must be at least 1, and --pause-ms must be between 1 and 100")
+    options.program = find_program(options.program)
+    systems = [options.only] if options.only else report.SYSTEMS
+    results = {system: measure(system, options) for system in systems}
     print()
     report.print_report(results)
-
-
-if __name__ == "__main__":
-    main()

@@ -1,12 +1,11 @@
-"""Compares the stalls and the memory that heavy clients cause in two keepright programs.
+"""Measures the stalls and the memory that heavy clients cause.
 
 A step is the CPU time of the event loop between two polls of its sockets. CPU times remain
-meaningful on a busy machine. The programs alternate, and each cell shows the median and the range
-of the rounds. The benchmark needs Linux, a C compiler and dynamically linked programs. At scale 1,
-it also needs 4 GB of memory and a limit of 17,000 open files.
+meaningful on a busy machine. Each cell shows the median and the range of the rounds. The benchmark
+needs a C compiler and dynamically linked programs. At scale 1, it also needs 4 GB of memory and
+a limit of 17,000 open files.
 """
 
-import argparse
 import contextlib
 import io
 import os
@@ -21,13 +20,21 @@ import urllib.request
 from pathlib import Path
 from types import SimpleNamespace
 
-import swarm
-import workloads
-from harness import counters
-from harness.benchmarks import build_library, cell
+from benches import counters
+from benches.common import (
+    UsageError,
+    add_program,
+    build_library,
+    find_program,
+    print_header,
+    print_rows,
+)
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, free_ports
 from harness.process import eventually
 
+from . import swarm, workloads
+
+WORKLOADS = {it.__name__: it for it in workloads.ALL}
 LONGEST_STEP = "longest step, apart from one large transaction, ms"
 ONE_TRANSACTION = " (one large transaction)"
 SETTINGS = [
@@ -133,53 +140,45 @@ class Run(Ensemble):
         return True
 
 
-def print_table(title, rounds):
-    """`rounds` has the measurements of both programs for each round."""
-    print(f"\n| {title} | baseline | program | ratio |\n| --- | --- | --- | --- |")
-    for name in dict.fromkeys(name for pair in rounds for found in pair for name in found):
-        old, new = ([pair[side][name] for pair in rounds if name in pair[side]] for side in (0, 1))
-        ratios = [own[name] / base[name] for base, own in rounds if base.get(name) and name in own]
-        print(f"| {name} | {cell(old)} | {cell(new)} | {cell(ratios)} |")
+def add_arguments(add):
+    add_program(add)
+    add("--baseline", metavar="PROGRAM", help="also measure this keepright program")
+    add("--scale", type=float, default=1, help="multiplies the large sizes")
+    add("--rounds", type=int, default=3)
+    add("--only", nargs="+", choices=WORKLOADS, default=list(WORKLOADS))
 
 
-def main():
-    by_name = {it.__name__: it for it in workloads.ALL}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("baseline", help="the keepright program to compare with")
-    parser.add_argument("program", nargs="?", default="target/release/keepright")
-    parser.add_argument("--scale", type=float, default=1, help="multiplies the large sizes")
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", nargs="+", choices=by_name, default=list(by_name))
-    options = parser.parse_args()
-    programs = [options.baseline, options.program]
-    if missing := [it for it in programs if not os.access(it, os.X_OK)]:
-        parser.error(f"{missing[0]} is not a program; build it first")
+def main(options):
+    if options.rounds < 1 or not options.scale > 0:
+        raise UsageError("--rounds and --scale must be positive")
+    programs = {"keepright": find_program(options.program)}
+    if options.baseline:
+        programs["baseline"] = find_program(options.baseline)
     _, limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     if limit < 16_000 * options.scale + 500:
-        parser.error(f"only {limit} files may be open; raise `ulimit -Hn`, or lower --scale")
+        raise UsageError(f"only {limit} files may be open; raise `ulimit -Hn`, or lower --scale")
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, limit))
 
-    results, steps = ([({}, {}) for _ in range(options.rounds)] for _ in range(2))
+    results, steps = (
+        [{name: {} for name in programs} for _ in range(options.rounds)] for _ in range(2)
+    )
     failures = 0
     with tempfile.TemporaryDirectory() as scratch:
         library = build_library(Path(__file__).with_name("steps.c"), scratch)
         for index in range(options.rounds):
-            for workload in map(by_name.get, options.only):
+            for workload in map(WORKLOADS.get, options.only):
                 print(f"round {index + 1}: {workload.__name__}", file=sys.stderr)
-                for side in (index % 2, 1 - index % 2):
-                    run = Run(programs[side], workloads.ALL[workload], options.scale, library)
+                for name in sorted(programs, reverse=index % 2 == 1):
+                    run = Run(programs[name], workloads.ALL[workload], options.scale, library)
                     failures += not run.perform(workload)
-                    results[index][side].update(run.results)
-                    steps[index][side].update(run.steps)
-            for found, own in zip(results[index], steps[index]):
+                    results[index][name].update(run.results)
+                    steps[index][name].update(run.steps)
+            for found, own in zip(results[index].values(), steps[index].values()):
                 if bounded := [own[it] for it in own if not it.endswith(ONE_TRANSACTION)]:
                     found[LONGEST_STEP] = max(bounded)
-    print_table("longest step, ms", steps)
-    print_table(f"at scale {options.scale:g}", results)
+    for title, rounds in ("longest step, ms", steps), (f"at scale {options.scale:g}", results):
+        print_header(programs, title)
+        print_rows(programs, rounds)
     print(f"\nThe benchmark used {sum(os.times()[:4]) / 60:.1f} CPU minutes.")
     if failures:
         sys.exit(f"{failures} workloads have failed, so the tables lack their later measurements")
-
-
-if __name__ == "__main__":
-    main()

@@ -5,7 +5,6 @@ side, and each round measures them in another order. A ratio compares results of
 The benchmark needs Linux, root, a C compiler and dynamically linked programs.
 """
 
-import argparse
 import contextlib
 import ipaddress
 import itertools
@@ -19,12 +18,14 @@ import time
 from functools import partial
 from pathlib import Path
 
-from delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
-from harness import counters, namespaces, packages
-from harness.benchmarks import cell, run_load
+from benches import counters
+from benches.common import UsageError, add_program, find_program, print_header, print_rows, run_load
+from harness import namespaces, packages
 from harness.clients import connected
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
-from harness.process import Program, locate, output, run
+from harness.process import Program, output, run
+
+from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
 
 ZOOKEEPER = "ZooKeeper"
 PARTS = ["idle", "writes", "applications", "delayed", "pipelined"]
@@ -82,7 +83,7 @@ class Comparison:
         if options.zookeeper:
             self.programs[ZOOKEEPER] = "java"
         if options.baseline:
-            self.programs[options.baseline_name] = options.baseline
+            self.programs["baseline"] = options.baseline
         self.systems = self.start(self.programs, 3)
         # With only its first compiler, the client reaches its final speed within seconds.
         java = ["java", "-XX:+UseSerialGC", "-Xmn256m", "-XX:TieredStopAtLevel=1"]
@@ -203,7 +204,7 @@ class Comparison:
                 print(f"FAILED: {system.name}: {error}", file=sys.stderr)
                 self.failures += 1
             else:
-                self.print_rows(rounds)
+                print_rows(self.programs, rounds)
 
     def measure_idle(self, systems):
         """Idle ensembles do not compete for the machine, so a round measures all of them at once."""
@@ -218,7 +219,7 @@ class Comparison:
                     f"**{len(system.ids)} voters**, % of one core": 100 * cpu / seconds,
                     "packets per second": packets / seconds,
                 }
-        self.print_rows(rounds)
+        print_rows(self.programs, rounds)
 
     def settle(self):
         """Wait for up to half a second while an earlier load still causes work."""
@@ -230,19 +231,8 @@ class Comparison:
                 return
 
     def print_header(self, title):
-        own, *others = self.programs
-        names = [own, *(text for name in others for text in (name, f"ratio to {name}"))]
-        print(f"\n### {title}\n\n| | {' | '.join(names)} |\n|{' --- |' * (len(names) + 1)}")
-
-    def print_rows(self, rounds):
-        for row in rounds[0]["keepright"]:
-            own, *others = (
-                [it[name][row] for it in rounds if name in it] for name in self.programs
-            )
-            cells = [cell(own)]
-            for values in others:
-                cells += [cell(values), cell([a / b for a, b in zip(own, values) if b])]
-            print(f"| {row} | {' | '.join(cells)} |", flush=True)
+        print(f"\n### {title}")
+        print_header(self.programs)
 
 
 def compare(options):
@@ -254,32 +244,24 @@ def compare(options):
     assert not comparison.failures, f"{comparison.failures} cases have failed"
 
 
-def parse_options():
-    parser = argparse.ArgumentParser(prog="cargo xtask bench compare", description=__doc__)
-    add = parser.add_argument
-    add("program", nargs="?", help="the keepright program (default: make a release build)")
+def add_arguments(add):
+    add_program(add)
     add("--baseline", metavar="PROGRAM", help="also measure this keepright program")
-    add("--baseline-name", metavar="NAME", default="baseline", help="its name in the tables")
     add("--no-zookeeper", dest="zookeeper", action="store_false", help="omit ZooKeeper")
     add("--only", nargs="+", choices=PARTS, default=PARTS, help="print only these tables")
     add("--rounds", type=int, default=5, help="the number of rounds (default: 5)")
     add("--seconds", type=int, default=2, help="the duration of a measurement (default: 2)")
     add("--warm-up", type=int, default=60, help="ZooKeeper's warm-up in seconds (default: 60)")
-    options = parser.parse_args()
+
+
+def main(options):
     if min(options.rounds, options.seconds) < 1:
-        parser.error("--rounds and --seconds must be at least 1")
+        raise UsageError("--rounds and --seconds must be at least 1")
     if os.geteuid():
-        parser.error("the benchmark needs root")
+        raise UsageError("the benchmark needs root")
     options.short_seconds = max(1, options.seconds // 2)
-    options.program = os.path.abspath(options.program or locate("keepright"))
-    for program in (options.program, options.baseline):
-        if program and not os.access(program, os.X_OK):
-            parser.error(f"{program} is not a program; build it first")
-    return options
-
-
-def main():
-    options = parse_options()
+    options.baseline = options.baseline and find_program(options.baseline)
+    options.program = find_program(options.program)
     # The namespace cannot download anything.
     packages.debian("network")
     packages.zookeeper("3.9")
@@ -289,7 +271,3 @@ def main():
     except AssertionError as error:
         sys.exit(f"{error}\nThe servers' logs are in {tempfile.tempdir}.")
     shutil.rmtree(tempfile.tempdir)
-
-
-if __name__ == "__main__":
-    main()
