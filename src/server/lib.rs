@@ -4,8 +4,8 @@
 //!
 //! * [`runtime`] passes inputs to the actor and carries out the actor's commands. It reaches the
 //!   outside world through the [`runtime::Io`] trait, so the simulator runs the same code.
-//! * [`process`] starts it on a real machine. Its entry point is [`run`]. [`embedded`] runs the same
-//!   server on a thread of a test process.
+//! * [`process`] starts it on a real machine. Its entry point is [`run`]. [`embedded`] runs the
+//!   same server on a thread of a test process.
 //!
 //! Spec: `spec/server/server.md`.
 
