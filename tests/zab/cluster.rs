@@ -21,9 +21,9 @@ pub use environment::Faults;
 use crate::seeds::Random;
 use environment::Environment;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use types::quorum::{Membership, ServerSet};
+use types::small::VecMap;
 use types::{Epoch, ServerId, Zxid};
 use verification::invariants::{self, Invariant, Record};
 use verification::runtime::{Input, Runtime, Step};
@@ -33,7 +33,7 @@ use zab::{Config, Message, Msg, Out, Snapshot, State, StepOutcome, Storage, Time
 /// An ensemble and its environment.
 pub struct Cluster {
     pub zab: Zab<Writes>,
-    pub nodes: BTreeMap<ServerId, Process>,
+    pub nodes: VecMap<ServerId, Process>,
     pub record: Record<u8>,
     pub faults: Faults,
     /// The source of all randomness in the environment.
@@ -48,7 +48,7 @@ pub struct Cluster {
     pub checks_refinement: bool,
     /// If this is `Some`, it collects the violated invariants. Otherwise a violation fails the
     /// test.
-    pub violated: Option<BTreeSet<&'static str>>,
+    pub violated: Option<Vec<&'static str>>,
     invariants: Vec<Invariant<Writes>>,
     environment: Environment,
 }
@@ -165,8 +165,9 @@ impl Cluster {
 
     /// Adds servers that are not in the configured membership.
     pub fn with_non_members(mut self, ids: &[u64]) -> Self {
-        let more = ids.iter().map(|id| (ServerId(*id), empty_server()));
-        self.nodes.extend(more);
+        for id in ids {
+            self.nodes.insert(ServerId(*id), empty_server());
+        }
         self
     }
 

@@ -4,7 +4,6 @@
 
 use crate::cluster::{Cluster, Faults, config, s};
 use crate::seeds::with_seeds;
-use std::collections::BTreeMap;
 use types::ServerId;
 use verification::{Envelope, Writes};
 use zab::{DiskState, Message, Notice, Storage};
@@ -204,11 +203,10 @@ fn no_write_is_lost_whichever_disks_return() {
             save: (1, 20),
         };
         let ids = cluster.ids();
-        let mut spare = BTreeMap::<ServerId, Vec<_>>::new();
+        let mut spare = vec![Vec::new(); ids.len()];
         let mut committed = Vec::new();
         for number in 2..30 {
-            for &id in &ids {
-                let spare = spare.entry(id).or_default();
+            for (&id, spare) in ids.iter().zip(&mut spare) {
                 let disk = match cluster.random.below(12) {
                     // A majority of empty disks would start a new ensemble.
                     0..4 if spare.is_empty() && id.0 <= ids.len() as u64 / 2 => empty_disk(),

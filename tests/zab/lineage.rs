@@ -22,8 +22,8 @@ fn new_disk(id: u64) -> Storage<Writes> {
 /// Creates an ensemble that uses epoch ids and whose disks are new.
 fn ensemble(config: Config) -> Cluster {
     let mut cluster = Cluster::new(config);
-    for (id, node) in &mut cluster.nodes {
-        node.disk = new_disk(id.0);
+    for id in cluster.ids() {
+        *cluster.disk_mut(id) = new_disk(id.0);
     }
     // The tests prepare disks that the record knows nothing about, so invariants may fail.
     cluster.ignore_invariants();

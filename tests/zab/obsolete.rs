@@ -9,8 +9,8 @@ use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
 use stateright::actor::Command;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use types::quorum::ServerSet;
+use types::small::VecSet;
 use types::{Epoch, Round, ServerId};
 use verification::Mutant;
 use verification::obsolete::{FaultModel, Peer, Sender};
@@ -207,7 +207,7 @@ fn superseded_message_stays_superseded_and_adds_no_effect() {
         let mut walk = start(seed, Elections::Held);
         let last_failure = [0, 100, 400][walk.random.below(3)];
         let last_timeout = [0, 100, 400][walk.random.below(3)];
-        let mut known: BTreeSet<(usize, usize)> = BTreeSet::new();
+        let mut known: VecSet<(usize, usize)> = VecSet::new();
         let mut examined = ServerSet::EMPTY;
         for number in 0..600 {
             let step = advance(

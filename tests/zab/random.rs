@@ -8,9 +8,9 @@ use crate::cluster::{
     witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use types::ServerId;
+use types::small::VecMap;
 use zab::{Config, Msg};
 
 /// The time after the last fault within which all servers must follow one leader and have delivered
@@ -63,7 +63,7 @@ struct Run {
     cluster: Cluster,
     written: u8,
     /// The number of events of each kind.
-    seen: BTreeMap<&'static str, u64>,
+    seen: VecMap<&'static str, u64>,
 }
 
 impl Run {
@@ -84,7 +84,7 @@ impl Run {
         Self {
             cluster,
             written: 0,
-            seen: BTreeMap::new(),
+            seen: VecMap::new(),
         }
     }
 
@@ -208,7 +208,7 @@ fn run(seed: u64, steps: usize, missing: &mut Vec<&'static str>) -> (Run, Durati
 
 #[test]
 fn random_schedules_are_safe_and_every_run_recovers() {
-    let mut seen: BTreeMap<&'static str, u64> = BTreeMap::new();
+    let mut seen: VecMap<&'static str, u64> = VecMap::new();
     let unreachable = [RECONFIG_WITNESSES, [STANDALONE_WITNESS, JOINING_WITNESS]];
     let mut missing = witnesses_except(unreachable.as_flattened());
     let mut worst = (Duration::ZERO, 0);

@@ -11,6 +11,10 @@ const PERCENT: &str = "KEEPRIGHT_SEED_PERCENT";
 /// Runs `test` with `count` seeds, unless the environment selects other seeds. If a run fails,
 /// prints a command that repeats it, with `name` as the test filter.
 pub fn with_seeds(name: &str, count: u64, mut test: impl FnMut(u64)) {
+    for_each_seed(name, count, &mut test);
+}
+
+fn for_each_seed(name: &str, count: u64, test: &mut dyn FnMut(u64)) {
     struct Replay<'a>(&'a str, u64);
     impl Drop for Replay<'_> {
         fn drop(&mut self) {

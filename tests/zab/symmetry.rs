@@ -10,14 +10,14 @@ use crate::seeds::{Random, with_seeds};
 use crate::walk::Walk;
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use types::ServerId;
+use types::small::VecMap;
 use verification::prelude::*;
 use verification::{Envelope, Writes};
 use zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
 
 /// Returns a random permutation of the voters.
-fn names(walk: &Walk, random: &mut Random) -> BTreeMap<ServerId, ServerId> {
+fn names(walk: &Walk, random: &mut Random) -> VecMap<ServerId, ServerId> {
     let from: Vec<_> = walk.cluster.zab.config.membership.voters.iter().collect();
     let mut to = from.clone();
     for i in (1..to.len()).rev() {
@@ -28,7 +28,7 @@ fn names(walk: &Walk, random: &mut Random) -> BTreeMap<ServerId, ServerId> {
 
 /// Returns the renamed effects of a step as text, sorted so that their order does not depend on
 /// ids.
-fn effects(out: Out<Writes>, names: &impl Fn(ServerId) -> ServerId) -> Vec<String> {
+fn effects(out: Out<Writes>, names: &dyn Fn(ServerId) -> ServerId) -> Vec<String> {
     let mut effects: Vec<_> = out
         .into_iter()
         .map(|command| match command {
@@ -47,7 +47,7 @@ fn effects(out: Out<Writes>, names: &impl Fn(ServerId) -> ServerId) -> Vec<Strin
     effects
 }
 
-fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
+fn rename(timer: Timer, names: &dyn Fn(ServerId) -> ServerId) -> Timer {
     match timer {
         Timer::Peer(peer) => Timer::Peer(names(peer)),
         Timer::Heartbeat
@@ -62,7 +62,7 @@ fn rename(timer: Timer, names: &impl Fn(ServerId) -> ServerId) -> Timer {
     }
 }
 
-fn rename_input(msg: &Msg<Writes>, names: &impl Fn(ServerId) -> ServerId) -> Msg<Writes> {
+fn rename_input(msg: &Msg<Writes>, names: &dyn Fn(ServerId) -> ServerId) -> Msg<Writes> {
     match msg {
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
@@ -82,8 +82,8 @@ fn outcome(
     zab: &Zab<Writes>,
     (before, disk): (&State<Writes>, &Storage<Writes>),
     step: &Event,
-    first: &impl Fn(ServerId) -> ServerId,
-    then: &impl Fn(ServerId) -> ServerId,
+    first: &dyn Fn(ServerId) -> ServerId,
+    then: &dyn Fn(ServerId) -> ServerId,
 ) -> Option<(State<Writes>, Vec<String>)> {
     let renamed = before.renamed(first);
     let mut state = Cow::Borrowed(&renamed);
@@ -126,7 +126,7 @@ fn renaming_there_and_back_changes_nothing() {
             for _ in 0..300 {
                 let step = walk.step();
                 let there = names(&walk, &mut random);
-                let back: BTreeMap<_, _> = there.iter().map(|(a, b)| (*b, *a)).collect();
+                let back: VecMap<_, _> = there.iter().map(|(a, b)| (*b, *a)).collect();
                 let there = |id| there.get(&id).copied().unwrap_or(id);
                 let back = |id| back.get(&id).copied().unwrap_or(id);
                 if let Some(state) = &walk.cluster.nodes[&step.server()].state {

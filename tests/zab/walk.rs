@@ -10,7 +10,6 @@ use crate::cluster::{
     Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, voters, witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
-use std::collections::BTreeSet;
 use types::ServerId;
 use verification::Mutant;
 use verification::obsolete::FaultModel;
@@ -271,14 +270,14 @@ fn walks_reach_every_witness_and_violate_no_invariant() {
 }
 
 /// Returns the number of walks that it takes to detect a mutant, and the violated invariants.
-fn detect(mutant: Mutant) -> Option<(u64, BTreeSet<&'static str>)> {
+fn detect(mutant: Mutant) -> Option<(u64, Vec<&'static str>)> {
     (0..1000).find_map(|seed| {
         let elections = match seed % 2 {
             0 => Elections::External,
             _ => Elections::Held,
         };
         let mut walk = Walk::of(seed, elections, mutant);
-        walk.cluster.violated = Some(BTreeSet::new());
+        walk.cluster.violated = Some(Vec::new());
         for _ in 0..1500 {
             walk.step();
             let violated = walk

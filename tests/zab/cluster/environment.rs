@@ -296,7 +296,7 @@ impl Cluster {
     /// Ends all faults of links, network and clocks, and resumes or restarts all servers.
     pub fn recover(&mut self) {
         self.heal();
-        self.environment.clocks = VecMap::new();
+        self.environment.clocks.clear();
         self.faults = Faults::NONE;
         for id in self.ids() {
             self.resume(id);
