@@ -24,7 +24,7 @@ fn numbers(range: std::ops::RangeInclusive<u8>) -> Vec<u8> {
     range.collect()
 }
 
-/// Returns the synchronization steps that were sent to server `to` since `cluster.sent` was cleared.
+/// Returns the synchronization steps sent to server `to` since `cluster.sent` was cleared.
 fn steps(cluster: &Cluster, to: u64) -> Vec<Difference<Writes>> {
     let steps = cluster
         .sent
