@@ -18,9 +18,10 @@ FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .
 RUN cargo install --locked --root /out --path models/frontends/cli --features distributed
+RUN cargo install --locked --root /out --path models/server --features distributed
 
 FROM debian:stable-slim AS check
-COPY --from=build-check /out/bin/check /usr/local/bin/
+COPY --from=build-check /out/bin/check /out/bin/check-server /usr/local/bin/
 USER 10001:10001
 CMD ["check", "--help"]
 

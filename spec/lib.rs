@@ -7,5 +7,3 @@
 pub const INVARIANTS: &str = include_str!("invariants.toml");
 /// The historical bugs, in TOML.
 pub const BUGS: &str = include_str!("bugs.toml");
-/// The bounds and the state counts of `check --all`.
-pub const CHECKED: &str = include_str!("checked.txt");

@@ -1,6 +1,5 @@
 //! Helpers for tests of several crates: free ports, the paths of the binaries, and seeds.
 
-pub mod reference;
 pub mod seeds;
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};

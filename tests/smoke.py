@@ -16,7 +16,6 @@ import threading
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
 # An unoptimized program in an emulator is slow.
 LIMIT_S = 300
 
@@ -77,8 +76,7 @@ def serves(address):
 def search_finds_the_recorded_number_of_states(_):
     bounds = "--servers=3 --timeouts=0 --crashes=1".split()
     (search,) = json.loads(run("check", "run", "election", *bounds, "--json"))["runs"]
-    row = f"election | (3,0,0,1) | {search['distinct']} |"
-    assert row in (ROOT / "spec/checked.txt").read_text("utf-8"), f"spec/checked.txt lacks {row}"
+    assert (search["end"], search["distinct"]) == ("complete", 8028), search
 
 
 def mutant_is_detected(_):

@@ -19,7 +19,7 @@ use zab::Message;
 
 /// Runs `check replay`, and returns whether it succeeded and its output.
 fn replay(dirs: &[PathBuf], options: &[&str]) -> (bool, String) {
-    let output = Command::new(support::program("check"))
+    let output = Command::new(support::program("check-server"))
         .arg("replay")
         .args(dirs)
         .args(options)
@@ -157,7 +157,7 @@ fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
 /// its page.
 fn explain_reports_the_failover(ensemble: &Ensemble, first: usize, second: usize) {
     let page = ensemble.dir.path().join("incident.html");
-    let mut check = Command::new(support::program("check"));
+    let mut check = Command::new(support::program("check-server"));
     check.arg("explain").arg(ensemble.dir.path());
     let output = check.arg("--page").arg(&page).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();

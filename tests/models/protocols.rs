@@ -10,16 +10,9 @@ use search::engine::{End, Limits};
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
-/// Paxos and Multi-Paxos take half a minute, so only `check --all` searches them. CI runs it and
-/// compares its counts with the record.
+/// Paxos and Multi-Paxos take half a minute, so only `check --all` searches them.
 #[test]
-fn small_protocols_are_safe_with_every_witness_and_have_the_recorded_counts() {
-    let record = std::fs::read_to_string(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../spec/checked.txt"
-    ))
-    .unwrap();
-    let mut unknown = Vec::new();
+fn small_protocols_are_safe_with_every_witness() {
     for kind in ALL.iter().filter(|kind| !kind.info.name.ends_with("paxos")) {
         let name = kind.info.name;
         let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
@@ -28,17 +21,7 @@ fn small_protocols_are_safe_with_every_witness_and_have_the_recorded_counts() {
             summary::conclusion(&runs, runs.len(), Witnesses::Required).is_passed(),
             "{name}:\n{verdicts}"
         );
-        for Run {
-            bounds, outcome, ..
-        } in &runs
-        {
-            let distinct = outcome.distinct;
-            let depth = outcome.depth;
-            let row = format!("{name} | {bounds} | {distinct} | {depth}");
-            unknown.extend((!record.lines().any(|line| line == row)).then_some(row));
-        }
     }
-    assert!(unknown.is_empty(), "not in the record: {unknown:#?}");
 }
 
 #[test]

@@ -20,7 +20,9 @@ ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "regressions"
 SIMULATOR = WORK / "target" / "debug" / "keepright-simulate"
 CHECKER = SIMULATOR.with_name("check")
-DETECTORS = ["check", "cargo_test", "scenario", "kind", "promise"]
+SERVER_CHECKER = SIMULATOR.with_name("check-server")
+PROGRAMS = {"check": CHECKER, "check_server": SERVER_CHECKER, "promise": SERVER_CHECKER, "scenario": SIMULATOR, "kind": SIMULATOR}
+DETECTORS = [*PROGRAMS, "cargo_test"]
 # Each program prints such a line if it passes. A test filter that selects nothing does not pass.
 PASS_PATTERN = r"^PASSED: |^test result: ok\. [1-9]"
 # For each program, the exit code and the output of a detection. Any other failure is an error.
@@ -29,6 +31,7 @@ DETECTIONS = {
     SIMULATOR: (1, r"^(seed \d+: .*)|^FAILED: (.*)"),
     "cargo": (101, r"^test (.* FAILED)$"),
 }
+DETECTIONS[SERVER_CHECKER] = DETECTIONS[CHECKER]
 # The time in which `check simulate` must find a bug on one thread.
 EXPLORER_SECONDS = 300
 # The number of seeds in which random runs must find a bug.
@@ -80,7 +83,7 @@ def problems(fixes, faults):
             yield f"{name}: exactly one of {', '.join(DETECTORS)}, missed and outside is required"
         if "outside" not in fault and not fault.keys() & {"without", "mutant"}:
             yield f"{name}: a patch or a mutant is required"
-        if "mutant" in fault and fault.keys() & {"check", "cargo_test", "promise"}:
+        if "mutant" in fault and fault.keys() & {"check", "check_server", "cargo_test", "promise"}:
             yield f"{name}: only the simulator accepts a mutant"
         if "outside" in fault:
             file, test = fault["test"].split("::")
@@ -148,13 +151,13 @@ def execute(command, without=()):
 
 
 def build(faults):
-    """Builds the simulator, the checker and the integration tests that these bugs need."""
+    """Builds only the programs and the integration tests that these bugs need."""
     tests = {name for fault in faults for name in re.findall(r"^--test (\S+)", fault.get("cargo_test", ""))}
-    if tests:
-        # `cargo test --test NAME` selects the same features, so it reuses this build.
-        targets = [f"--bin={SIMULATOR.name}", f"--bin={CHECKER.name}", *(f"--test={name}" for name in tests)]
-    else:
-        targets = ["-p", "keepright-simulation", "-p", "keepright-check"]
+    programs = {PROGRAMS[key].name for fault in faults for key in fault.keys() & PROGRAMS}
+    # With a test among the targets, `cargo test --test NAME` has the same features and reuses this build.
+    targets = [*(f"--bin={name}" for name in programs), *(f"--test={name}" for name in tests)]
+    if not targets:
+        return
     code, output = execute(["cargo", "build", "--locked", *targets])
     if code != 0:
         sys.exit(f"{output}\nFAILED: the copy does not build")
@@ -173,7 +176,7 @@ def run(command, without=()):
     if code == 1 and "INCOMPLETE: no run has failed" in output:
         return None, output  # The explorer has used all of its time.
     failure_code, failure_pattern = DETECTIONS[command[0]]
-    if command[0] == CHECKER and code == 101:
+    if command[0] in (CHECKER, SERVER_CHECKER) and code == 101:
         failure_code, failure_pattern = code, r"(panicked at .*\n.*)"  # An assertion has failed.
     found = re.search(failure_pattern, output, re.MULTILINE)
     if code != failure_code or not found:
@@ -193,7 +196,7 @@ def detect(fault):
         return SIMULATOR, "--from", first, "--runs", count, "--with", fault["kind"], "--fail-fast", "--no-shrink"
 
     if "promise" in fault:
-        command = CHECKER, "simulate", "--only", fault["promise"]
+        command = SERVER_CHECKER, "simulate", "--only", fault["promise"]
         failure, output = run_with_bug((*command, "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS))
         plan = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
         return failure, (*command, "--plan", plan[1] if plan else "1/1")
@@ -207,6 +210,8 @@ def detect(fault):
         command = SIMULATOR, "--seed", seed, "--scenario", fault["scenario"]
     elif "check" in fault:
         command = CHECKER, *fault["check"].split()
+    elif "check_server" in fault:
+        command = SERVER_CHECKER, *fault["check_server"].split()
     else:
         command = "cargo", "test", "--locked", *fault["cargo_test"].split()
     return run_with_bug(command)[0], command
@@ -244,6 +249,7 @@ def main():
     parser.add_argument("--check", action="store_true", help="only check that each fix, scenario and test exists; do not build")
     parser.add_argument("--no-build", action="store_true", help="use the copy and the programs of the previous run")
     parser.add_argument("--skip", action="append", default=[], choices=DETECTORS, help="skip the bugs with this type of detector")
+    parser.add_argument("--only", action="append", choices=DETECTORS, help="build and run only this type of detector")
     parser.add_argument("names", nargs="*", metavar="FAULT", help="run only these bugs")
     arguments = parser.parse_args()
     fixes, faults = load()
@@ -254,15 +260,19 @@ def main():
     woven = weave(fixes)
     if arguments.check:
         return print(f"PASSED: all {len(fixes)} fixes of {len(faults)} bugs match the source tree")
+    if arguments.names:
+        faults = [fault for fault in faults if fault["name"] in arguments.names]
+    if arguments.only:
+        faults = [fault for fault in faults if fault.keys() & arguments.only]
+    if not faults:
+        sys.exit("FAILED: none of these bugs has such a detector")
     if not arguments.no_build:
         copy_tree(woven)
-        build(faults)
+        build([fault for fault in faults if not fault.keys() & arguments.skip])
     print(f"{'bug':34}   CPU s  result")
     verdicts = {}
     for fault in faults:
         name = fault["name"]
-        if arguments.names and name not in arguments.names:
-            continue
         began = cpu_seconds()
         skipped = fault.keys() & arguments.skip
         verdicts[name], details = ("skipped", skipped.pop()) if skipped else verify(fault)

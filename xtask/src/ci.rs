@@ -14,7 +14,7 @@ const STEPS: &[Step] = &[
     }),
     // Installations mostly wait, so they run during the build.
     Step::new("install", install).starts_with("clippy"),
-    Step::new("book", |sh, _| tools::book_pages(sh)).starts_with("clippy"),
+    Step::new("book", |sh, _| tools::book_pages(sh)),
     Step::new("counts", counts),
     Step::new("instructions", |sh, _| tools::bench(sh, &["instructions"])),
     Step::new("proof", proof),
@@ -27,6 +27,7 @@ const STEPS: &[Step] = &[
     }),
     Step::new("tests", tests),
     Step::new("proof-tests", proof_tests),
+    Step::new("corpus", |sh, _| tools::corpus(sh, &["--only", "check"])),
     // The steps after the build often wait, so the searches run beside them at low priority.
     Step::new("searches", searches).starts_with("instructions"),
 ];
@@ -56,7 +57,7 @@ fn is_summary(line: &str) -> bool {
     line.starts_with("test result") && !line.contains(" 0 passed; 0 failed")
 }
 
-/// Returns the directory with `check` and `keepright`. By default, they come from the test build,
+/// Returns the directory with the three programs. By default, they come from the test build,
 /// because a separate build would enable other features and compile the dependencies again.
 fn programs(sh: &Shell, options: &Options) -> PathBuf {
     options
@@ -139,19 +140,17 @@ fn proof_tests(sh: &Shell, _: &Options) -> Result<()> {
 
 fn searches(sh: &Shell, options: &Options) -> Result<()> {
     let check = programs(sh, options).join("check");
-    let record = tools::target(sh).join("ci/checked.txt");
+    let server = programs(sh, options).join("check-server");
     let commands = [
-        cmd!(sh, "nice -n 19 {check} --all --verbose --record {record}"),
-        cmd!(
-            sh,
-            "diff --ignore-matching-lines=^# spec/checked.txt {record}"
-        ),
-        cmd!(sh, "nice -n 19 {check} simulate --runs 1000"),
-        cmd!(sh, "nice -n 19 {check} simulate --mixed --runs 128"),
-        // The quick suite has fewer searches, so it can lack a witness that the full suite has.
+        // The default searches can lack a witness that the full suite has.
         cmd!(sh, "nice -n 19 {check}"),
+        cmd!(sh, "nice -n 19 {server}"),
+        cmd!(sh, "nice -n 19 {check} --all --verbose"),
+        cmd!(sh, "nice -n 19 {server} --all --verbose"),
+        cmd!(sh, "nice -n 19 {server} simulate --runs 1000"),
+        cmd!(sh, "nice -n 19 {server} simulate --mixed --runs 128"),
     ];
-    // An outdated record must not hide the results of the later searches.
+    // A failure must not hide the results of the later searches.
     let errors: Vec<_> = commands
         .iter()
         .filter_map(|command| command.run().err())

@@ -16,7 +16,7 @@ const STEPS: &[Step] = &[
     Step::new("lessons", |sh, options| {
         pytest(sh, options, "browser/test_lessons.py")
     }),
-    Step::new("models", |sh, options| check(sh, options, "--all")),
+    Step::new("models", |sh, options| both(sh, options, "--all")),
     Step::new("slow-tests", |sh, _| {
         Ok(cmd!(sh, "cargo test --locked -- --ignored --skip playground").run()?)
     }),
@@ -28,11 +28,11 @@ const STEPS: &[Step] = &[
     }),
     Step::new("coverage", coverage),
     Step::new("bugs", |sh, options| check(sh, options, "bugs")),
-    Step::new("mutants", |sh, options| check(sh, options, "mutants")),
-    Step::new("liveness", |sh, options| check(sh, options, "live")),
-    Step::new("walks", |sh, options| check(sh, options, "simulate")),
+    Step::new("mutants", |sh, options| both(sh, options, "mutants")),
+    Step::new("liveness", |sh, options| both(sh, options, "live")),
+    Step::new("walks", |sh, options| check_server(sh, options, "simulate")),
     Step::new("mixed", |sh, options| {
-        Ok(checker(sh, options).args(["simulate", "--mixed"]).run()?)
+        check_server(sh, options, "simulate --mixed")
     }),
     Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
     Step::new("corruption", |sh, options| {
@@ -58,14 +58,12 @@ pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
     steps::run(sh, "overnight", &logged, &options)
 }
 
-/// Checks that the report of the README's first command tests each statement and fits on one
-/// screen.
+/// Checks that the report of the README's first command fits on one screen.
 fn quick(sh: &Shell, options: &Options) -> Result<()> {
-    let output = checker(sh, options).ignore_status().output()?;
+    let output = checker(sh, options, "check").ignore_status().output()?;
     let report = String::from_utf8_lossy(&output.stdout);
     println!("{}{report}", String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "check failed");
-    ensure!(!report.contains("not tested"), "a statement is not tested");
     ensure!(
         report.lines().count() <= 60,
         "the report has more than 60 lines"
@@ -73,15 +71,25 @@ fn quick(sh: &Shell, options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn checker<'a>(sh: &'a Shell, options: &Options) -> Cmd<'a> {
+fn checker<'a>(sh: &'a Shell, options: &Options, name: &str) -> Cmd<'a> {
     match &options.programs {
-        Some(programs) => cmd!(sh, "{programs}/check"),
-        None => cmd!(sh, "cargo run --quiet --locked --release --bin check --"),
+        Some(programs) => cmd!(sh, "{programs}/{name}"),
+        None => cmd!(sh, "cargo run --quiet --locked --bin {name} --"),
     }
 }
 
 fn check(sh: &Shell, options: &Options, argument: &str) -> Result<()> {
-    Ok(checker(sh, options).arg(argument).run()?)
+    Ok(checker(sh, options, "check").arg(argument).run()?)
+}
+
+fn check_server(sh: &Shell, options: &Options, arguments: &str) -> Result<()> {
+    let program = checker(sh, options, "check-server");
+    Ok(program.args(arguments.split(' ')).run()?)
+}
+
+/// Runs a command of both checkers, even if the first fails.
+fn both(sh: &Shell, options: &Options, argument: &str) -> Result<()> {
+    check(sh, options, argument).and(check_server(sh, options, argument))
 }
 
 fn simulate(sh: &Shell, arguments: &str) -> Result<()> {

@@ -37,7 +37,7 @@ fn python(sh: &Shell, _: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Checks that the two programs contain neither test code nor libraries that they do not need.
+/// Checks that the programs contain neither test code nor libraries that they do not need.
 fn features(sh: &Shell, _: &Options) -> Result<()> {
     let forbid = |problem: &str, selection: &[&str], is_forbidden: fn(&str) -> bool| {
         let format = "--format={p} [{f}]";
@@ -63,9 +63,21 @@ fn features(sh: &Shell, _: &Options) -> Result<()> {
     )?;
     forbid(
         "the checker contains an optional library of the server",
-        &["keepright-check"],
+        &["keepright-check-server"],
         is_optional,
+    )?;
+    forbid(
+        "check depends on a part of the server other than Zab",
+        &["keepright-check"],
+        is_of_server,
     )
+}
+
+fn is_of_server(line: &str) -> bool {
+    let names = ["service", "storage", "znode", "jute", "journal", "metrics"];
+    names
+        .iter()
+        .any(|name| line.starts_with(&format!("keepright-{name} ")))
 }
 
 fn has_test_code(line: &str) -> bool {

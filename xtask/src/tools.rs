@@ -144,8 +144,24 @@ pub fn book(sh: &Shell) -> Result<()> {
     Ok(sh.write_file("target/book/playground/module.js", script)?)
 }
 
+/// Writes the files that the book's reference pages include. It reuses the build of `cargo test`.
+fn generate_reference(sh: &Shell) -> Result<()> {
+    sh.remove_path("target/generated")?;
+    let directory = sh.create_dir("target/generated")?;
+    cmd!(sh, "cargo test --locked --quiet --tests book_tables_")
+        .env("BOOK_TABLES", &directory)
+        .run()?;
+    for name in ["check", "check-server", "keepright"] {
+        let program = target(sh).join("debug").join(name);
+        let help = cmd!(sh, "python3 docs/command-help.py {program}").read()?;
+        sh.write_file(directory.join(format!("{name}.md")), help)?;
+    }
+    Ok(())
+}
+
 /// Builds the pages of the book. Fails on a warning or a broken link.
 pub fn book_pages(sh: &Shell) -> Result<()> {
+    generate_reference(sh)?;
     let mdbook = if exists("mdbook") {
         "mdbook".into()
     } else {

@@ -59,7 +59,7 @@ impl Error {
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
     /// The file is not a JSON object with a format name and a version.
-    #[error("not a trace file written by check --save: {0}")]
+    #[error("not a trace file written by --save: {0}")]
     NotATrace(#[source] serde_json::Error),
     /// The file has this unknown format name.
     #[error("the format is {0:?}, expected \"keepright trace\"")]

@@ -27,3 +27,16 @@ pub mod trace;
 pub mod trace_file;
 
 pub use error::{Error, FormatError};
+use std::sync::OnceLock;
+
+static PROGRAM_NAME: OnceLock<&str> = OnceLock::new();
+
+/// Returns the name of this program for messages and suggested commands. The default is `check`.
+pub fn program_name() -> &'static str {
+    PROGRAM_NAME.get().unwrap_or(&"check")
+}
+
+/// Sets the result of [`program_name`]. Only the first call has an effect.
+pub fn set_program_name(name: &'static str) {
+    PROGRAM_NAME.get_or_init(|| name);
+}

@@ -21,7 +21,7 @@ pub struct OutputOptions {
 /// The files to which a counterexample is written.
 #[derive(Args, Clone, Debug, Default)]
 pub struct OutputFiles {
-    /// Save the first counterexample to this file, for use with check replay
+    /// Save the first counterexample to this file, for use with the command replay
     #[arg(long, value_name = "FILE")]
     pub save: Option<PathBuf>,
     /// Draw the first counterexample as a sequence diagram in this SVG file
@@ -41,16 +41,17 @@ impl OutputFiles {
     ///
     /// Fails if a file cannot be written.
     pub fn write(&self, counterexample: Option<&TraceReport>) -> Result<(), Error> {
+        let program = crate::program_name();
         let Some(counterexample) = counterexample else {
             if self.are_wanted() {
-                errln!("check: there is no counterexample, so no file was written");
+                errln!("{program}: there is no counterexample, so no file was written");
             }
             return Ok(());
         };
         if let Some(file) = &self.save {
             trace_file::save(file, &counterexample.trace)?;
             let file = file.display();
-            errln!("Saved the counterexample to {file}. To replay it: check replay {file}");
+            errln!("Saved the counterexample to {file}. To replay it: {program} replay {file}");
         }
         if let Some(file) = &self.svg {
             trace_file::write(file, &counterexample.diagram)?;

@@ -1,91 +1,52 @@
 //! Reports the progress of a search and estimates the remaining work.
 //!
-//! If `spec/checked.txt` records the size of the search, progress is measured against that size.
-//! Otherwise the estimate uses the shape of a breadth-first search: its levels grow and then
-//! shrink, and the ratio between consecutive levels falls slowly. Once the levels shrink, the rest
-//! is the sum of a series. Before that, no estimate is shown.
+//! The estimate uses the shape of a breadth-first search: its levels grow and then shrink, and the
+//! ratio between consecutive levels falls slowly. Once the levels shrink, the rest is the sum of a
+//! series. Before that, no estimate is shown.
 
 use crate::display::table::{grouped, seconds};
 use search::engine::Progress;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
+use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 /// The window over which the rate of new states is measured.
 const RATE_WINDOW: Duration = Duration::from_secs(5);
 
-/// The total number of states in a series of searches, or zero outside of a series.
-static PLANNED_STATES: AtomicUsize = AtomicUsize::new(0);
-
-/// The number of states in the finished searches of the series.
-static FINISHED_STATES: AtomicUsize = AtomicUsize::new(0);
-
-/// Makes the progress bar span the following searches, which have `states` distinct states in
-/// total. With zero, each search has its own bar again.
-pub fn set_planned_states(states: usize) {
-    PLANNED_STATES.store(states, Relaxed);
-    FINISHED_STATES.store(0, Relaxed);
-}
-
-pub(crate) fn add_finished_states(states: usize) {
-    FINISHED_STATES.fetch_add(states, Relaxed);
-}
-
-/// Returns the number of distinct states that `spec/checked.txt` records for a search. `heading`
-/// is the model's name followed by its bounds.
-pub fn recorded_states(heading: &str) -> Option<usize> {
-    let rows = spec::CHECKED.lines();
-    rows.filter(|row| !row.starts_with('#')).find_map(|row| {
-        let parts: Vec<&str> = row.split(" | ").collect();
-        let [model, bounds, distinct, _depth] = parts[..] else {
-            return None;
-        };
-        (heading == format!("{model} {bounds}")).then(|| distinct.parse().ok())?
-    })
-}
-
-/// A status line, and the position and length of the progress bar if the total is known.
-type Status = (String, Option<(usize, usize)>);
-
-/// Runs `work` and shows its status on standard error: as a progress bar on a terminal, otherwise
-/// as a line every ten seconds.
+/// Runs `work` and shows its status on standard error: continuously on a terminal, otherwise as a
+/// line every ten seconds.
 pub(crate) fn report_while<R>(
     work: impl FnOnce() -> R,
-    mut status: impl FnMut() -> Status + Send,
+    mut status: impl FnMut() -> String + Send,
 ) -> R {
-    use indicatif::{ProgressBar, ProgressStyle};
-    use std::io::IsTerminal as _;
-    use std::time::Instant;
-
-    let style = |template| ProgressStyle::with_template(template).expect("the template is valid");
-    let bar = ProgressBar::new_spinner();
     let mut last_line = Instant::now();
     let result = search::engine::with_reports(work, || {
-        if std::io::stderr().is_terminal() {
-            let (line, extent) = status();
-            if let Some((position, length)) = extent {
-                bar.set_style(style("[{bar:20}] {percent:>3}% {wide_msg}").progress_chars("=> "));
-                bar.set_length(length as u64);
-                bar.set_position(position.min(length) as u64);
-            } else {
-                bar.set_style(style("{spinner} {msg}"));
-            }
-            bar.set_message(line);
-            bar.tick();
+        if io::stderr().is_terminal() {
+            overwrite_line(&status());
         } else if last_line.elapsed() >= Duration::from_secs(10) {
             last_line = Instant::now();
-            console::errln!("{}", status().0);
+            console::errln!("{}", status());
         }
     });
-    bar.finish_and_clear();
+    if io::stderr().is_terminal() {
+        overwrite_line("");
+    }
     result
+}
+
+/// Replaces the terminal's current line with as much of `text` as fits.
+fn overwrite_line(text: &str) {
+    let size = terminal_size::terminal_size();
+    let width = size.map_or(80, |(width, _)| usize::from(width.0)) - 1;
+    let line = format!("\r{text:width$.width$}\r");
+    // The search continues even if its status cannot be shown.
+    let _ = io::stderr().write_all(line.as_bytes());
 }
 
 /// Computes the status line of one search.
 pub(crate) struct ProgressTracker {
     title: String,
-    /// The number of states that `spec/checked.txt` records for this search.
-    recorded: Option<usize>,
     /// Samples of the elapsed time and the number of distinct states, oldest first.
     samples: VecDeque<(Duration, usize)>,
     levels: LevelSizes,
@@ -95,14 +56,13 @@ impl ProgressTracker {
     pub(crate) fn new(title: &str) -> Self {
         Self {
             title: title.to_owned(),
-            recorded: recorded_states(title),
             samples: VecDeque::new(),
             levels: LevelSizes::default(),
         }
     }
 
     /// Takes a sample and returns the current status.
-    pub(crate) fn status(&mut self, progress: &Progress, elapsed: Duration) -> Status {
+    pub(crate) fn status(&mut self, progress: &Progress, elapsed: Duration) -> String {
         let distinct = progress.distinct.load(Relaxed);
         let depth = progress.depth.load(Relaxed);
         if distinct < self.levels.distinct {
@@ -111,7 +71,7 @@ impl ProgressTracker {
         }
         self.levels.record(depth, distinct);
         let rate = self.rate(elapsed, distinct);
-        let line = format!(
+        format!(
             "{}: {} distinct, {}/s, depth {depth}, queue {}, {}; {}",
             self.title,
             grouped(distinct),
@@ -119,12 +79,7 @@ impl ProgressTracker {
             grouped(progress.queue.load(Relaxed)),
             seconds(elapsed),
             self.estimate(distinct, elapsed),
-        );
-        let extent = match PLANNED_STATES.load(Relaxed) {
-            0 => self.recorded.map(|total| (distinct, total)),
-            total => Some((FINISHED_STATES.load(Relaxed) + distinct, total)),
-        };
-        (line, extent)
+        )
     }
 
     /// Returns the number of new distinct states per second within the last [`RATE_WINDOW`].
@@ -146,17 +101,9 @@ impl ProgressTracker {
 
     /// Describes the remaining work, as far as it is known.
     fn estimate(&self, distinct: usize, elapsed: Duration) -> String {
-        match (self.recorded, self.levels.remaining()) {
-            (Some(total), _) if distinct <= total => {
-                format!(
-                    "{} % of {} recorded states",
-                    100 * distinct / total,
-                    grouped(total)
-                )
-            }
-            (Some(total), _) => format!("more than the {} recorded states", grouped(total)),
-            (None, None) => "growing".to_owned(),
-            (None, Some(remaining)) => {
+        match self.levels.remaining() {
+            None => "growing".to_owned(),
+            Some(remaining) => {
                 // Use the average rate: the recent rate varies tenfold while hash tables grow.
                 let time = remaining / distinct.max(1) as f64 * elapsed.as_secs_f64();
                 format!(
@@ -259,20 +206,5 @@ mod tests {
             };
             assert_eq!(rate, expected, "after {second} s");
         }
-    }
-
-    #[test]
-    fn recorded_search_has_a_progress_bar_and_an_unrecorded_one_does_not() {
-        let progress = Progress::default();
-        progress.distinct.store(1_000, Relaxed);
-        let status = |title| ProgressTracker::new(title).status(&progress, Duration::from_secs(1));
-        let (line, extent) = status("zab (3,2,1,1)");
-        assert!(line.ends_with("recorded states"), "{line}");
-        assert_eq!(
-            extent,
-            Some((1_000, recorded_states("zab (3,2,1,1)").unwrap()))
-        );
-        let (line, extent) = status("zab (3,9,9,9)");
-        assert!(line.ends_with("; growing") && extent.is_none(), "{line}");
     }
 }

@@ -78,15 +78,13 @@ pub fn explore<M: Checked>(
     let started = Instant::now();
     let mut tracker = ProgressTracker::new(title);
     let mut exit_if_stuck = watch(title, &progress, limits.max_call_time);
-    let outcome = progress::report_while(
+    progress::report_while(
         || engine::search_and_visit(model, limits, &progress, visit),
         || {
             exit_if_stuck();
             tracker.status(&progress, started.elapsed())
         },
-    );
-    progress::add_finished_states(outcome.distinct);
-    outcome
+    )
 }
 
 /// Returns a function that ends the process if a call into the model has used `limit` of CPU time.
@@ -98,7 +96,7 @@ fn watch(title: &str, progress: &Progress, limit: Option<Duration>) -> impl FnMu
             && watchdog.is_stuck(&progress.activity)
         {
             console::errln!(
-                "\ncheck: {title}: a step at depth {} has not returned after {} s of CPU time, so \
+                "\n{title}: a step at depth {} has not returned after {} s of CPU time, so \
                  a handler probably loops forever. To find it, repeat the search in a debugger and \
                  interrupt it.",
                 progress.depth.load(Relaxed),
@@ -111,11 +109,8 @@ fn watch(title: &str, progress: &Progress, limit: Option<Duration>) -> impl FnMu
 
 /// Runs `work` while showing the text from `line`: continuously on a terminal, otherwise every ten
 /// seconds.
-pub fn with_progress_line<R>(
-    work: impl FnOnce() -> R,
-    mut line: impl FnMut() -> String + Send,
-) -> R {
-    progress::report_while(work, || (line(), None))
+pub fn with_progress_line<R>(work: impl FnOnce() -> R, line: impl FnMut() -> String + Send) -> R {
+    progress::report_while(work, line)
 }
 
 /// Builds the trace that leads to `discovery`.
@@ -170,6 +165,6 @@ fn install_signal_handler() {
         }
     };
     if let Err(error) = platform::process::on_stop_signal(on_signal) {
-        console::errln!("check: Ctrl-C will exit without a partial report: {error}");
+        console::errln!("Ctrl-C will exit without a partial report: {error}");
     }
 }

@@ -20,7 +20,7 @@ Messages can be lost, duplicated, delayed or reordered. The bounds limit all oth
   replica:    scenario: budgets; most scenarios deliver some messages once and in order
   disk:       start (devices, writes, crashes)
   unbounded:  the number of transactions in flight at one time
-\"pending\" means that saves take time and a crash can lose them. Other bounds: check run --help-all
+\"pending\" means that saves take time and a crash can lose them. Other bounds: run --help-all
 ";
 
 /// The legend above the table of invariants.

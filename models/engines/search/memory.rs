@@ -1,31 +1,13 @@
 //! Measures the memory that this process uses and may use.
 
-use std::sync::{LazyLock, Mutex};
-use sysinfo::{MemoryRefreshKind, Pid, ProcessRefreshKind, ProcessesToUpdate, System};
-
 /// Returns 90 % of the memory of the machine or container in bytes, or `None` if it is unknown.
 pub fn limit() -> Option<u64> {
-    let mut system = System::new();
-    system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
-    let of_container = system.cgroup_limits().map(|limits| limits.total_memory);
-    let total = of_container
-        .into_iter()
-        .chain([system.total_memory()])
-        .filter(|total| *total > 0)
-        .min()?;
-    Some(total / 10 * 9)
+    Some(platform::memory::limit()? / 10 * 9)
 }
 
 /// Returns the resident memory of this process in bytes, or `None` if it is unknown.
 pub fn used() -> Option<u64> {
-    static SYSTEM: LazyLock<Mutex<(System, Option<Pid>)>> =
-        LazyLock::new(|| Mutex::new((System::new(), sysinfo::get_current_pid().ok())));
-    let mut guard = SYSTEM.lock().ok()?;
-    let (system, pid) = &mut *guard;
-    let pid = (*pid)?;
-    let memory = ProcessRefreshKind::nothing().with_memory();
-    system.refresh_processes_specifics(ProcessesToUpdate::Some(&[pid]), false, memory);
-    Some(system.process(pid)?.memory())
+    platform::usage::memory_bytes().map(|(resident, _)| resident)
 }
 
 /// Returns the peak resident memory of this process in bytes.

@@ -63,8 +63,10 @@ fn check_resumable(directory: &Path, planned: &[String], processes: usize) -> Re
         return Err(Error::Usage(problem));
     };
     let mut problem = format!(
-        "--resume: the checkpoint in {path} belongs to a different search: check run {}, to depth {}",
-        saved.description, saved.depth
+        "--resume: the checkpoint in {path} belongs to a different search: {} run {}, to depth {}",
+        explore::program_name(),
+        saved.description,
+        saved.depth
     );
     let mut compare = |name: &str, theirs: &str, ours: &str| {
         if theirs != ours {

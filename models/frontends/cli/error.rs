@@ -20,16 +20,22 @@ pub enum Error {
     /// The contents of this file caused the inner error.
     #[error("{}: {}", .0.display(), .1)]
     InFile(PathBuf, #[source] Box<Error>),
+    /// The bounds of a model of Zab are invalid.
     #[error(transparent)]
     Bounds(#[from] BoundsError),
+    /// A teaching protocol cannot run.
     #[error(transparent)]
     Protocol(#[from] protocols::kind::Error),
+    /// A model or a trace cannot be opened or saved.
     #[error(transparent)]
     Explore(#[from] explore::Error),
+    /// The command line cannot be parsed, or it asks for the help or the version.
     #[error(transparent)]
-    Journal(#[from] replay::Error),
+    Arguments(#[from] clap::Error),
+    /// An error of a command that the program has added.
     #[error(transparent)]
-    Simulation(#[from] simulate::Error),
+    Extension(Box<dyn std::error::Error + Send + Sync>),
+    /// The workers of a distributed search cannot start.
     #[cfg(feature = "distributed")]
     #[error(transparent)]
     Distributed(#[from] search::distributed::Error),

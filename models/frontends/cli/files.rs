@@ -1,4 +1,4 @@
-//! `check replay`: replays saved traces or journals against the current code.
+//! `check replay`: replays saved traces against the current code.
 //!
 //! The `explore` crate compares each replayed step of a trace with the recorded one.
 
@@ -16,40 +16,30 @@ use std::path::{Path, PathBuf};
 /// The options of `check replay`.
 #[derive(Args)]
 pub struct Replay {
-    /// Trace files written by --save, or one journal directory per server
+    /// Trace files written by --save
     #[arg(required = true, value_name = "PATH")]
-    paths: Vec<PathBuf>,
+    pub paths: Vec<PathBuf>,
     /// Open the last state of the last file in a browser
     #[arg(long)]
-    explore: bool,
+    pub explore: bool,
     /// The port that --explore listens on, on localhost
     #[arg(long, default_value_t = 3000)]
     port: u16,
+    /// The files to write.
     #[command(flatten, next_help_heading = "Output")]
-    files: OutputFiles,
-    #[command(flatten, next_help_heading = "Output")]
-    window: Option<replay::Window>,
+    pub files: OutputFiles,
 }
 
 impl Replay {
-    /// Replays trace files, or journals if the paths are directories. Returns `Ok(false)` if an
-    /// invariant is violated.
-    pub fn run(self) -> Result<bool> {
-        let has_journals = self.paths.iter().any(|path| path.is_dir());
-        let problem = match self.paths.iter().find(|path| !path.is_dir()) {
-            Some(file) if has_journals => &format!(
-                "{} is not a directory, but other arguments are: pass either trace files or journal directories",
-                file.display()
-            ),
-            Some(_) if self.window.is_some() => "--from and --to apply only to journals",
-            Some(_) => return run(&self.paths, self.explore.then_some(self.port), &self.files),
-            None if self.explore => "--explore applies only to trace files, not to journals",
-            None => {
-                let window = self.window.unwrap_or_default();
-                return Ok(replay::run(&self.paths, &window, &self.files)?);
-            }
-        };
-        Err(Error::usage(problem))
+    /// Replays trace files. Returns `Ok(false)` if an invariant is violated.
+    pub(crate) fn run(self) -> Result<bool> {
+        if let Some(directory) = self.paths.iter().find(|path| path.is_dir()) {
+            return Err(Error::usage(format!(
+                "{} is a directory; to replay journals: cargo run --bin check-server -- replay DIR...",
+                directory.display()
+            )));
+        }
+        run(&self.paths, self.explore.then_some(self.port), &self.files)
     }
 }
 

@@ -60,9 +60,15 @@ pub fn abridge(program: Command) -> Command {
     })
 }
 
+/// Hides the option `--claim`, which only the teaching protocols declare.
+pub fn hide_claim(option: Arg) -> Arg {
+    let is_hidden = option.is_hide_set() || option.get_id() == "claim";
+    option.hide(is_hidden)
+}
+
 pub const CHECK: &str = "\
 Examples:
-  check                              run the quick suite (under a minute)
+  check                              run the default searches
   check explore                      learn Zab in guided lessons, in a browser
   check --all                        search every recorded configuration
   check run zab --writes 2           search one model within your own bounds
@@ -71,6 +77,8 @@ Examples:
   check list invariants              explain each invariant
   check explore zab                  step through the states in a browser
   check compare                      compare two-phase commit, Paxos, Raft and Zab
+
+The program check-server checks the service and the storage, simulates servers, and replays journals.
 
 Exit code: 0 if the check passes. 1 if an invariant is violated, if the recorded bounds do not test every invariant, or if a limit or a signal stopped the search. 2 if the command line is invalid. 3 if the output cannot be written.";
 
@@ -82,7 +90,6 @@ Examples:
   check run zab --crashes 1 --coverage     show which handlers were exercised
   check run election --max-time 60         stop each search after a minute
   check run unbounded --max-in-flight 2    cover executions of any length in an abstract model
-  check run service --scenario locks --expirations 1
   check run paxos                          also find the known weaknesses of Paxos
   check run paxos --proposers 2 --acceptors 3 --timeouts 0 --crashes 1
   check run two_phase --claim coordinator_blocks --svg it.svg
@@ -123,7 +130,6 @@ To send your own messages to Zab, see examples/zab_stateright. For ZooKeeper cli
 pub const EXACT: &str = "\
 Examples:
   check exact --max-states 10000           compare the recorded configurations up to this size
-  check exact service --scenario locks --expirations 1
 
 Exit code: 1 if the counts differ. In that case, two different states have the same hash, and the normal search misses the successors of one of them.";
 
@@ -139,42 +145,14 @@ pub const REPLAY: &str = "\
 Examples:
   check replay it.json                     replay a file written by --save
   check replay it.json --explore           also open its last state in a browser
-  check replay j1 j2 j3                    replay the journals of three servers
-  check replay j1 j2 j3 --svg run.svg --from 100 --to 160
 
 Exit code: 1 if an invariant is violated.";
-
-pub const EXPLAIN: &str = "\
-Examples:
-  keepright cluster --journal --dir /tmp/try      start an ensemble that writes journals
-  check explain /tmp/try                          build the timeline from those journals
-
-Exit code: 1 if an invariant is violated.";
-
-pub const SIMULATE: &str = "\
-Examples:
-  check simulate --runs 200                a short simulation
-  check simulate --runs 200 --seed 9000    start at a different seed
-  check simulate --runs 2000 --shard 2/8
-  check simulate --mutant no_trunc --only consistency
-
-Exit code: 1 if a check fails, if an expected kind of event never occurred, or if a limit or a signal stopped the simulation. With --mutant: 0 if a violation is found, otherwise 1.";
-
-pub const MERGE: &str = "\
-Examples:
-  check simulate --runs 4 --shard 1/2 --results one.json
-  check simulate --runs 4 --shard 2/2 --results two.json
-  check merge one.json two.json            report both shards as one simulation
-
-Exit code: the same as for check simulate. It is also 1 if a shard is missing.";
 
 pub const LIVE: &str = "\
 Examples:
   check live                               all liveness checks (several minutes)
   check live ensemble --worst              one model, and its slowest recovery
   check live zab --writes 1 --crashes 1    one model with other bounds
-  check live service --scenario locks      sessions are cleaned up
-  check live service --scenario moves --reconnects 1
   check live unbounded                     every fair run of the unbounded model
   check live --election                    the same with the real election
   check live paxos                         progress and known livelocks of another protocol
@@ -198,5 +176,4 @@ Examples:
   check explore zab                        serve the explorer at http://localhost:3000
   check explore ensemble --writes 1 --port 3001
   check explore zab --mutant no_trunc      look for the counterexample of a mutant
-  check explore service --scenario watches
   check explore paxos --claim paxos_duel   look for a known weakness of Paxos";

@@ -1,4 +1,5 @@
 //! The command line of `check`: its subcommands and options, and the dispatch to each of them.
+//! The program `check-server` runs the same commands on other models; see [`Program`].
 //!
 //! Commands return `Ok(false)` if a check fails, and an error if they cannot run.
 
@@ -13,58 +14,93 @@ mod help;
 mod limits;
 mod live;
 mod mutants;
+mod program;
 mod prove;
+mod redirect;
 mod registry;
 mod report;
 mod run;
 mod select;
 mod spawn;
 mod suite;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod workers;
 
+pub use error::{Error, Result};
+pub use files::Replay;
+pub use limits::BasicLimits;
+pub use program::{CHECK, Program};
+pub use registry::{ModelOptions, reject_options};
+pub use report::statements::{Outline, Statement};
+pub use select::saved_options;
+
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use console::{errln, outln};
-use error::{Error, Result};
 use explore::display::style::wrapped;
-use explore::output::{OutputFiles, OutputOptions};
-use limits::{BasicLimits, SearchLimits};
-use registry::ModelOptions;
+use explore::output::OutputOptions;
+use limits::SearchLimits;
 use report::{json, list};
 use select::Plan;
+use std::ffi::OsString;
 use std::io::IsTerminal;
-use std::path::PathBuf;
 use std::process::ExitCode;
 use suite::Suite;
 use workers::WorkerOptions;
 use zab_models::playground::Playground;
 
-/// Runs `check` with the arguments of this process and returns its exit code.
-pub fn main() -> ExitCode {
-    let error = match parse().unwrap_or_else(|error| exit_with(&error)).run() {
+/// Runs `program` with the arguments of this process and returns its exit code.
+pub fn main(program: &'static Program) -> ExitCode {
+    // A search reads large tables at random addresses. With small pages, it would spend much of its
+    // time on TLB misses.
+    platform::process::restart_with_huge_pages();
+    program.install();
+    platform::process::run_main(run_process)
+}
+
+fn run_process() -> ExitCode {
+    let name = program::current().name;
+    let error = match execute(std::env::args_os().collect()) {
         Ok(true) => return ExitCode::SUCCESS,
         Ok(false) => return ExitCode::FAILURE,
+        Err(Error::Arguments(error)) => exit_with(&error),
         Err(error) => error.to_string(),
     };
     // Wrap the message only for people. Scripts get a single line.
     if std::io::stderr().is_terminal() {
-        errln!("{}", wrapped("check: ", 4, &error));
+        errln!("{}", wrapped(&format!("{name}: "), 4, &error));
     } else {
-        errln!("check: {error}");
+        errln!("{name}: {error}");
     }
     ExitCode::from(2)
 }
 
-/// Parses the arguments. Applies `--hash-seed` at once, because building a model hashes states.
-fn parse() -> Result<Cli, clap::Error> {
-    let matches = help::abridge(Cli::command()).try_get_matches()?;
+/// Returns the definition of the program's command line.
+fn command() -> clap::Command {
+    let program = program::current();
+    let shared = Cli::command().name(program.name).mut_subcommands(|it| {
+        let is_foreign = redirect::is_foreign_command(it.get_name());
+        it.hide(is_foreign)
+    });
+    help::abridge((program.extend)(shared))
+}
+
+/// Parses and runs a command line.
+fn execute(arguments: Vec<OsString>) -> Result<bool> {
+    redirect::check_arguments(&arguments)?;
+    let matches = command().try_get_matches_from(arguments)?;
+    // Building a model hashes states, so the seed comes first.
     let options = matches.subcommand().map_or(&matches, |(_, inner)| inner);
     if let Ok(Some(seed)) = options.try_get_one("hash_seed") {
         search::intern::set_hash_seed(*seed);
     }
-    Cli::from_arg_matches(&matches)
+    match (program::current().run)(&matches)? {
+        Some(is_passed) => Ok(is_passed),
+        None => Cli::from_arg_matches(&matches)?.run(),
+    }
 }
 
 /// Prints a usage error, the help or the version, and exits.
@@ -79,7 +115,7 @@ fn exit_with(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
-/// Model checker for keepright's replication protocol and service. It searches every reachable state
+/// Model checker for keepright's replication protocol, Zab. It searches every reachable state
 /// of small ensembles that run the server's protocol code, with crashes, restarts, and lost,
 /// duplicated, delayed and reordered messages. Without a command, it runs a quick suite
 #[derive(Parser)]
@@ -94,15 +130,11 @@ struct Cli {
 /// The model to search and its bounds.
 #[derive(Args)]
 struct Scope {
-    /// The model to search (see check list models) [default: all models]
+    /// The model to search (see the command list) [default: all models]
     model: Option<String>,
     /// Check only this invariant, even if another one is violated earlier
-    #[arg(
-        long,
-        value_name = "NAME",
-        requires = "model",
-        conflicts_with = "claim"
-    )]
+    #[arg(long, value_name = "NAME", requires = "model")]
+    #[arg(conflicts_with_all = program::is_check().then_some("claim"))]
     invariant: Option<String>,
     #[command(flatten)]
     bounds: ModelOptions,
@@ -151,30 +183,10 @@ enum Command {
     /// Prove with an SMT solver that abstract Zab is safe for any number of servers
     #[command(after_help = help::PROVE)]
     Prove(prove::Options),
-    /// Explore whole replicas under random, overlapping faults, and check their promises
-    #[command(after_help = help::SIMULATE)]
-    Simulate {
-        #[command(flatten)]
-        options: simulate::Options,
-        #[command(flatten, next_help_heading = "Output")]
-        files: OutputFiles,
-        #[command(flatten, next_help_heading = "Limits")]
-        limits: BasicLimits,
-    },
-    /// Combine the results of a simulation that was split into shards
-    #[command(after_help = help::MERGE)]
-    Merge {
-        /// Files written by check simulate --results, or logs that contain their lines; - reads
-        /// standard input
-        #[arg(required = true, value_name = "FILE")]
-        results: Vec<PathBuf>,
-        #[command(flatten, next_help_heading = "Output")]
-        files: OutputFiles,
-    },
     /// Open the lessons and the playground in a browser, or step through the states of any model
     #[command(after_help = help::EXPLORE)]
     Explore {
-        /// The model to open (see check list models) [default: the lessons and the playground]
+        /// The model to open (see the command list) [default: the lessons and the playground]
         model: Option<String>,
         /// The port to listen on, on localhost
         #[arg(long, default_value_t = 3000)]
@@ -184,25 +196,10 @@ enum Command {
         mutant: Option<String>,
         #[command(flatten)]
         bounds: ModelOptions,
-        #[command(
-            flatten,
-            next_help_heading = "A run of check simulate (the model simulation)"
-        )]
-        run: simulate::RunOptions,
     },
-    /// Replay saved counterexamples, or the journals of real servers, against the current code
+    /// Replay saved counterexamples against the current code
     #[command(after_help = help::REPLAY)]
     Replay(files::Replay),
-    /// Build an HTML timeline of an incident from the journals of real servers
-    #[command(after_help = help::EXPLAIN)]
-    Explain {
-        /// One journal directory per server, or a directory that contains all of them
-        #[arg(required = true, value_name = "DIR")]
-        journals: Vec<PathBuf>,
-        /// The HTML file to write
-        #[arg(long, value_name = "FILE", default_value = "incident.html")]
-        page: PathBuf,
-    },
     /// Compare the guarantees, weaknesses and costs of Zab and the other protocols
     #[command(after_help = help::COMPARE)]
     Compare {
@@ -216,7 +213,7 @@ enum Command {
     #[command(after_help = help::SPAWN)]
     Spawn(spawn::Spawn),
     /// Verify that hash collisions hide no states, by also comparing full states
-    #[command(after_help = help::EXACT, mut_arg("claim", |claim| claim.hide(true)))]
+    #[command(after_help = help::EXACT, mut_args(help::hide_claim))]
     Exact {
         #[command(flatten)]
         scope: Scope,
@@ -260,39 +257,13 @@ impl Cli {
             Command::Bugs(bugs) => bugs.run(),
             Command::Live { options, limits } => live::run(&options, limits.get()),
             Command::Prove(options) => prove::run(&options),
-            Command::Simulate {
-                options,
-                files,
-                limits,
-            } => Ok(simulate::simulate(
-                &options,
-                &select::bugs(),
-                limits.get(),
-                &files,
-            )?),
-            Command::Merge { results, files } => {
-                Ok(simulate::merge(&results, &select::bugs(), &files)?)
-            }
             Command::Explore {
                 model,
                 port,
                 mutant,
                 bounds,
-                run,
             } => {
                 match model {
-                    Some(model) if model == simulate::NAME => {
-                        registry::reject_options(&bounds.flags)?;
-                        let recording = run.record(mutant.as_deref(), &select::bugs())?;
-                        let address = recording.address();
-                        outln!("The whole run is at http://localhost:{port}/#/steps/{address}");
-                        recording.into_exploration().erased().serve(port)?;
-                    }
-                    _ if run != simulate::RunOptions::default() => {
-                        return Err(Error::usage(
-                            "--plan and --only apply only to check explore simulation",
-                        ));
-                    }
                     Some(model) => select::open(&model, mutant.as_deref(), &bounds.flags)?
                         .erased()
                         .serve(port)?,
@@ -301,7 +272,6 @@ impl Cli {
                 Ok(true)
             }
             Command::Replay(replay) => replay.run(),
-            Command::Explain { journals, page } => Ok(replay::explain(&journals, &page)?),
             Command::Compare { json, limits } => Ok(compare::run(limits.get(), json)),
             Command::Spawn(spawn) => spawn.run().map(|()| true),
             Command::Exact { scope, limits } => exact::run(scope.plan()?, limits.get()),
@@ -325,7 +295,8 @@ fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool> {
     };
     if text.is_empty() {
         let filter = filter.unwrap_or_default();
-        let problem = format!("nothing matches {filter:?}; to see everything: check list");
+        let program = program::current().name;
+        let problem = format!("nothing matches {filter:?}; to see everything: {program} list");
         return Err(Error::Usage(problem));
     }
     outln!("{}", text.trim_end());

@@ -33,7 +33,7 @@ const DEFAULT: Bounds = Bounds::new(3, 2, 1, 0);
 #[derive(Args)]
 #[group(skip)]
 pub struct Options {
-    /// The model or protocol (see `check list models`) [default: all, or unbounded if one of its
+    /// The model or protocol (see the command list) [default: all, or unbounded if one of its
     /// options is given]
     model: Option<String>,
     /// Check a mutant or a historical bug in the model unbounded, and search for a counterexample
@@ -69,12 +69,14 @@ impl Options {
         let implied = needs_unbounded.then_some(unbounded::NAME);
         let Some(model) = self.model.as_deref().or(implied) else {
             registry::reject_options(flags)?;
+            if !crate::program::is_check() {
+                let recorded = registry::own().iter().flat_map(|it| it.recorded.clone());
+                return Ok(vec![search_check(&Vec::from_iter(recorded), flags)]);
+            }
             let mut of_zab = report::default_checks(None);
             of_zab.push(self.fair_runs_check()?);
             let others = progress_check(protocols::ALL.iter().map(|kind| kind.info.name))?;
-            let recorded = registry::all().iter().flat_map(|it| it.recorded.clone());
-            let searched = search_check(&Vec::from_iter(recorded), flags);
-            return Ok(vec![Check::Zab(of_zab), searched, others]);
+            return Ok(vec![Check::Zab(of_zab), others]);
         };
         let entry = registry::find(model)?;
         entry.check_options(flags)?;
@@ -96,7 +98,8 @@ impl Options {
             search_check(&entry.selected(flags)?, flags)
         } else if protocols::find(model).is_none() {
             return Err(Error::usage(format!(
-                "the model {model} has no separate liveness check; use check run {model}"
+                "the model {model} has no separate liveness check; use {} run {model}",
+                explore::program_name()
             )));
         } else if flags.has_bounds() {
             let problem = format!("to check {model} with other bounds, use check run {model}");

@@ -86,8 +86,9 @@ impl CaseOptions {
     /// Rejects `--save` and `--svg` without a name, because there would be many counterexamples.
     pub fn require_name_for_files(&self, command: &str, has_name: bool) -> Result<()> {
         if !has_name && self.output.files.are_wanted() {
+            let program = explore::program_name();
             return Err(Error::usage(format!(
-                "--save and --svg need a single counterexample: check {command} NAME --save FILE"
+                "--save and --svg need a single counterexample: {program} {command} NAME --save FILE"
             )));
         }
         Ok(())

@@ -1,38 +1,56 @@
 //! The registry of all models, with the bounds, invariants and mutants of each.
 
 use crate::error::{Error, Result};
-use clap::{ArgMatches, Args, Command, FromArgMatches};
+use crate::program;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use explore::flags::Flags;
 use explore::registry::{AnyCase, Entry};
 use protocols::kind::Kind;
 use std::sync::LazyLock;
 
-/// Returns all models, in the order in which `check` searches them.
+/// The models that the program knows, and the index of the first that is its own. Every program
+/// knows Zab's models, which declare the shared options.
+static MODELS: LazyLock<(Vec<Entry>, usize)> = LazyLock::new(|| {
+    let own = (program::current().models)();
+    if program::is_check() {
+        return (own, 0);
+    }
+    let mut all = zab_models::entries();
+    let first = all.len();
+    all.extend(own);
+    (all, first)
+});
+
+/// Returns the models that a command line can name.
 pub fn all() -> &'static [Entry] {
-    static ALL: LazyLock<Vec<Entry>> = LazyLock::new(|| {
-        let mut all = zab_models::entries();
-        all.extend(service_models::entries());
-        all.push(disk::entry());
-        all.extend(protocols::ALL.iter().map(Kind::entry));
-        all
-    });
-    &ALL
+    &MODELS.0
 }
 
-/// Returns the names of all models.
+/// Returns the models that the program lists, and that it searches if none is named.
+pub fn own() -> &'static [Entry] {
+    &all()[MODELS.1..]
+}
+
+/// Returns the teaching protocols among the program's models.
+pub fn teaching_protocols() -> impl Iterator<Item = &'static Kind> {
+    model_names().filter_map(protocols::find)
+}
+
+/// Returns the names of the program's own models.
 pub fn model_names() -> impl Iterator<Item = &'static str> {
-    all().iter().map(Entry::name)
+    own().iter().map(Entry::name)
 }
 
 /// Returns the model called `name`.
 pub fn find(name: &str) -> Result<&'static Entry> {
     let model = all().iter().find(|model| model.name() == name);
-    model.ok_or_else(|| Error::unknown("model", name, model_names()))
+    let unknown = || Error::unknown("model", name, model_names());
+    model.ok_or_else(|| crate::redirect::hint(name).map_or_else(unknown, Error::Usage))
 }
 
 /// Returns the cases that `check mutants` searches.
 pub fn all_mutants() -> impl Iterator<Item = AnyCase> {
-    all().iter().flat_map(|model| &model.mutants).cloned()
+    own().iter().flat_map(|model| &model.mutants).cloned()
 }
 
 /// Returns the first case of the mutant or reproduced bug called `name`, in any model.
@@ -42,12 +60,15 @@ pub fn find_mutant(name: &str) -> Option<AnyCase> {
 }
 
 /// Fails if any option of a model was given. Commands call it if no model was selected.
+///
+/// # Errors
+/// Names the first such option.
 pub fn reject_options(flags: &Flags) -> Result<()> {
+    let program = program::current().name;
     match flags.given().next() {
         None => Ok(()),
         Some(name) => Err(Error::usage(format!(
-            "--{name}: bounds need a model, as in check run zab --writes 1; to see all models: \
-             check list models"
+            "--{name}: bounds need a model; to see all models: {program} list models"
         ))),
     }
 }
@@ -57,6 +78,7 @@ const LIVE_MODELS: [&str; 3] = ["zab", "unbounded", "service"];
 
 /// The options of all models, or only those for `check live`.
 pub struct ModelOptions<const IS_LIVE: bool = false> {
+    /// The values of the options.
     pub flags: Flags,
 }
 
@@ -64,6 +86,15 @@ impl<const IS_LIVE: bool> Args for ModelOptions<IS_LIVE> {
     fn augment_args(command: Command) -> Command {
         // The first model has the shared options. The others set their own headings.
         let mut command = command.next_help_heading("Bounds");
+        if !IS_LIVE && !program::is_check() {
+            // The model replica shares this option with the teaching protocols, which declare it.
+            let partitions = Arg::new("partitions")
+                .long("partitions")
+                .value_name("N")
+                .value_parser(clap::value_parser!(u8))
+                .help("Number of times that one server is partitioned from all others");
+            command = command.arg(partitions);
+        }
         for model in all() {
             if !IS_LIVE || LIVE_MODELS.contains(&model.name()) {
                 command = model.add_options(command);

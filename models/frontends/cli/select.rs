@@ -2,37 +2,15 @@
 
 use crate::error::{Error, Result};
 use crate::registry::{self, ModelOptions, find_mutant, model_names};
-use clap::Parser;
+use crate::{program, redirect};
+use clap::{Args, Command};
 use explore::exploration::Exploration;
 use explore::flags::Flags;
 use explore::summary::Witnesses;
-use explore::trace::{Trace, UNMODIFIED};
+use explore::trace::Trace;
 use protocols::claims::Claimed;
 use zab_models::bugs::case::Case;
 use zab_models::mutants::cases;
-
-/// Returns the mutants and the historical bugs that `check simulate` can run.
-pub fn bugs() -> Vec<simulate::Bug> {
-    let named = |name| simulate::Bug {
-        name: Some(name),
-        ..simulate::Bug::default()
-    };
-    let of_protocol = zab_models::mutants::cases::all().map(|case| simulate::Bug {
-        protocol: case.mutant,
-        ..named(case.name)
-    });
-    let of_service = service_models::mutants::ALL
-        .iter()
-        .filter(|case| case.mutant.hooks().is_some())
-        .map(|case| simulate::Bug {
-            service: case.mutant.hooks(),
-            ..named(case.name)
-        });
-    of_protocol
-        .chain(of_service)
-        .chain(simulate::Bug::of_capacity())
-        .collect()
-}
 
 /// The searches to run and the known weaknesses to look for.
 pub struct Plan {
@@ -124,30 +102,37 @@ pub fn open(model: &str, mutant: Option<&str>, flags: &Flags) -> Result<Box<dyn 
 
 /// Builds the model that `trace` names, with its bounds, mutant and invariant.
 pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
-    /// The bounds of a trace, which are stored as command-line flags.
-    #[derive(Parser)]
-    #[command(no_binary_name = true)]
-    struct Saved {
-        #[command(flatten)]
-        bounds: ModelOptions,
-        #[command(flatten)]
-        run: simulate::RunOptions,
+    if let Some(model) = (program::current().model_of)(trace)? {
+        return Ok(model);
     }
+    if redirect::is_foreign_model(&trace.model) {
+        return Err(Error::Usage(redirect::message(
+            &trace.model,
+            "model",
+            "replay FILE",
+        )));
+    }
+    let saved: ModelOptions = saved_options(trace)?;
+    let model = registry::find(&trace.model)?;
+    let configuration = model.configure(&saved.flags)?;
+    let configuration = configuration.ok_or_else(|| Error::usage("the trace has no bounds"))?;
+    Ok(model.reopen(&configuration, trace)?)
+}
 
-    let saved = Saved::try_parse_from(trace.bounds.split_whitespace()).map_err(|error| {
-        let bounds = &trace.bounds;
+/// Parses the bounds of a trace, which are stored as command-line options.
+///
+/// # Errors
+/// Fails if they are not options of `T`.
+pub fn saved_options<T: Args>(trace: &Trace) -> Result<T> {
+    let bounds = &trace.bounds;
+    let command = T::augment_args(Command::default().no_binary_name(true));
+    let matches = command.try_get_matches_from(bounds.split_whitespace());
+    let options = matches.and_then(|it| T::from_arg_matches(&it));
+    options.map_err(|error| {
         let error = error.to_string();
         let first = error.lines().next().unwrap_or_default();
         Error::usage(format!("cannot parse the bounds {bounds:?}: {first}"))
-    })?;
-    if trace.model == simulate::NAME {
-        let mutant = Some(&*trace.mutant).filter(|name| *name != UNMODIFIED);
-        return Ok(saved.run.record(mutant, &bugs())?.into_exploration());
-    }
-    let model = registry::find(&trace.model)?;
-    let configuration = model.configure(&saved.bounds.flags)?;
-    let configuration = configuration.ok_or_else(|| Error::usage("the trace has no bounds"))?;
-    Ok(model.reopen(&configuration, trace)?)
+    })
 }
 
 /// Returns the first case of the mutant or reproduced bug of the Zab actor called `name`.
@@ -158,14 +143,18 @@ pub fn zab_mutant(name: &str) -> Result<&'static Case> {
 
 /// Suggests the command for `name`, if it is the name of a model, a bug or a mutant.
 pub fn hint(name: &str) -> Option<String> {
-    let (what, command) = if model_names().any(|model| model == name) {
-        ("model", "run")
+    if let Some(hint) = redirect::hint(name) {
+        return Some(hint);
+    }
+    let this = program::current().name;
+    let (what, program, command) = if registry::find(name).is_ok() {
+        ("model", this, "run")
     } else if zab_models::bugs::find(name).is_some() {
-        ("historical bug", "bugs")
+        ("historical bug", "check", "bugs")
     } else if find_mutant(name).is_some() {
-        ("mutant", "mutants")
+        ("mutant", this, "mutants")
     } else {
         return None;
     };
-    Some(format!("{name} is a {what}: check {command} {name}"))
+    Some(format!("{name} is a {what}: {program} {command} {name}"))
 }

@@ -23,7 +23,7 @@ impl Protocol for Paxos {
     const INFO: ProtocolInfo = ProtocolInfo {
         name: "paxos",
         about: "Paxos: proposers use ballots, and a majority of the acceptors chooses one value",
-        bounds: &[TWO.timeouts(1), TWO.crashes(1)],
+        bounds: &[TWO.timeouts(1), TWO.crashes(1), TWO],
         durable: "acceptor: its promise and vote, before it responds; proposer: its round, before it prepares",
     };
 

@@ -16,7 +16,7 @@ pub struct Spec {
     pub subject: &'static str,
     /// A one-line description for `check list`.
     pub about: &'static str,
-    /// The configurations whose state counts are recorded in `spec/checked.txt`.
+    /// The configurations that `check --all` searches.
     pub bounds: &'static [Bounds],
     /// The groups of invariants that the model checks.
     invariants: &'static [Group],
@@ -395,6 +395,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 1, 0, 1)
                 .with(BATCHES | LINK_FAILURE)
                 .with_por(),
+            Bounds::new(3, 1, 0, 1).with(BATCHES).with_por(),
             Bounds::new(2, 1, 1, 1)
                 .with(BATCHES | LINK_FAILURE | PENDING)
                 .with_por(),

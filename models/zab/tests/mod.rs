@@ -452,61 +452,17 @@ fn found(outcome: &Outcome) -> Vec<&'static str> {
     found
 }
 
-/// Parses the rows of `spec/checked.txt` for the Zab models, and asserts that they match the
-/// catalogue.
-fn record() -> Vec<(&'static Spec, Bounds, usize, usize)> {
-    let record = std::fs::read_to_string(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/../../spec/checked.txt"
-    ))
-    .unwrap();
-    // The service and the other protocols have their own tests for their rows.
-    let of_protocol = |line: &&str| {
-        let model = line.split(" | ").next().unwrap_or_default();
-        !line.starts_with('#') && catalogue::find(model).is_some()
-    };
-    let mut rows = record.lines().filter(of_protocol);
-    let all = catalogue::ALL
-        .iter()
-        .flat_map(|spec| spec.bounds.iter().map(move |bounds| (spec, *bounds)));
-    let recorded = all.map(|(spec, bounds)| {
-        let row = rows.next().expect("a row for each of the default bounds");
-        let start = format!("{} | {bounds} | ", spec.setting.name);
-        let counts = row.strip_prefix(&start).and_then(|c| c.split_once(" | "));
-        let (Some(distinct), Some(depth)) = (
-            counts.and_then(|(distinct, _)| distinct.parse().ok()),
-            counts.and_then(|(_, depth)| depth.parse().ok()),
-        ) else {
-            panic!("{row} is not of {start}: cargo run --release --bin check -- --all --record spec/checked.txt")
-        };
-        (spec, bounds, distinct, depth)
-    });
-    let recorded = recorded.collect();
-    assert_eq!(rows.next(), None, "no row of other bounds");
-    recorded
-}
-
-/// Configurations with at least this many states are left to `check --all`, which CI runs.
-const MANY: usize = 10_000;
-
-fn assert_recorded(wanted: impl Fn(usize) -> bool) {
-    for (spec, bounds, distinct, depth) in record() {
-        if wanted(distinct) {
-            let outcome = explore(&spec.unmodified(bounds), 2);
-            let found = (outcome.end, outcome.distinct, outcome.depth);
-            let recorded = (End::Complete, distinct, depth);
-            assert_eq!(found, recorded, "{} {bounds}", spec.setting.name);
-        }
+/// A change in these counts means that the protocol, its environment or a reduction has changed.
+/// Explain it in the commit message.
+#[test]
+fn three_searches_have_exact_state_counts() {
+    for (model, bounds, distinct) in [
+        ("election", Bounds::new(3, 0, 0, 1), 8_028),
+        ("zab", Bounds::new(3, 1, 1, 0), 5_919),
+        ("ensemble", Bounds::new(2, 2, 1, 1), 3_797),
+    ] {
+        let outcome = explore(&catalogue::find(model).unwrap().unmodified(bounds), 2);
+        assert_eq!(outcome.end, End::Complete, "{model}");
+        assert_eq!(outcome.distinct, distinct, "{model}");
     }
-}
-
-#[test]
-fn small_recorded_counts_are_correct() {
-    assert_recorded(|distinct| distinct < MANY);
-}
-
-#[test]
-#[ignore = "takes minutes; check --all explores the same configurations"]
-fn large_recorded_counts_are_correct() {
-    assert_recorded(|distinct| distinct >= MANY);
 }

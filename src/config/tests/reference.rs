@@ -8,25 +8,19 @@ use crate::values::Kind;
 use std::fs;
 use std::path::Path;
 
+/// `cargo xtask book` runs this test, and sets `BOOK_TABLES` to the directory for its output.
 #[test]
-fn reference_page_is_up_to_date() {
+fn book_tables_are_included_in_the_page() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src/reference/keys.md");
-    let mut page = fs::read_to_string(&path).unwrap();
+    let page = fs::read_to_string(path).unwrap();
     for rows in KEYS.chunk_by(|a, b| a.book.section == b.book.section) {
-        let section = rows[0].book.section;
-        let heading = page.find(&format!("\n## {section}\n"));
-        let heading = heading.unwrap_or_else(|| panic!("add {section} with a table to keys.md"));
-        let start = heading + page[heading..].find("| Key |").unwrap();
-        let end = start + page[start..].find("\n\n").unwrap();
-        page.replace_range(start..end, &table(rows));
+        let section = rows[0].book.section.to_lowercase().replace(' ', "-");
+        let file = format!("keys-{section}.md");
+        assert!(page.contains(&file), "keys.md does not include {file}");
+        if let Some(directory) = std::env::var_os("BOOK_TABLES") {
+            fs::write(Path::new(&directory).join(file), table(rows)).unwrap();
+        }
     }
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        fs::write(&path, &page).unwrap();
-    }
-    assert!(
-        fs::read_to_string(&path).unwrap() == page,
-        "keys.md is out of date; run this test with UPDATE_DOCS=1"
-    );
 }
 
 fn table(rows: &[Row]) -> String {

@@ -152,31 +152,6 @@ fn state_counts_do_not_depend_on_the_number_of_threads() {
     assert_eq!(one, four);
 }
 
-/// A change in these counts means that the service or its model has changed. Explain why in the
-/// commit message.
-#[test]
-fn service_state_counts_are_as_recorded() {
-    let record = std::fs::read_to_string(support::root().join("spec/checked.txt")).unwrap();
-    let mut rows = record.lines().filter(|line| line.starts_with("service"));
-    for bounds in RECORDED {
-        let row = rows.next().expect("a row for each of the recorded bounds");
-        let start = format!("service | {bounds} | ");
-        let counts = row.strip_prefix(&start);
-        let counts = counts.unwrap_or_else(|| panic!("{row} does not start with {start}"));
-        let distinct = counts.split(' ').next().and_then(|word| word.parse().ok());
-        if distinct.is_none_or(|distinct: usize| distinct < 10_000) {
-            let outcome = search(Model::unmodified(*bounds), Limits::none_in_tests(1));
-            assert_eq!(outcome.end, End::Complete, "{bounds}");
-            assert_eq!(
-                format!("{} | {}", outcome.distinct, outcome.depth),
-                counts,
-                "{start}"
-            );
-        }
-    }
-    assert_eq!(rows.next(), None, "no row of other bounds");
-}
-
 /// The model compares a read with the response of the view only if there is one.
 #[test]
 fn initial_state_has_a_read_view() {

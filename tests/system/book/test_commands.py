@@ -16,13 +16,14 @@ import shlex
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 from harness import ROOT, namespaces, packages
 from harness.documents import code_blocks
-from harness.process import background
+from harness.process import background, output
 
 HERE = Path(__file__).resolve().parent
 TUTORIAL = ROOT / "docs/src/operators/tour.md"
@@ -30,6 +31,8 @@ TUTORIAL = ROOT / "docs/src/operators/tour.md"
 RUNBOOK = ROOT / "docs/src/operators/migration.md"
 # This page needs Kubernetes, so the tests in cluster/ run it.
 KUBERNETES = ROOT / "docs/src/operators/kubernetes.md"
+# The book adds the help of a program to each of these pages.
+HELP_PAGES = [ROOT / f"docs/src/reference/{it}.md" for it in ("check", "check-server", "keepright")]
 
 # The commands that this test does not run, with the reason.
 SKIPPED = {
@@ -45,11 +48,11 @@ SKIPPED = {
 OPTIONAL_PROGRAMS = ["curl", "jq", "nc"]
 
 # The commands that run until they are stopped.
-SERVER = r"keepright (server|cluster|shell \S+ watch)|check (explore|replay .*--explore)"
+SERVER = r"keepright (server|cluster|shell \S+ watch)|check(-server)? (explore|replay .*--explore)"
 # The commands that may take minutes.
 SLOW = r"^(check|keepright bench)\b"
 # The exceptions, which must finish because they write or read files, or cooperate with a process.
-MUST_FINISH = r"--(save|results|checkpoint|resume|hosts)\b|^check (merge|explain)"
+MUST_FINISH = r"--(save|results|checkpoint|resume|hosts)\b|^check-server (merge|explain)"
 
 # The pages name machines and files that do not exist here. These replacements lead to the ones that
 # `start_examples` in setup.sh creates.
@@ -81,9 +84,11 @@ def is_complete(command):
     return not parsed.stderr and not command.endswith("\\\n")
 
 
-def commands(page):
+def commands(page, programs):
     """Yields the commands in the page's shell blocks and in the examples of its help texts."""
     text = page.read_text()
+    if page in HELP_PAGES:
+        text += output(sys.executable, ROOT / "docs/command-help.py", programs / page.stem)
     for block in code_blocks(text, "sh"):
         command = ""
         for line in block.splitlines():
@@ -113,7 +118,7 @@ def adapt(command):
         command = re.sub(pattern, replacement, command)
     if re.search(SERVER, command):
         return re.sub(SERVER, r"until_ready \g<0>", command)
-    if command.startswith("check replay"):
+    if command.startswith(("check replay", "check-server replay")):
         return f"expect_or_pass 'as recorded' {command}"
     if re.search(SLOW, command) and not re.search(MUST_FINISH, command):
         command = f"briefly {command}"
@@ -143,7 +148,7 @@ def script(page, page_commands):
 
 
 def run_page(page, programs, seconds):
-    page_commands = list(commands(page))
+    page_commands = list(commands(page, programs))
     variables = {
         "PATH": f"{programs}:{os.environ['PATH']}",
         "TMPDIR": os.getcwd(),
@@ -170,11 +175,11 @@ def pages():
     found.remove(RUNBOOK)
     found.remove(KUBERNETES)
     found = [page for page in found if re.search(r"(?m)```sh$|^Examples?:$", page.read_text())]
-    return sorted(found, key=lambda page: (page.parent.name != "reference", page))
+    return sorted(found + HELP_PAGES, key=lambda page: (page.parent.name != "reference", page))
 
 
 @pytest.mark.ci
-@pytest.mark.usefixtures("check")
+@pytest.mark.usefixtures("check", "check_server")
 @pytest.mark.parametrize("page", pages(), ids=lambda page: str(page.relative_to(ROOT)))
 def test_page(page, keepright, options):
     body = functools.partial(run_page, page, Path(keepright).parent, options.search_seconds)

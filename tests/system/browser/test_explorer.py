@@ -13,13 +13,14 @@ pytestmark = pytest.mark.ci
 
 
 @pytest.fixture
-def explore(check, spawn):
+def explore(check, check_server, spawn):
     """A function that serves a model, and returns the link that `check COMMAND MUTANT` prints."""
 
     def serve(model, command, mutant):
         (port,) = free_ports(1)
-        spawn(check, "explore", model, "--mutant", mutant, "--port", str(port), log="check.log")
-        steps = re.search("#/steps/.*", output(check, command, mutant))[0]
+        program = check_server if model == "service" else check
+        spawn(program, "explore", model, "--mutant", mutant, "--port", str(port), log="check.log")
+        steps = re.search("#/steps/.*", output(program, command, mutant))[0]
         eventually(lambda: f":{port}" in Path("check.log").read_text(), "the explorer listens")
         return f"http://localhost:{port}/{steps}"
 

@@ -23,7 +23,7 @@ def pytest_addoption(parser):
     def path(text):
         return str(ROOT / text)
 
-    add("--programs", type=path, help="a directory with check and keepright (default: build them)")
+    add("--programs", type=path, help="a directory with the three programs (default: build them)")
     add("--static", type=path, help="a static keepright for `deploy` (default: build it)")
     add("--wheel", type=path, help="the wheel for the book's examples (default: build it)")
     add("--book", type=path, help="the result of `cargo xtask book` (default: build it)")
@@ -95,6 +95,12 @@ def keepright(options):
 def check(options):
     """The path of the checker."""
     return process.locate("check", options.programs)
+
+
+@pytest.fixture(scope="session")
+def check_server(options):
+    """The path of the checker for the service and the storage."""
+    return process.locate("check-server", options.programs)
 
 
 @pytest.fixture(scope="session")

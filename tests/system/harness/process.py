@@ -15,7 +15,7 @@ LIMIT = 60
 
 
 def locate(name, directory=None):
-    """Return the path of `check` or `keepright`. Without a directory, make a release build."""
+    """Return the path of one of our programs. Without a directory, make a release build."""
     if not directory:
         server = ["-p", "keepright", "--features", "kerberos,opentelemetry"]
         checker = ["--bin", name, "--features", "keepright-check/distributed"]

@@ -12,9 +12,12 @@ pub fn unknown<'a>(kind: &str, name: &str, known: impl IntoIterator<Item = &'a s
         .into_iter()
         .filter(|name| seen.insert(*name))
         .collect();
+    let program = crate::program_name();
     match spelling::nearest(name, known.iter().copied()) {
         Some(similar) => {
-            format!("unknown {kind} {name}; did you mean {similar}? To see all names: check list")
+            format!(
+                "unknown {kind} {name}; did you mean {similar}? To see all names: {program} list"
+            )
         }
         None => format!(
             "unknown {kind} {name}; expected one of: {}",

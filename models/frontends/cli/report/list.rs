@@ -1,6 +1,6 @@
 //! `check list`: the models, invariants, scenarios, mutants and historical bugs.
 
-use crate::registry;
+use crate::{program, registry};
 use explore::display::style::wrapped;
 use explore::registry::AnyCase;
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,26 @@ use zab_models::bugs::{self, Bug};
 
 /// The text of `spec/invariants.toml`.
 pub const INVARIANTS: &str = spec::INVARIANTS;
+
+#[derive(Deserialize)]
+struct Spec {
+    invariant: Vec<Described>,
+    mutant: Vec<Described>,
+}
+
+#[derive(Deserialize)]
+struct Described {
+    id: String,
+    prose: String,
+}
+
+static SPEC: LazyLock<Spec> =
+    LazyLock::new(|| toml::from_str(INVARIANTS).expect("the list of invariants is valid"));
+
+/// Returns whether the specification describes this mutant, which can belong to either program.
+pub fn is_described_mutant(name: &str) -> bool {
+    SPEC.mutant.iter().any(|it| it.id == name)
+}
 
 /// A model with its recorded bounds and the ids of its invariants.
 #[derive(Serialize)]
@@ -55,7 +75,7 @@ impl Filter {
 
     /// Returns the selected bugs. The name of the system also counts as a match.
     pub fn bugs(&self) -> impl Iterator<Item = &'static Bug> {
-        let bugs = bugs::all().iter();
+        let bugs = bugs::all().iter().filter(|_| program::is_check());
         bugs.filter(|bug| self.matches(&["bugs", &bug.name, &bug.system, &bug.title]))
     }
 
@@ -80,7 +100,7 @@ impl Filter {
 
 /// Returns every model.
 fn models() -> Vec<ModelEntry> {
-    let models = registry::all().iter().map(|model| {
+    let models = registry::own().iter().map(|model| {
         let description = &model.description;
         let scenarios = description.scenarios.iter();
         let claims = protocols::find(model.name()).map(|kind| kind.claims(None));
@@ -100,20 +120,8 @@ fn models() -> Vec<ModelEntry> {
 
 /// Returns every invariant with the first sentence of its description.
 fn invariants() -> Vec<Entry> {
-    #[derive(Deserialize)]
-    struct Spec {
-        invariant: Vec<Invariant>,
-    }
-
-    #[derive(Deserialize)]
-    struct Invariant {
-        id: String,
-        prose: String,
-    }
-    static SPEC: LazyLock<Spec> =
-        LazyLock::new(|| toml::from_str(INVARIANTS).expect("the list of invariants is valid"));
     let of_keepright = SPEC.invariant.iter().map(|i| (&*i.id, &*i.prose));
-    let others = protocols::ALL.iter().flat_map(|kind| &kind.invariants);
+    let others = registry::teaching_protocols().flat_map(|kind| &kind.invariants);
     let entry = |(name, prose): (_, &'static str)| {
         let about = prose
             .find(". ")
@@ -122,11 +130,14 @@ fn invariants() -> Vec<Entry> {
         Entry { name, about }
     };
     let all = of_keepright.chain(others.map(|invariant| (invariant.id, invariant.prose)));
-    all.map(entry).collect()
+    let checked = BTreeSet::from_iter(models().into_iter().flat_map(|model| model.invariants));
+    let own = all.filter(|(id, _)| checked.contains(id));
+    own.map(entry).collect()
 }
 
 /// Formats the entries that `filter` selects. Returns an empty string if there are none.
 pub fn text(filter: &Filter) -> String {
+    let program = program::current().name;
     let line = |name: &str, about: &str| wrapped(&format!("  {name}: "), 6, about) + "\n";
     let mut text = String::new();
     let mut section = |heading: &str, lines: String| {
@@ -143,23 +154,24 @@ pub fn text(filter: &Filter) -> String {
             lines.extend(model.bounds.iter().map(|text| format!("      {text}\n")));
         }
     }
-    let heading = "Models (check run NAME; to see the recorded bounds: check list NAME)";
+    let heading =
+        &format!("Models ({program} run NAME; to see the recorded bounds: {program} list NAME)");
     section(heading, lines);
 
     let entry = |entry: Entry| line(entry.name, entry.about);
     let lines = filter.invariants().into_iter().map(entry);
     section("Invariants", lines.collect());
 
-    for model in registry::all() {
+    for model in registry::own() {
         let title = format!("{} scenarios", model.name());
         let scenarios = model.description.scenarios.iter();
         let selected = scenarios.filter(|(name, about)| filter.matches(&[&title, name, about]));
         let lines = selected.map(|(name, about)| line(name, about));
-        let heading = format!("Scenarios (check run {} --scenario NAME)", model.name());
+        let heading = format!("Scenarios ({program} run {} --scenario NAME)", model.name());
         section(&heading, lines.collect());
     }
 
-    let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
+    let claims = registry::teaching_protocols().flat_map(|kind| kind.claims(None));
     let claims = claims.map(|claim| (claim.property.id, claim.property.prose));
     let claims = claims.filter(|(id, prose)| filter.matches(&["claims", id, prose]));
     let heading = "Known weaknesses of the other protocols (check run PROTOCOL --claim NAME)";
@@ -168,7 +180,10 @@ pub fn text(filter: &Filter) -> String {
     let mutants = filter.mutants().map(|case| (case.name, case.invariant));
     let mutants = BTreeSet::from_iter(mutants).into_iter();
     let lines = mutants.map(|(name, id)| line(name, &format!("violates {id}")));
-    section("Mutants (check mutants NAME)", lines.collect());
+    section(
+        &format!("Mutants ({program} mutants NAME)"),
+        lines.collect(),
+    );
 
     let lines = filter.bugs().map(|bug| line(&bug.name, &bug.title));
     section("Historical bugs (check bugs NAME)", lines.collect());

@@ -3,7 +3,8 @@
 //!
 //! Spec: `spec/verification/reports.md`.
 
-use super::statements::{PHASES, PROMISES, SIMULATED, Statement};
+use super::statements::Statement;
+use crate::program::{self, Program};
 use console::outln;
 use explore::checked::{InvariantIds, ModelInfo};
 use explore::display::conclusion::Conclusion;
@@ -12,7 +13,6 @@ use explore::display::table::{align_right, counted, grouped, seconds, table_of};
 use explore::run::Run;
 use explore::summary;
 use search::engine::End;
-use service_models::scenario::Layer;
 
 /// The text that precedes the searches.
 pub const INTRODUCTION: &str = "\
@@ -72,19 +72,34 @@ impl Overview<'_> {
     /// Prints the result of each statement. After a counterexample, which should stay on the
     /// screen, prints only the statements that it violates.
     pub fn print_statements(&self) {
+        let outline = &program::current().outline;
         if let Some(run) = self.runs.iter().find(|run| run.violation().is_some()) {
-            for statement in PHASES.iter().chain(PROMISES) {
+            for statement in outline.statements() {
                 if statement.invariants.iter().any(|id| run.found(id)) {
                     print_row("VIOLATED", statement.text);
                 }
             }
             return;
         }
-        print_heading("The four phases of Zab");
-        PHASES.iter().for_each(|it| self.print_statement(it));
-        print_heading("The promises to applications (spec/promises.md)");
-        PROMISES.iter().for_each(|it| self.print_statement(it));
-        SIMULATED.iter().for_each(|it| print_row("not checked", it));
+        for (heading, statements) in outline.sections {
+            print_heading(heading);
+            statements.iter().for_each(|it| self.print_statement(it));
+        }
+    }
+
+    /// Returns the statements, and the invariants of production code, that no search has tested.
+    pub fn untested(&self) -> Vec<&'static str> {
+        let statements = program::current().outline.statements();
+        let statements = statements.filter(|it| self.evaluate(it).1.is_none());
+        let runs = || {
+            self.runs
+                .iter()
+                .filter(|run| protocols::find(run.name).is_none())
+        };
+        let invariants = runs().flat_map(|run| &run.invariants);
+        let invariants = invariants.filter(|ids| !runs().any(|run| run.found(ids.witness_id)));
+        let texts = statements.map(|it| it.text);
+        texts.chain(invariants.map(|ids| ids.id)).collect()
     }
 
     fn print_statement(&self, statement: &Statement) {
@@ -131,12 +146,10 @@ impl Overview<'_> {
 
     /// Prints the other results and the limits of a suite that has passed. `progress` is the result
     /// of the further checks of `--all`.
-    pub fn print_scope(&self, progress: Option<&Conclusion>) {
+    pub fn print_scope(&self, is_all: bool, progress: Option<&Conclusion>) {
+        let Program { name, outline, .. } = program::current();
         print_heading("Also checked");
-        print_item(
-            "Membership changes, observers, snapshots, repair and watches. For comparison: \
-             Paxos, Raft and other protocols, with their known weaknesses.",
-        );
+        print_item(outline.also_checked);
         if let Some(claim) = self
             .runs
             .iter()
@@ -152,31 +165,24 @@ impl Overview<'_> {
         print_item(
             "Runs beyond the bounds: a bug that needs one more server, write or fault can be missed.",
         );
-        if progress.is_none() {
-            print_item(
-                "Progress: that Zab elects a leader again after every fault. Run check --all.",
-            );
+        if !is_all {
+            print_item(&format!("{} Run {name} --all.", outline.only_in_all));
         }
-        print_item(
-            "Availability, readiness and capacity. Run check simulate, which samples random runs.",
-        );
+        outline.not_covered.iter().copied().for_each(print_item);
         print_item("Forged messages, and disks that silently lose data that they have flushed.");
-        print_item(
-            "The network transport, threads, real clocks and a server's exact settings. Most \
-             searches of whole servers also deliver some messages promptly.",
-        );
         let probability = summary::collision_probability(self.runs);
         print_item(&format!(
             "A state that a hash collision hides. The probability is {probability:.0e}."
         ));
         outln!(
-            "\nAll searches and invariants: check --verbose. A counterexample: check bugs zk962"
+            "\nAll searches: {name} --verbose. A counterexample: {}",
+            outline.example
         );
     }
 }
 
 /// Lists the numbers of servers, writes and faults of a search in words.
-fn describe_bounds(info: &ModelInfo) -> String {
+pub fn describe_bounds(info: &ModelInfo) -> String {
     let words = Vec::from_iter(info.bounds_as_flags.split(' '));
     let value = |option: &str| {
         let pair = words
@@ -184,14 +190,12 @@ fn describe_bounds(info: &ModelInfo) -> String {
             .find(|pair| pair[0].strip_prefix("--") == Some(option));
         pair.map(|pair| pair[1])
     };
-    let layers = [Layer::Oracle, Layer::Zab].into_iter();
-    let mut scenarios = layers
-        .filter(|it| it.name() == info.name)
-        .flat_map(Layer::scenarios);
-    let scenario = scenarios.find(|it| Some(it.name) == value("scenario"));
+    let scenario = value("scenario");
     let mut parts = Vec::new();
-    if value("servers").is_none() {
-        parts.extend(scenario.map(|it| counted(it.servers.into(), "server")));
+    if scenario.is_some() && value("servers").is_none() {
+        // The scenario determines the number, which its bounds show as in "lease (3)".
+        let servers = info.bounds.split(['(', ')']).nth(1);
+        parts.extend(servers.and_then(|it| Some(counted(it.parse().ok()?, "server"))));
     }
     for (option, singular, plural) in COUNTS {
         match value(option) {
@@ -226,21 +230,8 @@ fn print_item(text: &str) {
 mod tests {
     use super::*;
     use crate::registry;
+    use crate::report::statements::PHASES;
     use search::engine::Limits;
-
-    #[test]
-    fn every_statement_is_checked_by_its_model() {
-        for statement in PHASES.iter().chain(PROMISES) {
-            let model = registry::find(statement.model).unwrap();
-            for id in statement.invariants {
-                model.invariant(id).unwrap();
-            }
-            for configuration in &model.recorded {
-                let text = describe_bounds(&configuration.unmodified().model_info());
-                assert!(text.contains(" server") || model.name() == "disk", "{text}");
-            }
-        }
-    }
 
     #[test]
     fn statement_holds_only_if_its_searches_finish_and_test_it() {
@@ -256,5 +247,9 @@ mod tests {
         // Without a fault, there is no second epoch.
         assert_eq!(evaluate(&planned[..1], 1), ("not tested", None));
         assert_eq!(evaluate(&planned, 0), ("incomplete", None));
+        let planned = &planned[..1];
+        let untested = Overview { planned, runs }.untested();
+        assert_eq!(untested[0], PHASES[1].text);
+        assert!(untested.contains(&"leadership2") && !untested.contains(&"integrity"));
     }
 }

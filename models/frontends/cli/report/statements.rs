@@ -4,27 +4,69 @@
 
 /// A sentence that is true in a search if all its invariants hold there.
 pub struct Statement {
+    /// The sentence.
     pub text: &'static str,
+    /// The ids of the invariants.
     pub invariants: &'static [&'static str],
     /// The model whose bounds the report spells out. Other models can check the statement too.
     pub model: &'static str,
 }
 
+/// The sentences of a program's default report.
+pub struct Outline {
+    /// The statements, under their headings.
+    pub sections: &'static [(&'static str, &'static [Statement])],
+    /// The further subjects of the default searches.
+    pub also_checked: &'static str,
+    /// What only `--all` covers.
+    pub only_in_all: &'static str,
+    /// What no search of this program covers.
+    pub not_covered: &'static [&'static str],
+    /// A command that shows a counterexample.
+    pub example: &'static str,
+}
+
+impl Outline {
+    pub(crate) fn statements(&self) -> impl Iterator<Item = &'static Statement> {
+        self.sections.iter().flat_map(|(_, statements)| *statements)
+    }
+}
+
+pub const OF_ZAB: Outline = Outline {
+    sections: &[
+        ("The four phases of Zab", PHASES),
+        (
+            "Zab's part of the promises to applications (spec/promises.md)",
+            PROMISES,
+        ),
+    ],
+    also_checked: "Membership changes, observers and snapshots. For comparison: Paxos, Raft and \
+        other protocols, whose default searches are tiny and do not test all their invariants.",
+    only_in_all: "Progress after faults, the repair of corrupt disks, and more combinations of faults.",
+    not_covered: &[
+        "Clients, sessions, storage, availability, readiness and capacity. A second program checks \
+         or simulates them: cargo run --bin check-server",
+        "The network transport, threads, real clocks and a server's exact settings. Most searches \
+         omit flow control or the real election; check --verbose lists the differences.",
+    ],
+    example: "check bugs zk962",
+};
+
 pub const PHASES: &[Statement] = &[
     Statement {
         text: "Election: a quorum supports at most one leader in each round.",
         invariants: &["one_leader_per_round"],
-        model: "election",
+        model: "production",
     },
     Statement {
         text: "Discovery: an epoch has at most one leader, which has all earlier committed writes.",
         invariants: &["leadership2", "leader_completeness"],
-        model: "zab",
+        model: "production",
     },
     Statement {
         text: "Synchronization: a server adopts its new leader's history before it serves clients.",
         invariants: &["initial_history", "up_to_date"],
-        model: "zab",
+        model: "production",
     },
     Statement {
         text: "Broadcast: servers deliver only proposed writes, all in the same order.",
@@ -33,47 +75,15 @@ pub const PHASES: &[Statement] = &[
     },
 ];
 
-pub const PROMISES: &[Statement] = &[
+const PROMISES: &[Statement] = &[
     Statement {
         text: "Consistency: a committed write stays on a quorum's disks, and survives its leader.",
         invariants: &["committed_survives"],
         model: "zab",
     },
     Statement {
-        text: "Consistency: all clients see the writes in one order, which respects real time.",
-        invariants: &["writes_linearizable"],
-        model: "service",
-    },
-    Statement {
-        text: "Consistency: a client's requests take effect in order, and at most once.",
-        invariants: &["requests_in_order"],
-        model: "service",
-    },
-    Statement {
-        text: "Consistency: data that a server has reported as saved survives a power loss.",
-        invariants: &["reported_saves_survive"],
-        model: "disk",
-    },
-    Statement {
-        text: "Sessions: a client is disconnected before its session expires.",
-        invariants: &["client_warned_before_expiry"],
-        model: "replica",
-    },
-    Statement {
-        text: "Sessions: an active client keeps its session.",
-        invariants: &["active_session_survives"],
-        model: "service",
-    },
-    Statement {
         text: "One ensemble: servers that have lost their disks do not start a second ensemble.",
         invariants: &["one_ensemble_serves"],
         model: "bootstrap",
     },
-];
-
-/// The promises that no exhaustive search covers.
-pub const SIMULATED: &[&str] = &[
-    "Availability: a connected quorum serves within a bounded time.",
-    "Readiness: if all voters report that they serve, a minority may fail.",
-    "Capacity: the leader rejects data that a quorum cannot hold.",
 ];

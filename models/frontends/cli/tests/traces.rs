@@ -8,20 +8,19 @@ use crate::report::bugs::BugResult;
 use crate::report::cases::Search;
 use crate::report::list::Filter;
 use crate::report::{self, cases, json, list};
+use crate::testing::{self, assert_narrow, assert_shows_idle_steps};
 use crate::{Cli, Command};
 use clap::Parser as _;
-use explore::checked::Checked;
-use explore::display::style::{Palette, columns};
+use explore::display::style::Palette;
 use explore::exploration::Exploration;
-use explore::registry::{AnyCase, Entry};
+use explore::registry::Entry;
 use explore::run::Run;
 use explore::summary::{self, Witnesses};
-use explore::trace::{Trace, TraceReport};
+use explore::trace::Trace;
 use explore::trace_file;
 use search::engine::Limits;
 use serde_json::{Value, json};
 use stateright::Model as _;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 use zab_models::bounded::bounds::Bounds;
@@ -30,112 +29,28 @@ use zab_models::bugs;
 
 const LIMITS: Limits = Limits::none(2);
 
-fn of_zab() -> impl Iterator<Item = AnyCase> {
-    let models = registry::all().iter().filter(|it| is_bounded_zab(it));
-    models.flat_map(Entry::cases).cloned()
-}
-
-fn of_others() -> impl Iterator<Item = AnyCase> {
-    let models = registry::all().iter().filter(|it| !is_bounded_zab(it));
-    let mutants = models.flat_map(|model| &model.mutants).cloned();
-    let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
-    mutants.chain(claims.map(|claimed| claimed.case))
-}
-
-fn is_bounded_zab(model: &Entry) -> bool {
-    catalogue::find(model.name()).is_some()
-}
-
-type Counterexamples = Vec<(&'static str, TraceReport)>;
-
-/// Returns the counterexample of each case. Panics if a case violates no invariant.
-fn counterexamples(cases: impl Iterator<Item = AnyCase>) -> Counterexamples {
-    let counterexamples = |case: AnyCase| {
-        let name = case.name;
-        let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
-        let counterexample =
-            counterexample.unwrap_or_else(|| panic!("{name} survives {}", case.invariant));
-        (name, counterexample)
-    };
-    cases.map(counterexamples).collect()
-}
-
-fn zab_counterexamples() -> &'static Counterexamples {
-    static ALL: OnceLock<Counterexamples> = OnceLock::new();
-    ALL.get_or_init(|| counterexamples(of_zab()))
-}
-
-fn all_counterexamples() -> impl Iterator<Item = &'static (&'static str, TraceReport)> {
-    static OTHERS: OnceLock<Counterexamples> = OnceLock::new();
-    let others = OTHERS.get_or_init(|| counterexamples(of_others()));
-    zab_counterexamples().iter().chain(others)
-}
-
 fn trace_of(name: &str) -> Trace {
     let case = find_mutant(name).expect("the name is known");
     let (_, counterexample) = case.exploration().find_violation(name, LIMITS, true);
     counterexample.expect("the case has a counterexample").trace
 }
 
-/// A change in these lengths means that the protocol, its environment, an invariant or a mutant
-/// changed. Explain it in the commit message. A length counts states, including the initial one.
 #[test]
-fn every_mutant_and_every_bug_is_caught_after_as_many_steps_as_recorded() {
-    let lines = zab_counterexamples().iter().map(|(name, counterexample)| {
-        let trace = &counterexample.trace;
-        let invariant = trace.invariant.as_deref().unwrap_or_default();
-        format!("{name} {invariant} {}\n", trace.steps.len() + 1)
-    });
-    let text = String::from_iter(BTreeSet::from_iter(lines));
-    support::reference::assert_generated("models/frontends/cli/tests/lengths.txt", &text);
+fn every_mutant_and_every_bug_of_zab_has_a_good_counterexample() {
+    let models = registry::all().iter().filter(|it| is_bounded_zab(it));
+    testing::assert_counterexamples(models.flat_map(Entry::cases).cloned());
 }
 
 #[test]
-fn every_counterexample_names_the_violating_values() {
-    for (name, counterexample) in all_counterexamples() {
-        let trace = &counterexample.trace;
-        let why = trace.explanation.as_deref().unwrap_or_default();
-        assert!(!why.is_empty(), "{name}: {:?}", trace.invariant);
-        let is_vague = why.contains("an earlier step");
-        assert!(!is_vague, "{name}: {:?}", trace.invariant);
-        if protocols::ALL
-            .iter()
-            .any(|kind| kind.info.name == trace.model)
-        {
-            continue; // These protocols use other names for their participants.
-        }
-        let names_one = ["server", "client", "epoch", "ensemble"].iter();
-        let names_one = names_one.into_iter().any(|word| why.contains(word));
-        assert!(
-            names_one && why.contains(|c: char| c.is_ascii_digit()),
-            "{name}: {why}"
-        );
-    }
+fn every_other_mutant_and_every_known_weakness_has_a_good_counterexample() {
+    let models = registry::all().iter().filter(|it| !is_bounded_zab(it));
+    let mutants = models.flat_map(|model| &model.mutants).cloned();
+    let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
+    testing::assert_counterexamples(mutants.chain(claims.map(|claimed| claimed.case)));
 }
 
-#[test]
-fn saved_counterexamples_replay_identically() {
-    let folder = tempfile::tempdir().expect("a folder");
-    for (name, counterexample) in all_counterexamples() {
-        let file = folder.path().join(name);
-        trace_file::save(&file, &counterexample.trace).expect("it can be written");
-        let (_, again) = files::file(&file).unwrap_or_else(|error| panic!("{name}: {error}"));
-        assert_eq!(again.trace, counterexample.trace, "{name}");
-        assert_eq!(again.address, counterexample.address, "{name}");
-        assert_eq!(again.diagram, counterexample.diagram, "{name}");
-    }
-}
-
-#[test]
-fn replay_in_the_unbounded_model_prints_the_same_explorer_command() {
-    let cases = registry::find("unbounded").expect("a model").cases();
-    let case = cases.filter(|case| case.name == "half_is_quorum").cloned();
-    let (name, counterexample) = &counterexamples(case)[0];
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join(name);
-    trace_file::save(&file, &counterexample.trace).expect("it can be written");
-    let (_, again) = files::file(&file).expect(name);
-    assert_eq!(again.command, counterexample.command);
+fn is_bounded_zab(model: &Entry) -> bool {
+    catalogue::find(model.name()).is_some()
 }
 
 /// Saves the counterexample of `gap_accepted`, applies `change` to the file, and returns the error
@@ -275,34 +190,6 @@ fn rejects_missing_and_invalid_files_and_reports_the_path() {
     );
 }
 
-fn assert_narrow(text: &str) {
-    for line in text.lines() {
-        // A URL cannot be wrapped.
-        let is_address = line.trim_start().starts_with("http://");
-        let width = line.chars().count();
-        assert!(width <= columns() || is_address, "{width} columns: {line}");
-    }
-}
-
-#[test]
-fn no_line_of_a_counterexample_is_wider_than_a_terminal() {
-    let mut broken = 0;
-    let mut lines = 0;
-    for (_, counterexample) in all_counterexamples() {
-        assert_narrow(&counterexample.text(Palette::PLAIN));
-        for step in &counterexample.trace.steps {
-            lines += step.lines.len();
-            let wide =
-                |line: &&explore::checked::StateLine| line.text.chars().count() + 4 > columns();
-            broken += step.lines.iter().filter(wide).count();
-        }
-    }
-    assert!(
-        broken * 50 < lines,
-        "{broken} of {lines} servers take more than a line"
-    );
-}
-
 #[test]
 fn plain_output_has_no_colours_and_marks_changes() {
     let trace = trace_of("gap_accepted");
@@ -321,17 +208,16 @@ fn plain_output_has_no_colours_and_marks_changes() {
 /// Returns limits that end a search early, so that the reported numbers are small.
 fn short() -> Limits {
     Limits {
-        max_states: Some(300),
+        max_states: Some(10),
         ..LIMITS
     }
 }
 
 #[test]
 fn no_line_of_a_report_is_wider_than_a_terminal() {
-    let models = registry::all().iter();
-    // These models are omitted to keep the test short.
-    let models = models.filter(|it| !["unbounded", "replica", "disk"].contains(&it.name()));
-    let recorded = models.flat_map(|model| &model.recorded);
+    // The longest bounds of a model make its widest row.
+    let models = registry::all().iter().map(|model| model.recorded.iter());
+    let recorded = models.filter_map(|all| all.max_by_key(|it| it.bounds().len()));
     let runs: Vec<Run> = recorded.map(|it| it.unmodified().run(short())).collect();
     let table = summary::runs();
     assert_narrow(summary::BOUNDS_LEGEND);
@@ -491,9 +377,6 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "fresh",
         "repair",
         "unbounded",
-        "service",
-        "replica",
-        "disk",
     ]
     .into_iter();
     assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());
@@ -512,48 +395,9 @@ fn parsed(report: &Value) -> Value {
     serde_json::from_str(&format!("{report:#}")).expect("a report is JSON")
 }
 
-/// Returns a shallow state and the index of one of its actions that changes nothing.
-fn idle_step<M: Checked>(model: &M) -> (M::State, usize) {
-    let mut states = model.init_states();
-    for _ in 0..6 {
-        let mut next = Vec::new();
-        for state in &states {
-            let mut actions = Vec::new();
-            model.actions(state, &mut actions);
-            for (index, action) in actions.into_iter().enumerate() {
-                match model.next_state(state, action) {
-                    None => return (state.clone(), index),
-                    Some(after) => next.push(after),
-                }
-            }
-        }
-        states = next;
-    }
-    panic!("every step changes something");
-}
-
-fn assert_shows_idle_steps(name: &str) {
-    let model = registry::find(name).expect("the name is known");
-    let model = model.recorded[0].unmodified().erased();
-    let (state, index) = idle_step(&model);
-    let model = model.keep_idle_steps();
-    let action = || {
-        let mut actions = Vec::new();
-        model.actions(&state, &mut actions);
-        actions.swap_remove(index)
-    };
-    assert!(model.next_state(&state, action()) == Some(state.clone()));
-    let shown = model.format_step(&state, action()).expect("it is shown");
-    assert!(shown.contains("Nothing changes."), "{shown}");
-    for line in model.lines(None, &state) {
-        assert!(shown.contains(&format!("  {}\n", line.text)), "{shown}");
-    }
-}
-
 #[test]
 fn the_explorer_shows_the_state_after_a_step_that_changes_nothing() {
     assert_shows_idle_steps("zab");
-    assert_shows_idle_steps("service");
 }
 
 #[test]

@@ -1,21 +1,6 @@
 //! Tests `check simulate` as a program: its threads, its exit code and its replay command.
 
-use std::process::Command;
-
-/// Runs `check`. Returns its standard output, or its standard error if that is empty, and its exit
-/// code.
-fn check(arguments: &str) -> (String, Option<i32>) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
-    command.args(arguments.split_whitespace());
-    let output = command.output().expect("check can be started");
-    let text = if output.stdout.is_empty() {
-        output.stderr
-    } else {
-        output.stdout
-    };
-    let text = String::from_utf8(text).expect("it prints text");
-    (text, output.status.code())
-}
+use crate::check;
 
 /// Returns the output up to the elapsed time.
 fn timeless(text: &str) -> &str {
@@ -45,7 +30,9 @@ fn failure_is_shrunk_and_can_be_repeated_and_replayed() {
         .find(|line| line.starts_with("BROKEN: consistency"));
     let broken = broken.expect("the promise is violated");
 
-    let command = found.lines().find_map(|line| line.strip_prefix("  check "));
+    let command = found
+        .lines()
+        .find_map(|line| line.strip_prefix("  check-server "));
     let command = command.expect("a command repeats the run");
     assert!(check(command).0.contains(broken));
     let (unmodified, code) = check(&command.replace("--mutant no_trunc", ""));

@@ -1,14 +1,12 @@
-//! Compares the registry with the specification and the bug corpus.
+//! Compares the models of both programs with the specification and the bug corpus.
 
-use crate::{Cli, Command, registry};
-use clap::Parser as _;
 use explore::registry::Entry;
+use keepright_check::{CHECK, testing};
+use keepright_check_server::CHECK_SERVER;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use verification::Mutant;
-use zab_models::bounded::bounds::Bounds;
-use zab_models::bounded::catalogue;
 use zab_models::liveness::convergence;
 
 /// The contents of `spec/invariants.toml`.
@@ -37,7 +35,7 @@ struct DescribedMutant {
 }
 
 pub static SPEC: LazyLock<Specification> =
-    LazyLock::new(|| toml::from_str(crate::list::INVARIANTS).expect("spec/invariants.toml"));
+    LazyLock::new(|| toml::from_str(spec::INVARIANTS).expect("spec/invariants.toml"));
 
 /// The contents of `tests/regressions/faults.toml`.
 #[derive(Deserialize)]
@@ -49,30 +47,37 @@ struct Corpus {
 struct Fault {
     name: String,
     check: Option<String>,
+    check_server: Option<String>,
     expect: Option<String>,
 }
 
 static CORPUS: LazyLock<Corpus> =
     LazyLock::new(|| toml::from_str(&read("tests/regressions/faults.toml")).expect("the corpus"));
 
-pub fn read(path: &str) -> String {
+static MODELS: LazyLock<Vec<Entry>> = LazyLock::new(|| {
+    let programs = [&CHECK, &CHECK_SERVER].into_iter();
+    programs.flat_map(|program| (program.models)()).collect()
+});
+
+fn read(path: &str) -> String {
     let text = std::fs::read_to_string(support::root().join(path));
     text.unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 
 /// Returns the models that run production code.
 pub fn production_models() -> impl Iterator<Item = &'static Entry> {
-    let all = registry::all().iter();
+    let all = MODELS.iter();
     all.filter(|model| model.description.subject.is_some())
 }
 
 /// Returns the names of the mutants and of the patches in the corpus that must violate `id`.
 pub fn violators(id: &str) -> BTreeSet<&'static str> {
-    let cases = registry::all().iter().flat_map(Entry::cases);
+    let cases = MODELS.iter().flat_map(Entry::cases);
     let mutants = cases.filter(|case| case.invariant == id);
     let expected = Some(format!("^{id} is violated"));
     let patches = CORPUS.fault.iter();
-    let patches = patches.filter(|it| it.check.is_some() && it.expect == expected);
+    let patches = patches
+        .filter(|it| (it.check.is_some() || it.check_server.is_some()) && it.expect == expected);
     let names = mutants.map(|case| case.name);
     names.chain(patches.map(|it| &*it.name)).collect()
 }
@@ -138,7 +143,7 @@ fn every_mutant_of_zab_is_described_or_reproduces_a_bug() {
 
 #[test]
 fn every_invariant_has_a_mutant_or_a_patch_that_violates_it() {
-    let invariants = registry::all()
+    let invariants = MODELS
         .iter()
         .flat_map(|model| &model.description.invariants);
     // The patch for `led_if_possible` needs five servers, so its detector is a test.
@@ -152,49 +157,20 @@ fn every_invariant_has_a_mutant_or_a_patch_that_violates_it() {
 
 #[test]
 fn every_search_in_the_corpus_is_a_valid_command() {
-    for arguments in CORPUS.fault.iter().filter_map(|it| it.check.as_ref()) {
-        super::assert_valid(&format!("check {arguments}"));
-    }
-}
-
-/// Returns the bounds in which patches of the corpus violate invariants of a bounded model of Zab.
-fn bounds_of_patches(model: &str) -> Vec<Bounds> {
-    let prefix = format!("run {model} --invariant ");
-    let searches = CORPUS.fault.iter().filter_map(|it| it.check.as_ref());
-    let bounds = searches.filter(|it| it.starts_with(&prefix)).map(|it| {
-        match Cli::parse_from(format!("check {it}").split(' ')).command {
-            Some(Command::Run { scope, .. }) => scope.bounds.flags.group(),
-            _ => unreachable!(),
-        }
-    });
-    bounds.collect()
-}
-
-#[test]
-fn recorded_bounds_cover_the_searches_of_the_patches() {
-    for spec in catalogue::ALL {
-        for bounds in bounds_of_patches(spec.setting.name) {
-            let is_covered = spec.bounds.iter().any(|it| it.covers(&bounds));
-            assert!(is_covered, "{} {bounds}", spec.setting.name);
-        }
-    }
-}
-
-#[test]
-fn every_configuration_of_reconfig_detects_a_mutant_or_a_patch() {
-    let cases = zab_models::mutants::cases::all().filter(|case| case.model == "reconfig");
-    let safety = cases.filter(|case| !convergence::IDS.contains(&case.invariant));
-    let mut detecting = bounds_of_patches("reconfig");
-    detecting.extend(safety.map(|case| case.bounds));
-    for bounds in catalogue::find("reconfig").expect("a model").bounds {
-        assert!(detecting.iter().any(|it| bounds.covers(it)), "{bounds}");
+    CHECK_SERVER.install();
+    for arguments in CORPUS
+        .fault
+        .iter()
+        .filter_map(|it| it.check_server.as_ref())
+    {
+        testing::assert_valid(&format!("check-server {arguments}"));
     }
 }
 
 #[test]
 fn consensus_chapter_names_every_teaching_model_with_its_properties() {
     let chapter = read("spec/introduction/consensus.md");
-    let all = registry::all().iter().map(|model| &model.description);
+    let all = MODELS.iter().map(|model| &model.description);
     for model in all.filter(|model| model.subject.is_none()) {
         let mut names = vec![model.name];
         names.extend(model.invariants.iter().map(|ids| ids.id));

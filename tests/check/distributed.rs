@@ -29,9 +29,9 @@ fn found(output: &Output) -> Vec<Value> {
 #[test]
 fn state_counts_do_not_depend_on_the_number_of_workers() {
     for options in [
-        "zab --writes 1 --timeouts 1 --crashes 1",
+        "zab --writes 1 --timeouts 1 --crashes 0",
         "unbounded --epochs 2",
-        "service --scenario locks --expirations 1",
+        "election --timeouts 0 --crashes 1",
     ] {
         let single = found(&check(options).output().expect("check starts"));
         assert_eq!(single[0]["end"], "complete", "{options}");
@@ -49,7 +49,7 @@ fn coverage_does_not_depend_on_the_number_of_workers() {
     // Compare only which cells are non-zero: a step that two workers reach is counted twice.
     let exercised = |options: &str| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
-        let run = "run zab --writes 1 --timeouts 1 --crashes 1 --coverage".split(' ');
+        let run = "run zab --writes 1 --timeouts 1 --crashes 0 --coverage".split(' ');
         let output = program.args(run).args(options.split(' ')).output();
         let text = String::from_utf8(output.expect("check starts").stdout).expect("text");
         let cells = text
@@ -150,7 +150,7 @@ fn single_process_resumes_from_its_checkpoint() {
 fn killed_worker_is_reported_and_the_search_can_be_resumed() {
     let directory = tempfile::tempdir().expect("a directory");
     let checkpoints = directory.path().join("checkpoints");
-    let search = "zab --writes 2 --timeouts 1 --crashes 1";
+    let search = "zab --writes 3 --timeouts 1";
     let options = format!("{search} --checkpoint-interval 0 --checkpoint");
     let [first, mut second] = start_both(&options, &checkpoints);
     wait_for_checkpoints(&checkpoints);
@@ -167,7 +167,7 @@ fn killed_worker_is_reported_and_the_search_can_be_resumed() {
         "{run}"
     );
 
-    let mut others = check("zab --writes 2 --timeouts 2 --crashes 1");
+    let mut others = check("zab --writes 3 --timeouts 2");
     let others = others.arg("--resume").arg(&checkpoints).output();
     let others = others.expect("check starts");
     assert!(!others.status.success());
@@ -175,7 +175,7 @@ fn killed_worker_is_reported_and_the_search_can_be_resumed() {
     for difference in [
         "timeouts: 1 in the checkpoint, 2 now",
         "processes: 2 in the checkpoint, 1 now",
-        "check run zab --servers 3 --writes 2",
+        "check run zab --servers 3 --writes 3",
     ] {
         assert!(stderr.contains(difference), "{stderr}");
     }

@@ -53,12 +53,16 @@ fn report_lists_the_differences_from_a_real_server() {
 #[test]
 fn the_default_report_names_each_phase_and_promise_and_claims_nothing_unfinished() {
     let (text, _) = check("--max-states 10");
-    let promises = include_str!("../spec/promises.md").split(". **`").skip(1);
-    let mut topics = Vec::from_iter(promises.filter_map(|it| it.split('`').next()));
-    assert!(topics.contains(&"one_ensemble"));
-    topics.extend(["election", "discovery", "synchronization", "broadcast"]);
+    let topics = [
+        "election",
+        "discovery",
+        "synchronization",
+        "broadcast",
+        "consistency",
+        "one ensemble",
+    ];
     for topic in topics {
-        let label = format!("  {}: ", topic.replace('_', " "));
+        let label = format!("  {topic}: ");
         assert!(text.to_lowercase().contains(&label), "{topic}: {text}");
     }
     for unwanted in ["  holds", "scheme_one", "(3,"] {
@@ -85,11 +89,9 @@ fn help_is_short_and_leads_to_the_other_options() {
 fn the_verbose_report_has_one_row_per_model() {
     let (text, _) = check("--max-states 10 --verbose");
     let (searches, text) = text.split_once("  subject  ").expect("a table of models");
-    assert!(searches.contains("(3,2,1,1)"), "{searches}");
-    let (list, _) = check("list --json");
-    let list: Value = serde_json::from_str(&list).expect("the list is JSON");
-    for model in list["models"].as_array().expect("a list of models") {
-        let name = model["name"].as_str().expect("a name");
+    assert!(searches.contains("(3,1,0,1)"), "{searches}");
+    for search in keepright_check::CHECK.default_searches {
+        let name = search.split(' ').next().expect("a name");
         let rows = text
             .lines()
             .filter(|line| line.starts_with(&format!("{name}  ")));

@@ -1,0 +1,5 @@
+//! Tests `check` as a program.
+
+mod distributed;
+mod reports;
+mod spawn;
