@@ -3,7 +3,7 @@
 #   kubectl apply -f simulate.yaml
 #   kubectl wait --for=jsonpath='{.status.conditions[0].status}'=True --timeout=24h \
 #       job/keepright-simulate
-#   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | check merge -
+#   kubectl logs -l job-name=keepright-simulate --tail=-1 --max-log-requests=16 | check-server merge -
 # The wait ends when all pods have passed, or when the first pod fails.
 # The number of pods appears three times: in completions, parallelism and OF.
 apiVersion: batch/v1
@@ -31,7 +31,7 @@ spec:
             - sh
             - -c
             - >-
-              exec check simulate --runs 1000000
+              exec check-server simulate --runs 1000000
               --shard "$((JOB_COMPLETION_INDEX + 1))/$OF" --results /dev/stdout
           resources:
             requests: {cpu: "2", memory: 2Gi}

@@ -77,7 +77,7 @@ pub struct Options {
     /// The tickTime of the servers, in milliseconds [default: 2000].
     #[arg(long, value_name = "MS")]
     tick_time: Option<u32>,
-    /// Record a journal for `check replay` in DIR/server-N/journal.
+    /// Record a journal for `check-server replay` in DIR/server-N/journal.
     #[arg(long, requires = "dir")]
     journal: bool,
     /// Keep running when the process that started the cluster exits.

@@ -29,7 +29,7 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Record every input of the replication protocol in a new file in this directory, for
-    /// `check replay`. Use a separate directory for each server.
+    /// `check-server replay`. Use a separate directory for each server.
     #[arg(long, value_name = "DIR")]
     journal: Option<PathBuf>,
     /// Override a configuration key, as a Java system property does in ZooKeeper. For example,

@@ -1,7 +1,8 @@
 //! The file format of the journal, which records every input of a server's replica actor.
 //!
-//! The actor is deterministic, so `check replay` can reproduce a server's run from its journal.
-//! Each record includes a digest of the actor's outputs, with which replay detects any divergence.
+//! The actor is deterministic, so `check-server replay` can reproduce a server's run from its
+//! journal. Each record includes a digest of the actor's outputs, with which replay detects any
+//! divergence.
 //!
 //! # Format
 //!

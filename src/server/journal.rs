@@ -1,4 +1,4 @@
-//! Writes the journal of the actor's inputs, which `check replay` reads.
+//! Writes the journal of the actor's inputs, which `check-server replay` reads.
 //!
 //! Records are buffered in memory and written with one system call at the end of each iteration of
 //! the event loop. That write precedes every save, datagram and response that the iteration caused.

@@ -33,7 +33,7 @@ pub struct Options {
     /// The directory for the servers' data and configuration files. Existing data is reused. With
     /// `None`, the data is in memory, and the ensemble creates no file.
     pub directory: Option<PathBuf>,
-    /// Whether each server records a journal for `check replay`. This needs a directory.
+    /// Whether each server records a journal for `check-server replay`. This needs a directory.
     pub journal: bool,
     /// The TCP port for clients.
     pub client_port: u16,

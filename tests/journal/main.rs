@@ -1,4 +1,5 @@
-//! Tests that `check replay` and `check explain` process the journals of real servers.
+//! Tests that `check-server replay` and `check-server explain` process the journals of real
+//! servers.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -17,7 +18,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use zab::Message;
 
-/// Runs `check replay`, and returns whether it succeeded and its output.
+/// Runs `check-server replay`, and returns whether it succeeded and its output.
 fn replay(dirs: &[PathBuf], options: &[&str]) -> (bool, String) {
     let output = Command::new(support::program("check-server"))
         .arg("replay")
@@ -153,8 +154,8 @@ fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
     lost_durable_state_is_reported(&ensemble, &dirs, first);
 }
 
-/// `check explain` finds the journals, and reports the crash and the new leader in its output and
-/// its page.
+/// `check-server explain` finds the journals, and reports the crash and the new leader in its
+/// output and its page.
 fn explain_reports_the_failover(ensemble: &Ensemble, first: usize, second: usize) {
     let page = ensemble.dir.path().join("incident.html");
     let mut check = Command::new(support::program("check-server"));

@@ -32,7 +32,7 @@ DETECTIONS = {
     "cargo": (101, r"^test (.* FAILED)$"),
 }
 DETECTIONS[SERVER_CHECKER] = DETECTIONS[CHECKER]
-# The time in which `check simulate` must find a bug on one thread.
+# The time in which `check-server simulate` must find a bug on one thread.
 EXPLORER_SECONDS = 300
 # The number of seeds in which random runs must find a bug.
 SEEDS = 3000

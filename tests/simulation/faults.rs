@@ -89,7 +89,7 @@ impl World {
         loop {
             let drawn = KINDS.into_iter().filter(|kind| match kind {
                 FaultKind::Reconfiguration => reconfigures,
-                // Only `check simulate` has these faults.
+                // Only `check-server simulate` has these faults.
                 FaultKind::EditedFile | FaultKind::OldDisk => false,
                 // A separate generator keeps the schedules of the other seeds stable.
                 FaultKind::Corruption => Rng::new(self.fingerprint).one_in(5),

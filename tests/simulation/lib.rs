@@ -98,7 +98,7 @@ pub struct Options {
     pub fault_duration: Duration,
     /// Whether to print the log of the run.
     pub prints: bool,
-    /// The directory in which the servers write journals for `check replay`.
+    /// The directory in which the servers write journals for `check-server replay`.
     pub journals: Option<PathBuf>,
     /// The settings of all servers. By default they are chosen at random.
     pub settings: Option<Settings>,

@@ -54,7 +54,7 @@ struct Arguments {
     /// Use only N clients
     #[arg(long, value_name = "N", requires = "seed")]
     clients: Option<usize>,
-    /// Write the servers' journals for `check replay` to this directory
+    /// Write the servers' journals for `check-server replay` to this directory
     #[arg(long, value_name = "DIR", requires = "seed")]
     journal: Option<PathBuf>,
     /// Cut the power of all servers at each disk operation of the first second, in one run each

@@ -1,5 +1,5 @@
-//! `check replay DIR...` and `check explain`: replay the journals of an ensemble through the
-//! production actors.
+//! `check-server replay DIR...` and `check-server explain`: replay the journals of an ensemble
+//! through the production actors.
 //!
 //! The journals are merged into one order in which every message is sent before it is received. The
 //! servers' clocks break ties. The protocol's invariants are evaluated during the replay, and the
@@ -110,7 +110,7 @@ struct Run {
     observer: Observer,
     /// The steps that are kept for output, or `None` if no output needs them.
     trace: Option<Trace>,
-    /// The timeline, which only `check explain` records.
+    /// The timeline, which only `check-server explain` records.
     recorder: Option<Recorder>,
     /// The step in which each message was first sent.
     sent: HashMap<MessageId, u64>,

@@ -1,4 +1,4 @@
-//! Records the data for `check explain` during a replay: the timeline, and a diagram of each
+//! Records the data for `check-server explain` during a replay: the timeline, and a diagram of each
 //! election.
 //!
 //! Individual steps are kept only while there is no leader, because nearly all steps occur in
@@ -11,8 +11,8 @@ use super::timeline::{StepInfo, Timeline};
 use super::trace::Trace;
 use types::ServerId;
 
-/// The maximum number of leaderless periods that are drawn. `check replay --svg` can draw the
-/// others.
+/// The maximum number of leaderless periods that are drawn. `check-server replay --svg` can draw
+/// the others.
 const MAX_DIAGRAMS: usize = 12;
 
 /// A period without a leader. Times are in nanoseconds since the Unix epoch.

@@ -73,7 +73,7 @@ pub enum Impact {
 /// An entry in the timeline.
 pub struct Event {
     pub at: u64,
-    /// The number of the step, as in `check replay`.
+    /// The number of the step, as in `check-server replay`.
     pub step: u64,
     pub impact: Impact,
     pub text: String,

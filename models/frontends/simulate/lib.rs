@@ -1,4 +1,4 @@
-//! `check simulate`: a random explorer of whole replicas.
+//! `check-server simulate`: a random explorer of whole replicas.
 //!
 //! Each run starts the production actor with the production features on empty disks. It draws the
 //! limits, the memberships, the requests and the faults at random, and checks the [`promises`]. The
@@ -44,7 +44,7 @@ use verification::refinement;
 /// The name of a recorded run in trace files and for `check explore`.
 pub const NAME: &str = "simulation";
 
-/// The options of `check simulate`.
+/// The options of `check-server simulate`.
 #[derive(Args, Clone)]
 pub struct Options {
     /// The seed of the first run. Each further run uses the next seed
@@ -72,7 +72,7 @@ pub struct Options {
     mutant: Option<String>,
     #[command(flatten)]
     run: RunOptions,
-    /// Append one line of results to this file, for use with check merge
+    /// Append one line of results to this file, for use with check-server merge
     #[arg(long, value_name = "FILE", conflicts_with = "plan")]
     results: Option<PathBuf>,
 }
@@ -80,7 +80,7 @@ pub struct Options {
 /// The options that identify a recorded run.
 #[derive(Args, Clone, Default, PartialEq)]
 pub struct RunOptions {
-    /// Make only the run with this plan, which check simulate prints after a failure
+    /// Make only the run with this plan, which check-server simulate prints after a failure
     #[arg(long, value_name = "PLAN")]
     plan: Option<Plan>,
     /// Apply only this check: consistency, sessions, availability, readiness, one_ensemble,
@@ -171,7 +171,8 @@ impl RunOptions {
     ///
     /// Fails if there is no plan, or if a name is unknown.
     pub fn record(&self, mutant: Option<&str>, bugs: &[Bug]) -> Result<Recording, Error> {
-        let missing = "a simulation needs --plan, which check simulate prints after a failure";
+        let missing =
+            "a simulation needs --plan, which check-server simulate prints after a failure";
         let plan = self
             .plan
             .as_ref()

@@ -143,7 +143,10 @@ fn print_trace(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bo
     if let Some(it) = &violation {
         outln!("{}\n", wrapped("BROKEN: ", 4, &format!("{}: {it}", it.id)));
     }
-    outln!("To repeat this run:\n  check simulate {}", info.flags);
+    outln!(
+        "To repeat this run:\n  check-server simulate {}",
+        info.flags
+    );
     outln!(
         "To step through it in a browser:\n  {}\n",
         info.explore_command()
@@ -188,7 +191,8 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
     shards.sort_by_key(|shard| (shard.seeds.start, shard.seeds.end));
     let usage = |problem: &str| Error::Usage(problem.to_owned());
     let mut shards = shards.into_iter();
-    let missing = || usage("the files have no results; write them with check simulate --results");
+    let missing =
+        || usage("the files have no results; write them with check-server simulate --results");
     let mut total = shards.next().ok_or_else(missing)?;
     for shard in shards {
         if (&shard.mutant, &shard.only, &shard.all_seeds)

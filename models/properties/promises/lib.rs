@@ -1,6 +1,6 @@
 //! The promises that users rely on, as checks for a simulated ensemble.
 //!
-//! `check simulate` and the simulation of whole servers share this crate. Both take their
+//! `check-server simulate` and the simulation of whole servers share this crate. Both take their
 //! [faults] from one generator, run the same [clients](client), and apply the same checks. The
 //! checks observe responses, connections, committed logs and the mode that each server reports.
 //!

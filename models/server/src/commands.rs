@@ -25,8 +25,8 @@ enum Command {
     /// Combine the results of a simulation that was split into shards
     #[command(after_help = help::MERGE)]
     Merge {
-        /// Files written by check simulate --results, or logs that contain their lines; - reads
-        /// standard input
+        /// Files written by check-server simulate --results, or logs that contain their lines; -
+        /// reads standard input
         #[arg(required = true, value_name = "FILE")]
         results: Vec<PathBuf>,
         #[command(flatten, next_help_heading = "Output")]
@@ -156,7 +156,7 @@ fn replay_journals(options: &ArgMatches) -> Result<Option<bool>> {
     Err(Error::usage(problem))
 }
 
-/// Returns the mutants and the historical bugs that `check simulate` can run.
+/// Returns the mutants and the historical bugs that `check-server simulate` can run.
 fn bugs() -> Vec<simulate::Bug> {
     let named = |name| simulate::Bug {
         name: Some(name),

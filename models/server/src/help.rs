@@ -55,17 +55,17 @@ Exit code: 1 if an invariant is violated.";
 
 pub const SIMULATE: &str = "\
 Examples:
-  check simulate --runs 200                a short simulation
-  check simulate --runs 200 --seed 9000    start at a different seed
-  check simulate --runs 2000 --shard 2/8
-  check simulate --mutant no_trunc --only consistency
+  check-server simulate --runs 200                a short simulation
+  check-server simulate --runs 200 --seed 9000    start at a different seed
+  check-server simulate --runs 2000 --shard 2/8
+  check-server simulate --mutant no_trunc --only consistency
 
 Exit code: 1 if a check fails, if an expected kind of event never occurred, or if a limit or a signal stopped the simulation. With --mutant: 0 if a violation is found, otherwise 1.";
 
 pub const MERGE: &str = "\
 Examples:
-  check simulate --runs 4 --shard 1/2 --results one.json
-  check simulate --runs 4 --shard 2/2 --results two.json
-  check merge one.json two.json            report both shards as one simulation
+  check-server simulate --runs 4 --shard 1/2 --results one.json
+  check-server simulate --runs 4 --shard 2/2 --results two.json
+  check-server merge one.json two.json            report both shards as one simulation
 
-Exit code: the same as for check simulate. It is also 1 if a shard is missing.";
+Exit code: the same as for check-server simulate. It is also 1 if a shard is missing.";

@@ -125,10 +125,11 @@ fn leader_without_leader_serves_rejects_clients_but_keeps_their_sessions() {
     assert_eq!(harness.receive(id), []);
 }
 
-/// Regression test for a bug that `check run service --scenario moves --crashes 1 --reconnects 1`
-/// found. The transaction that created the session had the same cxid as the handshake that resumed
-/// it after a restart. The handshake completed before the client's earlier writes were applied, so
-/// the client could read stale data.
+/// Regression test for a bug that
+/// `check-server run service --scenario moves --crashes 1 --reconnects 1` found. The transaction
+/// that created the session had the same cxid as the handshake that resumed it after a restart. The
+/// handshake completed before the client's earlier writes were applied, so the client could read
+/// stale data.
 #[test]
 fn transaction_from_before_a_restart_does_not_complete_a_handshake() {
     let mut harness = Harness::new(2);

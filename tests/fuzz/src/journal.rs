@@ -1,4 +1,4 @@
-//! The fuzz target for server journals, which `check replay` reads.
+//! The fuzz target for server journals, which `check-server replay` reads.
 
 use super::ensemble::SERVERS;
 use super::{BASE_BYTES, Target};

@@ -6,7 +6,8 @@
 //! | --- | --- | --- |
 //! | explorer | the HTTP server of `check explore MODEL` | `core.js`, `explorer.js` |
 //! | playground | `check explore`, or WebAssembly | `core.js`, `ensemble.js`, `lessons.js`, `playground.js` |
-//! | incident | HTML that `check explain` renders | none, so that the file is safe to share |
+//! | incident | HTML that `check-server explain` renders | none, so that the file is safe to share
+//! |
 
 use crate::display::svg::escape;
 

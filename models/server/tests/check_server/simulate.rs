@@ -1,4 +1,4 @@
-//! Tests `check simulate` as a program: its threads, its exit code and its replay command.
+//! Tests `check-server simulate` as a program: its threads, its exit code and its replay command.
 
 use crate::check;
 
@@ -208,7 +208,10 @@ fn invalid_arguments_are_rejected_with_a_hint() {
         ("simulate --plan 1/1/Pause,5", "is not a fault"),
         ("simulate --plan 1/1/NewKey,1,0,1,1,1,1", "does not apply"),
         ("explore simulation", "needs --plan"),
-        ("explore zab --plan 1/1", "only to check explore simulation"),
+        (
+            "explore zab --plan 1/1",
+            "only to check-server explore simulation",
+        ),
     ] {
         let (text, code) = check(arguments);
         assert!(text.contains(expected), "{arguments}: {text}");
