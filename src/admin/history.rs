@@ -61,6 +61,8 @@ struct Query {
     scope: Scope,
     point: Option<Point>,
     follows: bool,
+    /// The id of the ensemble for which the request is meant.
+    ensemble: Option<String>,
 }
 
 impl Query {
@@ -76,6 +78,7 @@ impl Query {
             scope: Scope { path, depth },
             point: point.map_err(|problem| invalid(problem.to_owned()))?,
             follows: get("follow").is_some_and(|it| it == "true"),
+            ensemble: get("ensemble"),
         })
     }
 }
@@ -109,11 +112,21 @@ impl History {
         lease: &Lease,
     ) -> Result<AnyResponse, Rejection> {
         let query = Query::parse(request.uri().query().unwrap_or_default())?;
+        // A load balancer can send this request to another server than the tool has verified.
+        if let Some(expected) = &query.ensemble
+            && *expected != self.ensemble().await?
+        {
+            let problem = "this server belongs to another ensemble";
+            return Err((StatusCode::CONFLICT, problem.to_owned()));
+        }
         let authorize = |operation| {
             self.authorize(request, requester, operation, &query.scope.path)
                 .inspect(|()| lease.extend(WORK_TIMEOUT))
         };
         match (request.method(), &request.uri().path()[PREFIX.len()..]) {
+            (&Method::GET, "ensemble") => {
+                Ok(text(StatusCode::OK, self.ensemble().await?).map(Either::Left))
+            }
             (&Method::GET, "changes") => {
                 authorize("readChanges")?;
                 self.changes(query, lease).await
@@ -128,6 +141,12 @@ impl History {
             }
             _ => Err((StatusCode::NOT_FOUND, "page not found".to_owned())),
         }
+    }
+
+    async fn ensemble(&self) -> Result<String, Rejection> {
+        let status = self.port.status().await.ok_or_else(not_serving)?;
+        let id = status.quorum.ensemble.map(|id| id.to_string());
+        id.ok_or_else(|| unavailable("this server has no ensemble id yet"))
     }
 
     /// Checks the credentials, and logs the decision before the request has any effect.

@@ -5,6 +5,7 @@ use crate::tenants::credentials::Credentials;
 use anyhow::{Result, anyhow, bail};
 use client::ConnectString;
 use console::{errln, outln};
+use members::Endpoint;
 use serde_json::Value;
 
 pub const HELP: &str = "\
@@ -50,10 +51,11 @@ pub struct Options {
 
 #[derive(clap::Args)]
 pub struct Source {
-    /// One or more servers, as HOST or HOST:PORT, separated by commas.
-    #[arg(long, value_name = "HOSTS", default_value_t)]
-    pub server: ConnectString,
-    /// The AdminServer to use instead, such as `http://HOST:8080`.
+    /// One or more servers, as HOST or HOST:PORT, separated by commas [default: the local server].
+    #[arg(long, value_name = "HOSTS")]
+    server: Option<ConnectString>,
+    /// The only AdminServer to use, such as `http://HOST:8080`. It must belong to the ensemble of
+    /// --server.
     #[arg(long, value_name = "URL")]
     admin: Option<String>,
     #[command(flatten)]
@@ -61,24 +63,28 @@ pub struct Source {
 }
 
 impl Source {
-    /// Returns the history of the ensemble. `auth` is the content of `--auth`.
-    pub fn archive(&self, auth: Option<jute::Request>) -> Result<Archive> {
-        let chroot = &self.server.chroot;
+    /// Returns the client addresses of the servers.
+    pub fn servers(&self) -> Result<Vec<Endpoint>> {
+        let ConnectString { servers, chroot } = self.server.clone().unwrap_or_default();
         if !chroot.is_empty() {
-            bail!("the history has absolute paths; move {chroot} from --server to the path");
+            bail!("the history has absolute paths; remove {chroot} from --server");
         }
-        self.find(auth)
+        Ok(servers)
     }
 
-    fn find(&self, auth: Option<jute::Request>) -> Result<Archive> {
+    /// Returns the history of the ensemble of `servers`. `auth` is the content of `--auth`.
+    pub fn archive_of(&self, servers: &[Endpoint], auth: Option<jute::Request>) -> Result<Archive> {
         let Credentials { kerberos, tls, .. } = &self.credentials;
-        Archive::find(
-            self.admin.as_deref(),
-            &self.server.servers,
-            auth,
-            kerberos,
-            tls,
-        )
+        Archive::find(self.admin.as_deref(), servers, auth, kerberos, tls)
+    }
+
+    /// Returns the history for a tool without a session, for which `--admin` alone is enough.
+    fn archive(&self) -> Result<Archive> {
+        let servers = match (&self.server, &self.admin) {
+            (None, Some(_)) => Vec::new(),
+            _ => self.servers()?,
+        };
+        self.archive_of(&servers, self.credentials.auth()?)
     }
 }
 
@@ -86,7 +92,7 @@ impl Source {
 pub fn run(options: &Options) -> Result<()> {
     let path = &options.path;
     znode::path::validate(path).map_err(|error| anyhow!("{path}: {error}"))?;
-    let archive = options.source.archive(options.source.credentials.auth()?)?;
+    let archive = options.source.archive()?;
     let depth = if options.no_descendants {
         Depth::Znode
     } else {
@@ -109,7 +115,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 /// Purges the history of each server, and continues after a failure.
 pub fn purge(source: &Source) -> Result<()> {
-    let archive = source.find(source.credentials.auth()?)?;
+    let archive = source.archive()?;
     let print = |(url, zxid)| outln!("{url}: purged the history up to zxid {zxid}");
     let errors = archive.purge().filter_map(|it| it.map(print).err());
     match errors.inspect(|error| errln!("{error}")).count() {

@@ -125,7 +125,7 @@ enum Command {
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
-    /// Restore one subtree to an earlier state, while the ensemble serves.
+    /// Restore one subtree to an earlier state, while the ensemble serves (experimental).
     #[command(after_help = undo::HELP)]
     Undo(undo::Options),
     /// List the changes to a znode or a subtree, or follow them as a feed.

@@ -29,12 +29,18 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for which a feed waits while no server can continue it, and the pause between attempts.
 const MAX_OUTAGE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The length at which a response with an ensemble id is truncated.
+const MAX_ID_BYTES: u64 = 64;
 
 /// The retained history of an ensemble.
 pub struct Archive {
     /// The servers, starting with those that the user has named. One without a client address is
     /// known only by its URL, or not at all.
     servers: Vec<ServerStatus>,
+    /// The id that each AdminServer must report, unless the user has named only a URL.
+    ensemble: Option<String>,
+    /// The named servers that have reported this id. A tool may write the past only to them.
+    pub verified: Vec<Endpoint>,
     options: QueryOptions,
     auth: Option<Request>,
     kerberos: KerberosOptions,
@@ -55,7 +61,7 @@ struct Listing<'a> {
 
 impl Archive {
     /// Finds the members of the ensemble of the `named` servers. With `admin`, it uses only the
-    /// AdminServer at that URL.
+    /// AdminServer at that URL, and `named` may be empty.
     pub fn find(
         admin: Option<&str>,
         named: &[Endpoint],
@@ -64,6 +70,9 @@ impl Archive {
         tls: &TlsOptions,
     ) -> Result<Self> {
         let mut options = QueryOptions::from(STATUS_TIMEOUT);
+        if !named.is_empty() {
+            options.connector = tls.connector()?.with_kerberos(kerberos.initiator()?);
+        }
         let mut servers = match admin {
             Some(url) if url.starts_with("http://") || url.starts_with("https://") => {
                 vec![ServerStatus {
@@ -72,17 +81,17 @@ impl Archive {
                 }]
             }
             Some(url) => bail!("{url} is not the URL of an AdminServer; use http://HOST:PORT"),
-            None => {
-                options.connector = tls.connector()?.with_kerberos(kerberos.initiator()?);
-                discover(named, &options)?.servers
-            }
+            None => discover(named, &options)?.servers,
         };
+        let (ensemble, verified) = identify(named, &options)?;
         servers.sort_by_key(|it| {
             let index = named.iter().position(|at| it.address.as_ref() == Some(at));
             index.unwrap_or(usize::MAX)
         });
         Ok(Self {
             servers,
+            ensemble,
+            verified,
             options,
             auth,
             kerberos: kerberos.clone(),
@@ -249,13 +258,6 @@ impl Archive {
                 .unwrap_or("it has none, or the command quor is disabled");
             bail!("cannot find the AdminServer of {name}: {problem}; specify its URL with --admin");
         };
-        // Another ensemble has other transactions with the same zxids.
-        let ensemble = self.servers.iter().find_map(|it| it.ensemble.as_ref());
-        let ids = ensemble.zip(current.ensemble.as_ref());
-        ensure!(
-            ids.is_none_or(|(one, other)| one == other),
-            "{name} belongs to another ensemble; check its address"
-        );
         Ok(url.clone())
     }
 
@@ -266,11 +268,57 @@ impl Archive {
         body: Option<String>,
         timeout: Duration,
     ) -> Result<impl Read + use<>> {
+        let mut path = format!("/history/{resource}");
+        if let Some(ensemble) = &self.ensemble {
+            self.verify(url, ensemble)?;
+            path += &format!("&ensemble={ensemble}");
+        }
         // A server accepts each Kerberos token only once.
         let header = download::credentials(url, self.auth.clone(), self.kerberos.initiator()?)?;
-        let path = format!("/history/{resource}");
         download::request(url, &path, body, header, &self.tls, timeout)
     }
+
+    /// Checks that an AdminServer belongs to `ensemble`, without sending credentials. Behind a
+    /// tunnel, its URL can lead to another ensemble, which has other data at the same zxids.
+    fn verify(&self, url: &str, ensemble: &str) -> Result<()> {
+        let path = "/history/ensemble";
+        let body = download::request(url, path, None, None, &self.tls, STATUS_TIMEOUT)?;
+        let found = io::read_to_string(body.take(MAX_ID_BYTES)).map_err(|it| error(url, it))?;
+        ensure!(
+            found == ensemble,
+            "{url} does not belong to ensemble {ensemble} of the named servers; specify the URL \
+             of one of their AdminServers with --admin"
+        );
+        Ok(())
+    }
+}
+
+/// Returns the ensemble id that the `named` client ports report, and those that report it. There
+/// is no id only if `named` is empty.
+fn identify(named: &[Endpoint], options: &QueryOptions) -> Result<(Option<String>, Vec<Endpoint>)> {
+    let mut ensemble = None;
+    let mut verified = Vec::new();
+    let mut errors = Vec::new();
+    for address in named {
+        let server = crate::runtime()?.block_on(query(address, options));
+        let Some(id) = server.ensemble else {
+            let unknown = "it reports no ensemble id; check that 4lw.commands.whitelist has quor";
+            let problem = server.note.as_deref().unwrap_or(unknown);
+            let error = anyhow!("cannot identify the ensemble of {address}: {problem}");
+            // The shell may have its session on any server that serves.
+            ensure!(!server.role.serves(), error);
+            errors.push(error);
+            continue;
+        };
+        ensure!(
+            *ensemble.get_or_insert_with(|| id.clone()) == id,
+            "{} and {address} belong to different ensembles; check their addresses",
+            verified[0]
+        );
+        verified.push(address.clone());
+    }
+    ensure!(ensemble.is_some() || named.is_empty(), combine(&errors));
+    Ok((ensemble, verified))
 }
 
 fn parameters(path: &str, depth: Depth, point: Option<Point>) -> String {

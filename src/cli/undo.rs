@@ -22,6 +22,8 @@ use types::Zxid;
 use znode::{ErrorCode, Lifetime, path};
 
 pub const HELP: &str = "\
+This command is experimental. Take a backup first, and review the changes with --dry-run.
+
 The command needs the credentials of a superuser. It shows the changes and asks before it writes.
 It restores data, ACLs and the kinds of znodes, and deletes the znodes that were created later.
 Sequence counters never go back. Ephemeral znodes are neither revived nor deleted. Versions, times
@@ -65,8 +67,8 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let source = &options.source;
     let login = source.credentials.login()?;
-    let archive = source.archive(login.auth.clone())?;
-    login.run(&source.server.servers, |session| {
+    let archive = source.archive_of(&source.servers()?, login.auth.clone())?;
+    login.run(&archive.verified, |session| {
         undo(session, &archive, options)
     })
 }

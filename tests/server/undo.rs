@@ -104,12 +104,19 @@ impl Operator {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let (client, _) = proxy.accept().unwrap();
-        let mut upstream = server.connect().unwrap();
-        let [mut source, mut sink] = [&upstream, &client].map(|it| it.try_clone().unwrap());
-        std::thread::spawn(move || io::copy(&mut source, &mut sink));
-        io::copy(&mut (&client).take(250_000), &mut upstream).unwrap();
-        (undo, client)
+        // Four-letter commands precede the session, and each has its own connection.
+        loop {
+            let (client, _) = proxy.accept().unwrap();
+            let mut upstream = server.connect().unwrap();
+            let [mut source, mut sink] = [&upstream, &client].map(|it| it.try_clone().unwrap());
+            std::thread::spawn(move || {
+                io::copy(&mut source, &mut sink)?;
+                sink.shutdown(Shutdown::Write)
+            });
+            if io::copy(&mut (&client).take(250_000), &mut upstream).unwrap() == 250_000 {
+                return (undo, client);
+            }
+        }
     }
 
     /// Creates a queue that needs six batches, and deletes it. Returns the state before that.
@@ -432,4 +439,48 @@ fn an_undo_restores_many_children_of_a_znode_with_a_long_acl() {
     }
     assert!(operator.undo(&to).contains("400 to create"));
     assert!(operator.undo(&to).contains("nothing to undo"));
+}
+
+#[test]
+fn no_tool_uses_the_history_of_another_ensemble() {
+    let mut other = Server::start(&settings());
+    let stranger = Operator::new(&mut other);
+    stranger.shell("create /a foreign");
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a own");
+    let url = admin_url(&other);
+    let assert_fails = |(_, error, code): (String, String, i32), reason: &str| {
+        assert!(code == 1 && error.contains(reason), "{error}");
+    };
+    let undo = "undo /a --to now --yes";
+    for command in [undo, "history /a", "purge-history"] {
+        let result = operator.run(&format!("{command} --admin {url}"));
+        assert_fails(result, "does not belong to ensemble");
+    }
+    let shell = [
+        "shell",
+        "--auth",
+        &operator.auth,
+        "--admin",
+        &url,
+        &operator.host,
+    ];
+    assert_fails(
+        run(&shell, "get --at now /a"),
+        "does not belong to ensemble",
+    );
+    assert_eq!(operator.shell("get /a"), "own");
+
+    operator.host += &format!(",{}", stranger.host);
+    assert_fails(operator.run(undo), "belong to different ensembles");
+    let mut unknown = Server::start(&format!("4lw.commands.whitelist=srvr\n{}", settings()));
+    let result = Operator::new(&mut unknown).run(&format!("{undo} --admin {url}"));
+    assert_fails(result, "reports no ensemble id");
+
+    let port = url.rsplit(':').next().unwrap().parse().unwrap();
+    assert_eq!(http::ask(port, "GET /history/subtree?ensemble=1").0, 409);
+    // A tool without a session needs only the URL.
+    let history = ["history", "/a", "--auth", &stranger.auth, "--admin", &url];
+    assert!(run(&history, "").0.contains("create"));
 }
