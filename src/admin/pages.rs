@@ -17,6 +17,18 @@ const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The response of the readiness probe when it fails.
 const NOT_READY: &str = "this server does not serve clients, or its disk is stalled\n";
 
+/// The names of each ZooKeeper command that keepright lacks (D54). Responses use the first name.
+const UNSUPPORTED_COMMANDS: [[&str; 2]; 8] = [
+    ["connection_stat_reset", "crst"],
+    ["initial_configuration", "icfg"],
+    ["observer_connection_stat_reset", "orst"],
+    ["restore", "rest"],
+    ["set_trace_mask", "stmk"],
+    ["snapshot", "snap"],
+    ["stat_reset", "srst"],
+    ["system_properties", "sysp"],
+];
+
 /// The set of pages that a port serves.
 pub(super) enum Pages {
     Admin(Box<AdminServer>, Rc<StatusPage>),
@@ -56,11 +68,31 @@ impl Pages {
             },
             _ => match path.strip_prefix(&admin.commands) {
                 Some("" | "/") => list_of_commands(&admin.commands),
-                Some(name) if name.starts_with('/') => json(port.command(&name[1..]).await),
+                Some(name) if name.starts_with('/') => command(port, &name[1..]).await,
                 _ => not_found(),
             },
         })
     }
+}
+
+/// Runs a command. As in ZooKeeper, an unknown name or a missing quorum has status 200, and a
+/// disabled command has 503. With 200, a backup job would store the error as its snapshot.
+async fn command(port: &ClientPort, name: &str) -> Response {
+    let Some([name, _]) = UNSUPPORTED_COMMANDS.iter().find(|it| it.contains(&name)) else {
+        return json(port.command(name).await);
+    };
+    let advice = match *name {
+        "snapshot" => "; use `keepright backup`",
+        "restore" => "; use `keepright restore`",
+        _ => "",
+    };
+    let error = format!("keepright does not support this command{advice}");
+    let body = serde_json::json!({"command": name, "error": error});
+    page(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "application/json",
+        format!("{body:#}"),
+    )
 }
 
 fn list_of_commands(prefix: &str) -> Response {

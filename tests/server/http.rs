@@ -182,7 +182,7 @@ fn prometheus_and_admin_commands_report_client_activity() {
 }
 
 #[test]
-fn nothing_is_changed_by_http() {
+fn unsupported_commands_have_an_error_status_and_change_nothing() {
     let admin = free_port();
     let mut server = Server::start(&format!("admin.serverPort={admin}\n"));
     drop(server.client());
@@ -197,11 +197,15 @@ fn nothing_is_changed_by_http() {
         "stat_reset",
         "crst",
         "snapshot",
+        "snap?streaming=true",
         "restore",
         "system_properties",
     ] {
-        let error = command(admin, name)["error"].clone();
-        assert_eq!(error, format!("Unknown command: {name}"));
+        let (status, body) = ask(admin, &format!("GET /commands/{name}"));
+        assert!(
+            status == 503 && body.contains("does not support"),
+            "{status} {body}"
+        );
     }
     assert_ne!(
         command(admin, "stats")["server_stats"]["packets_received"],
