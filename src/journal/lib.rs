@@ -4,35 +4,30 @@
 //! journal. Each record includes a digest of the actor's outputs, with which replay detects any
 //! divergence.
 //!
+//! A journal needs to replay only with a build of the source that wrote it, so the format has no
+//! version. Other settings, another encoding or other outputs reveal an incompatible build.
+//!
 //! # Format
 //!
-//! Integers are big-endian. A file consists of [`MAGIC`], [`VERSION`] (`u32`) and a sequence of
-//! frames. A change that makes earlier journals unreadable requires a new version.
+//! Integers are big-endian. A file consists of [`MAGIC`] and a sequence of frames.
 //!
 //! A frame consists of the content length (`u64`), its bitwise complement, the Adler-32 checksum of
-//! the content (`u32`) and the content. The first frame contains the [`Header`]. Every other frame
-//! contains one record: the time (`u64`, nanoseconds since the Unix epoch), the two
+//! the content (`u32`) and the content. The first frame contains the [`Header`] as JSON. Every
+//! other frame contains one record: the time (`u64`, nanoseconds since the Unix epoch), the two
 //! [`ChainDigests`] (`u64` each) and the [`Input`], which is encoded with postcard.
-//!
-//! The header is JSON, and a setting that it lacks has its default value. A new setting therefore
-//! needs no new version, provided that its default preserves the earlier behavior.
 //!
 //! Spec: `spec/server/server.md`.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use service::replica::Timer;
 use service::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
 use stateright::actor::{Command, Id, Out};
 use std::time::Duration;
-use types::quorum::Membership;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Difference, Message, Storage, Zab};
 
 /// The first bytes of every journal file.
-pub const MAGIC: [u8; 8] = *b"KRJOURNL";
-/// The format version, which follows [`MAGIC`].
-pub const VERSION: u32 = 22;
+pub const MAGIC: [u8; 8] = *b"KRINPUTS";
 /// Size of the length, its complement and the checksum that precede a frame's content.
 pub const FRAME_HEADER_BYTES: usize = 20;
 /// Size of the time and digests that precede the input in a record.
@@ -203,11 +198,10 @@ pub fn message_digest(message: &PeerMsg) -> u64 {
     digest(0, &bytes)
 }
 
-/// Appends the magic bytes, the version and the header frame to `file`.
+/// Appends the magic bytes and the header frame to `file`.
 #[inline] // Only a program that writes journals compiles the encoder.
 pub fn push_start(file: &mut Vec<u8>, header: &Header) {
     file.extend(MAGIC);
-    file.extend(VERSION.to_be_bytes());
     let start = begin_frame(file);
     serde_json::to_writer(&mut *file, header).expect("a header is serializable");
     end_frame(file, start);
@@ -307,32 +301,14 @@ pub fn read_frame(bytes: &[u8]) -> Frame<'_> {
 /// Decodes the content of the first frame.
 ///
 /// # Errors
-/// Returns an error if the content is not a valid header, or has an unknown setting.
+/// Returns an error if the content is not a header with exactly the settings of this build.
 #[inline] // Only a program that reads journals compiles the decoder.
 pub fn read_header(content: &[u8]) -> Result<Header, serde_json::Error> {
-    let settings = zab::Settings::default();
-    let defaults = serde_json::to_vec(&Header {
-        program: String::new(),
-        zab: zab::Config::with_settings(Membership::default(), settings),
-        service: Config::new(ServerId(0), 0, settings.tick),
-    })?;
-    let defaults: Value = serde_json::from_slice(&defaults)?;
-    let mut header: Value = serde_json::from_slice(content)?;
-    for part in ["zab", "service"] {
-        if let Some(Value::Object(recorded)) = header.get_mut(part)
-            && let Value::Object(known) = &defaults[part]
-        {
-            if let Some(name) = recorded.keys().find(|name| !known.contains_key(*name)) {
-                return Err(serde::de::Error::custom(format!(
-                    "the setting {part}.{name} is unknown; use the release that wrote the journal"
-                )));
-            }
-            for (name, default) in known {
-                recorded.entry(name).or_insert_with(|| default.clone());
-            }
-        }
+    let header = serde_json::from_slice(content)?;
+    if serde_json::to_vec(&header)? != content {
+        return Err(serde::de::Error::custom("the header has other settings"));
     }
-    serde_json::from_value(header)
+    Ok(header)
 }
 
 /// A decoded record.
@@ -351,13 +327,16 @@ pub struct Record<'a> {
 /// Decodes the content of any frame after the first.
 ///
 /// # Errors
-/// Returns an error if the content is too short or is not a valid input.
+/// Returns an error if the content is too short or is not exactly one valid input.
 #[inline]
 pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
     let (head, bytes) = content
         .split_at_checked(RECORD_HEADER_BYTES)
         .ok_or(postcard::Error::DeserializeUnexpectedEnd)?;
     let number = |at: usize| u64::from_be_bytes(head[at..at + 8].try_into().expect("8 bytes"));
+    let (input, []) = postcard::take_from_bytes(bytes)? else {
+        return Err(postcard::Error::DeserializeBadEncoding);
+    };
     Ok(Record {
         at: number(0),
         digests: ChainDigests {
@@ -365,7 +344,7 @@ pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
             actions: number(16),
         },
         bytes,
-        input: postcard::from_bytes(bytes)?,
+        input,
     })
 }
 
@@ -373,6 +352,7 @@ pub fn read_record(content: &[u8]) -> Result<Record<'_>, postcard::Error> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use types::quorum::Membership;
 
     fn header() -> Header {
         let zab = zab::Config::new(Membership::majority(
@@ -394,7 +374,7 @@ mod tests {
         let mut state = None;
         let mut scratch = Vec::new();
         push_start(&mut file, &header);
-        let mut offsets = vec![MAGIC.len() + 4];
+        let mut offsets = vec![MAGIC.len()];
         let mut digests = ChainDigests::default();
         let timer = Timer::Zab(zab::Timer::Heartbeat);
         for input in [Input::Start(Box::default()), Input::Timeout(timer)] {
@@ -445,17 +425,6 @@ mod tests {
         assert_eq!(format!("{read:?}"), format!("{header:?}"));
     }
 
-    #[test]
-    fn missing_setting_has_its_default_and_unknown_setting_is_an_error() {
-        let text = serde_json::to_string(&header()).unwrap();
-        let older = text.replace("\"leader_serves\":true,", "");
-        assert_ne!(older, text);
-        assert!(read_header(older.as_bytes()).unwrap().service.leader_serves);
-        let newer = text.replace("leader_serves", "later");
-        let error = read_header(newer.as_bytes()).unwrap_err().to_string();
-        assert!(error.contains("service.later is unknown"), "{error}");
-    }
-
     /// Returns the digests of a step that saves `storage`.
     fn seal_of(storage: Storage<ZooKeeper>) -> ChainDigests {
         let mut file = Vec::new();
@@ -488,15 +457,6 @@ mod tests {
         assert_ne!(none.actions, adopted.actions);
         assert_ne!(promised.actions, adopted.actions);
     }
-
-    #[test]
-    fn encoding_is_stable() {
-        let (file, offsets) = journal();
-        assert_eq!(digest(0, &file[offsets[1]..]), PINNED);
-    }
-
-    /// If this changes, old journals are no longer readable. Increase [`VERSION`].
-    const PINNED: u64 = 16_656_320_515_639_460_835;
 
     #[test]
     fn truncated_frame_is_torn_not_corrupt() {

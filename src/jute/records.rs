@@ -139,7 +139,7 @@ pub struct Reconfiguration {
 
 /// A request of an open session. The client's request number (xid) is passed separately.
 ///
-/// A new operation starts here. Add it at the end, so that earlier journals remain readable.
+/// A new operation starts here. Add it at the end, so that the peer encoding does not change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Request {
     /// Creates a znode.

@@ -54,7 +54,7 @@ fn copy(journal: &Path, to: &Path) -> PathBuf {
 /// Returns the byte ranges of the records in a journal file, without the header.
 fn records(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
-    let mut offset = MAGIC.len() + 4;
+    let mut offset = MAGIC.len();
     while offset < bytes.len() {
         let Frame::Complete { rest, .. } = read_frame(&bytes[offset..]) else {
             panic!("a frame at {offset}");
@@ -423,7 +423,7 @@ fn lost_durable_state_is_reported(ensemble: &Ensemble, dirs: &[PathBuf], restart
     let copied = copy(&dirs[restarted - 1], &ensemble.dir.path().join("lost"));
     let second = copied.join("journal.00000002");
     let bytes = fs::read(&second).unwrap();
-    let Frame::Complete { content, .. } = read_frame(&bytes[MAGIC.len() + 4..]) else {
+    let Frame::Complete { content, .. } = read_frame(&bytes[MAGIC.len()..]) else {
         panic!("a header");
     };
     let header = read_header(content).unwrap();

@@ -4,6 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use types::ServerId;
 
+const USE_SAME_SOURCE: &str = "build this program from the same source as the server";
+
 /// The reason why journals could not be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -20,11 +22,16 @@ pub enum Error {
     #[error("{} contains no journal (journal.NNNNNNNN); pass the server's --journal directory", .0.display())]
     NoJournal(PathBuf),
     /// This file does not start with the magic bytes of a journal.
-    #[error("{} is not a journal", .0.display())]
+    #[error("{} is not a journal, or another build wrote it", .0.display())]
     NotAJournal(PathBuf),
-    /// This file has another version of the format.
-    #[error("{}: unsupported journal format; use the version that wrote it", .0.display())]
-    UnsupportedVersion(PathBuf),
+    /// A header or a record has a valid checksum, but this build cannot decode it.
+    #[error("{location} was written by another build ({problem}); {USE_SAME_SOURCE}")]
+    OtherBuild {
+        /// The file and the position in it.
+        location: String,
+        /// The error of the decoder.
+        problem: String,
+    },
     /// The journal in this directory is empty.
     #[error("{}: the journal ends before its first record", .0.display())]
     NoRecords(PathBuf),
@@ -38,7 +45,7 @@ pub enum Error {
     /// These servers have different memberships, which the text describes.
     #[error("servers {0} and {1} belong to different ensembles: {2}")]
     DifferentEnsembles(ServerId, ServerId, String),
-    /// A header or a record cannot be decoded, or its contents are impossible.
+    /// A header or a record has a wrong checksum, or its contents are impossible.
     #[error("{location} is corrupt: {problem}")]
     Corrupt {
         /// The file and the position in it.
@@ -63,8 +70,7 @@ pub enum Error {
     #[error(
         "{location}: the replay diverges from the recorded run: the actor {outputs} (digest \
          {actual:016x}, but the journal records {recorded:016x}). Either the journal was modified, \
-         or the versions differ: it was written by {writer}, and this is {}",
-        env!("CARGO_PKG_VERSION")
+         or another build (version {writer}) wrote it; {USE_SAME_SOURCE}"
     )]
     Diverged {
         /// The file and the position in it.
@@ -81,6 +87,12 @@ pub enum Error {
 }
 
 impl Error {
+    pub(super) fn other_build(location: impl ToString, problem: impl ToString) -> Self {
+        let location = location.to_string();
+        let problem = problem.to_string();
+        Self::OtherBuild { location, problem }
+    }
+
     pub(super) fn corrupt(location: impl ToString, problem: impl ToString) -> Self {
         let location = location.to_string();
         let problem = problem.to_string();

@@ -6,7 +6,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::error::Error;
-use journal::{ChainDigests, Frame, Header, MAGIC, VERSION, read_frame, read_header, read_record};
+use journal::{ChainDigests, Frame, Header, MAGIC, read_frame, read_header, read_record};
 use service::{Input, ZooKeeper};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -155,17 +155,12 @@ impl File {
     fn open(path: PathBuf, notes: &mut Vec<String>) -> Result<Option<(Self, Header)>, Error> {
         let name = path.display();
         let bytes = fs::read(&path).map_err(|error| Error::Read(path.clone(), error))?;
-        let start = [&MAGIC[..], &VERSION.to_be_bytes()].concat();
         // The file may end anywhere, so only the bytes that exist are compared.
-        let agrees_with = |expected: &[u8]| bytes.iter().zip(expected).all(|(a, b)| a == b);
-        if !agrees_with(&MAGIC[..]) {
+        if bytes.iter().zip(&MAGIC).any(|(a, b)| a != b) {
             return Err(Error::NotAJournal(path));
         }
-        if !agrees_with(&start) {
-            return Err(Error::UnsupportedVersion(path));
-        }
-        let location = format!("{name}: the header at offset {}", start.len());
-        let (content, rest) = match bytes.get(start.len()..).map(read_frame) {
+        let location = format!("{name}: the header at offset {}", MAGIC.len());
+        let (content, rest) = match bytes.get(MAGIC.len()..).map(read_frame) {
             Some(Frame::Complete { content, rest }) => (content, rest),
             None | Some(Frame::Torn) => {
                 notes.push(format!(
@@ -175,7 +170,7 @@ impl File {
             }
             Some(Frame::Corrupt(problem)) => return Err(Error::corrupt(location, problem)),
         };
-        let header = read_header(content).map_err(|error| Error::corrupt(location, error))?;
+        let header = read_header(content).map_err(|error| Error::other_build(location, error))?;
         let offset = bytes.len() - rest.len();
         let file = Self {
             path: path.into(),
@@ -209,7 +204,7 @@ impl File {
             }
             Frame::Corrupt(problem) => return Err(Error::corrupt(location, problem)),
         };
-        let record = read_record(content).map_err(|error| Error::corrupt(&location, error))?;
+        let record = read_record(content).map_err(|error| Error::other_build(&location, error))?;
         let at = record.at;
         let digests = record.digests;
         let input = record.input;

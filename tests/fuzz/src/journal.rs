@@ -5,9 +5,6 @@ use super::{BASE_BYTES, Target};
 use journal::{ChainDigests, Frame, MAGIC};
 use stateright::actor::Out;
 
-/// The size of the magic number and the version, which precede the frames.
-const START: usize = MAGIC.len() + 4;
-
 /// Reads a journal after repairing its checksums. Each decoded input must survive encoding and
 /// decoding.
 pub const JOURNALS: Target = Target {
@@ -31,7 +28,7 @@ pub const JOURNALS: Target = Target {
         journals.collect()
     },
     run: |bytes| {
-        let mut rest = bytes.get(START..).unwrap_or_default().to_vec();
+        let mut rest = bytes.get(MAGIC.len()..).unwrap_or_default().to_vec();
         let _ = journal::read_frame(&rest);
         while !rest.is_empty() {
             repair_frame(&mut rest);
