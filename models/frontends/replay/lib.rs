@@ -166,11 +166,12 @@ impl Run {
         candidates.min().map(|(_, _, id)| id)
     }
 
-    /// Returns whether the server's journal has ended. The server may have kept running: journals
-    /// are copied at different times, and a power failure loses their last records.
+    /// Returns whether the server's journal has ended, at least until a restart. The server may
+    /// have kept running: journals are copied at different times, and a power failure loses their
+    /// last records.
     fn has_ended(&self, server: ServerId) -> bool {
         let known = self.servers.get(&server);
-        known.is_none_or(|server| server.next.is_none())
+        known.is_none_or(|server| server.next.is_none() || server.is_in_gap)
     }
 
     /// Records the arrival of the next input of server `id`, if it is a message. Returns the step
@@ -184,7 +185,8 @@ impl Run {
         let sent_in = self.sent.get(&message_id).copied();
         if sent_in.is_none() {
             *self.unsent.entry((message_id.from, id)).or_default() += 1;
-            if self.has_ended(message_id.from) {
+            // The missing end of an earlier file may have had messages but no saves.
+            if self.has_ended(message_id.from) || self.servers[&message_id.from].starts > 1 {
                 self.observer.lose(message_id.from);
                 if let Input::Peer(_, message) = &server.next.as_ref()?.input {
                     let entries = message::entries(message);
@@ -202,9 +204,14 @@ impl Run {
         let sent_in = self.on_arrival(id);
         let server = self.servers.get_mut(&id).expect("a server of this run");
         let record = server.next.take().expect("the server has an input");
-        if let Input::Start(_) = record.input {
+        if let Input::Start(found) = &record.input {
             // The server was down before this start, for an unknown time.
             self.observer.on_down(number, id, &server.disk);
+            if server.is_in_gap {
+                self.observer
+                    .window
+                    .propose_given(found.history.entries().iter());
+            }
         }
         let at = record.at;
         let is_last = record.is_last;

@@ -31,6 +31,9 @@ pub struct Server {
     pub starts: u64,
     /// A description of the first restart that lost durable data, if any.
     pub lost: Option<String>,
+    /// Whether the next input is a start that has recovered saves which the journal lacks. A power
+    /// failure causes this, because the server flushes its log but not its journal.
+    pub is_in_gap: bool,
     /// The result of the refinement check for the last step.
     pub unrefined: Unrefined,
     monitor: Monitor<ZooKeeper>,
@@ -72,6 +75,7 @@ impl Server {
             pending: Vec::new(),
             starts: 0,
             lost: None,
+            is_in_gap: false,
             scratch: Vec::new(),
         })
     }
@@ -124,11 +128,25 @@ impl Server {
             Some(Input::Peer(from, message)) => Some(MessageId::new(*from, self.id(), message)),
             _ => None,
         };
+        self.is_in_gap = false;
+        if let Some(next) = &self.next
+            && let Input::Start(found) = &next.input
+            && self.monitor.has_missed_saves(found)
+        {
+            self.is_in_gap = true;
+            self.journal.notes.push(format!(
+                "{}: the server has recovered more than its journal shows; the steps that are \
+                 missing before this start were not checked",
+                next.location
+            ));
+        }
         Ok(out)
     }
 
     fn on_start(&mut self, found: &Storage<ZooKeeper>) {
-        if let Err(violation) = self.monitor.check_recovery(found) {
+        if !self.is_in_gap
+            && let Err(violation) = self.monitor.check_recovery(found)
+        {
             self.lost.get_or_insert(violation.0);
         }
         self.starts += 1;

@@ -1,5 +1,7 @@
 //! Tests that the observer reports violations, even if it abridges a long history.
 
+mod journals;
+
 use super::observer::Observer;
 use super::window::WINDOW_TXNS;
 use service::ZooKeeper;

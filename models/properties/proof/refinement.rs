@@ -145,4 +145,23 @@ impl<P: Payload> Monitor<P> {
             format!("recovers {found}, but {durable} were durable")
         })
     }
+
+    /// Returns whether only steps that this monitor has not seen can explain the recovered storage
+    /// `found`, and it has everything that such steps must preserve.
+    pub fn has_missed_saves(&self, found: &Storage<P>) -> bool {
+        let last = self.pending.back().unwrap_or(&self.disk);
+        if found.accepted_epoch < last.accepted_epoch
+            || found.current_epoch < last.current_epoch
+            || self.check_recovery(found).is_ok()
+        {
+            return false;
+        }
+        let end = last.history.last_zxid();
+        if found.accepted_epoch > last.accepted_epoch || found.current_epoch > last.current_epoch {
+            // The leader of a later epoch may have removed uncommitted transactions.
+            let committed = self.state.as_ref().map_or(end, State::committed);
+            return found.history.covers(committed.min(end));
+        }
+        end < found.history.start() || origin::is_prefix(&last.history, &found.history)
+    }
 }
