@@ -2,6 +2,7 @@
 
 pub mod seeds;
 
+use std::io::{PipeWriter, Write};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -26,6 +27,14 @@ pub fn free_port() -> u16 {
         .map(|port| u16::try_from(port).unwrap())
         .find(is_free)
         .expect("a free port")
+}
+
+/// Returns a pipe without a reader.
+pub fn closed_pipe() -> PipeWriter {
+    let (_, mut writer) = std::io::pipe().expect("a pipe");
+    // A process that another test is starting holds a copy of the reader for a moment.
+    while writer.write_all(b"x").is_ok() {}
+    writer
 }
 
 /// Sends the signal with a name such as `SIGTERM` to a process.

@@ -2,16 +2,10 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::client::Client;
-use super::ensemble::Ensemble;
-use super::{PROGRAM, Server, create, secure_port, spawn};
-use jute::{Reconfiguration, Request, Response};
-use nix::sys::signal::Signal;
-use std::fs;
-use std::net::{TcpListener, TcpStream, UdpSocket};
+use super::*;
+use jute::Reconfiguration;
+use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
-use support::free_port;
 
 /// Returns the addresses of three servers as they appear in the configuration of server `own`.
 type Lines = fn(own: usize, ports: &[u16; 6]) -> [String; 3];
@@ -141,7 +135,7 @@ fn moved_member_starts_at_its_new_ports_with_any_version_of_its_file() {
         .unwrap()
         .parse()
         .unwrap();
-    stop(server);
+    server.stop();
     let _taken = (
         TcpListener::bind(("127.0.0.1", old_client)).unwrap(),
         UdpSocket::bind(("127.0.0.1", old_peer)).unwrap(),
@@ -155,14 +149,14 @@ fn moved_member_starts_at_its_new_ports_with_any_version_of_its_file() {
             fs::write(&file, text).unwrap();
         }
         fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
-        server.process = spawn(Command::new(PROGRAM), &server.dir);
+        server.respawn();
         assert_done(
             server,
             &[&Request::Sync {
                 path: Some("/".to_owned()),
             }],
         );
-        stop(server);
+        server.stop();
     }
     assert_eq!(fs::read_to_string(&file).unwrap(), original);
     let warnings = server.log().matches("cannot write the member list").count();
@@ -190,13 +184,13 @@ fn reconfigured_ensemble_moves_to_the_addresses_in_its_files() {
     for server in &mut ensemble.servers {
         server.wait_until(|server| lists_all(server, &old));
     }
-    ensemble.servers.iter_mut().for_each(stop);
+    ensemble.servers.iter_mut().for_each(Server::stop);
 
     for (own, server) in (1..).zip(&mut ensemble.servers) {
         let first = fs::read_to_string(server.dir.path().join("zoo.cfg.bak")).unwrap();
         let edited = first.replace(&lines(own, &old), &lines(own, &new));
         fs::write(server.dir.path().join("zoo.cfg"), edited).unwrap();
-        server.process = spawn(Command::new(PROGRAM), &server.dir);
+        server.respawn();
     }
     let shows = Request::GetData {
         path: "/zookeeper/config".to_owned(),
@@ -228,8 +222,7 @@ fn reconfig_opens_the_tls_port_and_closes_the_plaintext_port() {
         "{RECONFIGURABLE}{stores}standaloneEnabled=false\n{}",
         line(String::new())
     );
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("myid"), "1").unwrap();
+    let dir = member_dir(1);
     let mut ensemble = Ensemble {
         servers: vec![Server::start_in(dir, &keys)],
         lines: String::new(),
@@ -258,9 +251,9 @@ fn reconfig_opens_the_tls_port_and_closes_the_plaintext_port() {
     expect_tls(server, second, only_tls.clone());
     server.wait_until(|_| !is_open(plain) && !is_open(first));
     for text in [fs::read(&file).unwrap(), outdated] {
-        stop(server);
+        server.stop();
         fs::write(&file, text).unwrap();
-        server.process = spawn(Command::new(PROGRAM), &server.dir);
+        server.respawn();
         expect_tls(server, second, only_tls.clone());
         assert!(!is_open(plain) && !is_open(first));
     }
@@ -273,11 +266,6 @@ fn dynamic_file(server: &Server) -> String {
         .lines()
         .find_map(|line| line.strip_prefix("dynamicConfigFile="));
     path.map_or(String::new(), |path| fs::read_to_string(path).unwrap())
-}
-
-fn stop(server: &mut Server) {
-    server.signal(Signal::SIGTERM);
-    assert!(server.process.wait().unwrap().success(), "{}", server.log());
 }
 
 /// The keys that let the superuser `super:test` reconfigure an ensemble.

@@ -17,12 +17,7 @@ fn expect(server: &mut Server, page: u16, kind: &str, is_raised: bool) {
     let change = if is_raised { "raised" } else { "cleared" };
     server.wait_until(|it| it.log().contains(&format!("alarm {change} kind={kind}")));
     let address = format!("127.0.0.1:{}", server.port);
-    let run = |tool| {
-        Command::new(PROGRAM)
-            .args([tool, address.as_str()])
-            .output()
-            .unwrap()
-    };
+    let run = |tool| keepright().args([tool, address.as_str()]).output().unwrap();
     assert!(run("ready").status.success());
     let status = run("status");
     assert!(!is_raised || status.status.code() == Some(1));
@@ -55,7 +50,7 @@ fn a_counter_from_a_snapshot_raises_an_alarm_until_its_znode_is_deleted() {
 
     let (mut server, page) = start(dir, "");
     expect(&mut server, page, "counter", true);
-    assert!(server.log().contains("znode=\"/queue\""));
+    server.wait_for_log("znode=\"/queue\"");
     let delete = Request::Delete {
         path: "/queue".to_owned(),
         version: -1,

@@ -1,7 +1,6 @@
 //! Tests the data of the znode browser. `tests/system/browser/test_status.py` tests its page.
 
 use super::http::ask_with;
-use super::operators::run;
 use super::*;
 use serde_json::{Value, json};
 
@@ -14,7 +13,6 @@ fn start() -> (Server, Client, u16) {
     let admin = free_port();
     let mut server = Server::start(&format!("admin.serverPort={admin}\ntickTime=2000\n"));
     let client = server.client();
-    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).is_ok());
     (server, client, admin)
 }
 

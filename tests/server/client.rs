@@ -7,6 +7,7 @@ use std::io;
 use std::net::TcpStream;
 use std::ops::{Deref, DerefMut};
 use types::Zxid;
+use znode::ErrorCode;
 
 pub use requests::{create as create_with, get_data as get};
 
@@ -35,6 +36,15 @@ impl Client {
     pub fn ask(&mut self, request: &Request) -> Reply {
         self.0.call(request).unwrap()
     }
+
+    /// Repeats a reconfiguration until the new voters are ready. A leader waits only for one tick.
+    pub fn reconfigure(&mut self, request: &Request) -> Reply {
+        let mut reply = None;
+        super::eventually("a quorum of the new voters", || {
+            reply.insert(self.ask(request)).result != Err(ErrorCode::NewConfigNoQuorum)
+        });
+        reply.unwrap()
+    }
 }
 
 impl Deref for Client {
@@ -51,8 +61,7 @@ impl DerefMut for Client {
     }
 }
 
-/// Returns the handshake request for a new session. With the short ticks of most tests, the server
-/// grants a timeout of 4 s.
+/// Returns the handshake request for a new session.
 pub fn new_session() -> ConnectRequest {
     Credentials::default().connect_request(Zxid::ZERO, Connection::SESSION_TIMEOUT_MS)
 }

@@ -1,6 +1,5 @@
 //! Tests `keepright cluster`, its control API, and the in-process ensemble behind them.
 
-use super::operators::run;
 use super::*;
 use ::client::requests::{create_with_mode, exists};
 use serde_json::{Value, json};
@@ -48,14 +47,6 @@ fn make(client: &mut Client, path: &str, mode: CreateMode) {
 
 fn has(client: &mut Client, path: &str) -> bool {
     client.ask(&exists(path)).result.is_ok()
-}
-
-fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < LIMIT, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 #[test]
@@ -239,7 +230,7 @@ fn the_proxy_follows_a_client_port_that_a_reconfig_has_moved() {
             version: -1,
             ..jute::Reconfiguration::default()
         });
-        client.ask(&request).result.unwrap();
+        client.reconfigure(&request).result.unwrap();
     };
     let ensemble = start(2, &["reconfigEnabled=true", "skipACL=yes"]);
     let line = ensemble.start_server(3, ServerOptions::default()).unwrap();
@@ -309,7 +300,7 @@ fn a_cluster_takes_free_ports_and_keys_from_options_and_files() {
     let dir = tempfile::tempdir().unwrap();
     let accepts_ttl = |options: &[&str]| {
         let options = [&["--dir", dir.path().to_str().unwrap()], options].concat();
-        let cluster = Cluster::start(Command::new(PROGRAM), &options);
+        let cluster = Cluster::start(keepright(), &options);
         let request = create_with_mode("/ttl", Vec::new(), CreateMode::SequentialTtl(60_000));
         let mut client = Client::connect(dial(cluster.address()));
         client.ask(&request).result.is_ok()
@@ -327,7 +318,7 @@ fn a_cluster_takes_free_ports_and_keys_from_options_and_files() {
 #[test]
 fn a_cluster_stops_and_removes_its_data_when_its_parent_is_killed() {
     let mut shell = Command::new("sh");
-    shell.args(["-c", "\"$@\" & wait", "sh", PROGRAM]);
+    shell.args(["-c", "\"$@\" & wait", "sh", executable()]);
     let mut cluster = Cluster::start(shell, &["--servers=1"]);
     let directory = PathBuf::from(cluster.ready["directory"].as_str().unwrap());
     assert!(directory.join("server-1/version-2").exists());
@@ -337,7 +328,7 @@ fn a_cluster_stops_and_removes_its_data_when_its_parent_is_killed() {
 
 #[test]
 fn the_control_api_injects_faults_and_rejects_bad_requests() {
-    let cluster = Cluster::start(Command::new(PROGRAM), &["--in-memory", "--servers=1"]);
+    let cluster = Cluster::start(keepright(), &["--in-memory", "--servers=1"]);
     let mut client = Client::connect(dial(cluster.address()));
     let session = cluster.post("status", "", &json!({})).1["sessions"][0]["id"].take();
     let body = json!({"session": session});
@@ -376,7 +367,7 @@ fn the_control_api_starts_a_given_server_and_stops_it_gracefully() {
     let log = dir.path().join("log");
     let mut program = Command::new("sh");
     program.args(["-c", "RUST_LOG=info exec \"$@\" 2>\"$0\""]);
-    program.arg(&log).arg(PROGRAM);
+    program.arg(&log).arg(executable());
     let cluster = Cluster::start(program, &["--in-memory", "--servers=0"]);
     let call = |command, body| {
         let (code, response) = cluster.post(command, "", &body);
@@ -396,7 +387,9 @@ fn the_control_api_starts_a_given_server_and_stops_it_gracefully() {
     let session = call("status", json!({}))["sessions"][0]["id"].take();
     call("expire-session", json!({"session": session}));
     call("stop-server", json!({"server": 456}));
-    assert!(fs::read_to_string(&log).unwrap().contains("shutting down"));
+    eventually("the log line", || {
+        fs::read_to_string(&log).unwrap().contains("shutting down")
+    });
     assert!(dir.path().join("version-2").exists());
 
     assert_eq!(start(json!({"extendedTypesEnabled": true})), address);

@@ -2,7 +2,6 @@
 //! backups over the network, and growth without a restart.
 
 use super::http::ask;
-use super::operators::{run, shell};
 use super::*;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -10,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Returns a command that runs the program in `dir`, with only these environment variables.
 fn program(dir: &Path, variables: &[(&str, String)]) -> Command {
-    let mut command = Command::new(PROGRAM);
+    let mut command = keepright();
     command.current_dir(dir).env_clear().stdin(Stdio::null());
     command.envs(variables.iter().cloned());
     command
@@ -19,11 +18,9 @@ fn program(dir: &Path, variables: &[(&str, String)]) -> Command {
 /// Starts `keepright server` without arguments. Its log goes to `log`, or else to a file.
 fn start(port: u16, variables: &[(&str, String)], log: Option<Stdio>) -> Server {
     let dir = tempfile::tempdir().unwrap();
-    let file = fs::File::create(dir.path().join("log")).unwrap();
     let mut command = program(dir.path(), variables);
-    let command = command.arg("server").stderr(log.unwrap_or(file.into()));
-    let process = command.spawn().unwrap();
-    let mut server = Server { dir, port, process };
+    command.arg("server");
+    let mut server = Server::spawn_command(port, command, dir, log);
     server.wait_until(|server| server.connect().is_ok());
     server
 }
@@ -40,7 +37,6 @@ fn with_admin_server(more: &str) -> (Server, u16) {
     let port = free_port();
     let mut server = Server::start(&format!("admin.serverPort={port}\n{more}"));
     drop(server.client());
-    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
     (server, port)
 }
 
@@ -71,8 +67,7 @@ fn a_blocked_log_reader_does_not_stop_the_server_and_the_gap_is_reported() {
 
     // The blocked reader does not prevent a clean stop either.
     flood();
-    server.signal(Signal::SIGTERM);
-    assert!(server.process.wait().unwrap().success());
+    server.stop();
 }
 
 #[test]
@@ -122,7 +117,7 @@ fn only_the_superuser_can_download_a_backup() {
     let target = tempfile::tempdir().unwrap();
     let script = r#""$0" backup "$1" - --auth "$2" | "$0" restore - "$3""#;
     let mut pipeline = Command::new("sh");
-    pipeline.args(["-c", script, PROGRAM, &url, &right]);
+    pipeline.args(["-c", script, executable(), &url, &right]);
     assert!(
         pipeline
             .arg(target.path())
@@ -270,7 +265,7 @@ fn an_ensemble_from_environment_variables_grows_and_shrinks_while_a_client_write
 #[test]
 fn a_server_that_the_quorum_needs_serves_until_a_second_stop_signal() {
     let more = "shutdownWaitMs=600000\npeerFailureTimeoutMs=20000\nsyncLimit=100\n";
-    let mut ensemble = ensemble::Ensemble::start_with_client_ports_and(more);
+    let mut ensemble = Ensemble::start_with_client_ports_and(more);
     ensemble.all_serve();
     let stop_now = |server: &mut Server| {
         server.signal(Signal::SIGINT);
@@ -289,8 +284,7 @@ fn a_server_that_the_quorum_needs_serves_until_a_second_stop_signal() {
 fn a_series_keeps_the_newest_backups_and_one_is_restored_after_a_reset() {
     let mut server = Server::start("");
     assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
-    server.signal(Signal::SIGTERM);
-    server.process.wait().unwrap();
+    server.stop();
     let data = server.dir.path().to_str().unwrap();
     let series = tempfile::tempdir().unwrap();
     let dir = series.path().to_str().unwrap();
@@ -308,9 +302,9 @@ fn a_series_keeps_the_newest_backups_and_one_is_restored_after_a_reset() {
 
     let script = r#""$0" reset-data "$1" && "$0" backups "$2" "$3" | "$0" restore - "$1""#;
     let mut pipeline = Command::new("sh");
-    pipeline.args(["-c", script, PROGRAM, data, dir, &list()]);
+    pipeline.args(["-c", script, executable(), data, dir, &list()]);
     let ended = pipeline.output().unwrap();
     assert!(ended.status.success(), "{ended:?}");
-    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    server.respawn();
     assert!(server.client().ask(&get("/kept")).result.is_ok());
 }

@@ -1,6 +1,5 @@
 //! Checks that the alerts and the dashboard in `deploy/` refer to existing metrics and book pages.
 
-use super::ensemble::Ensemble;
 use super::http::ask;
 use super::*;
 use serde_json::Value;

@@ -1,6 +1,5 @@
 //! Tests the server's diagnostics, the order of its responses, and optional features.
 
-use super::ensemble::Ensemble;
 use super::*;
 
 #[test]
@@ -16,6 +15,7 @@ fn a_client_with_a_later_zxid_is_rejected_and_logged_once() {
         stream.write_all(&encode_connect(&ahead)).unwrap();
         assert!(read_message(&mut stream).is_err(), "the client is rejected");
     }
+    server.stop(); // This flushes the log.
     let log = server.log();
     let warnings = log.matches("client_zxid=0x7000000007");
     assert_eq!(warnings.count(), 1, "{log}");
@@ -167,7 +167,7 @@ fn a_truncated_request_gets_an_error_in_order_and_the_connection_stays_open() {
 #[test]
 fn a_full_stdout_is_an_error_and_a_closed_pipe_is_silent() {
     let run = |argument: &str, output: Stdio| {
-        let mut program = Command::new(PROGRAM);
+        let mut program = keepright();
         program.arg(argument).stdout(output).stderr(Stdio::piped());
         let ended = program.output().unwrap();
         (
@@ -185,8 +185,7 @@ fn a_full_stdout_is_an_error_and_a_closed_pipe_is_silent() {
                 "{output}"
             );
         }
-        let (reader, writer) = io::pipe().unwrap();
-        drop(reader);
+        let writer = support::closed_pipe();
         assert_eq!(run(argument, writer.into()), (Some(141), String::new()));
     }
 }
@@ -199,12 +198,7 @@ fn the_log_names_the_port_that_the_system_has_chosen() {
         dir.path().display()
     );
     fs::write(dir.path().join("zoo.cfg"), text).unwrap();
-    let process = spawn(Command::new(PROGRAM), &dir);
-    let mut server = Server {
-        dir,
-        port: 0,
-        process,
-    };
+    let mut server = Server::spawn(0, keepright(), dir);
     let chosen = |server: &Server| {
         let log = server.log();
         let (_, rest) = log.split_once("listeners=\"port ")?;
@@ -298,6 +292,8 @@ fn the_trace_mask_selects_the_logged_requests() {
     assert_eq!(server.word("stmk\0\0\0\0\0\0\0\u{20}"), "32");
     assert!(client.ask(&create("/unlogged", b"")).result.is_ok());
     assert_eq!(server.word("gtmk"), "32");
+    server.signal(Signal::SIGTERM);
+    server.wait_for_log("shutting down");
     assert!(
         logged("/logged") && !logged("/unlogged"),
         "{}",

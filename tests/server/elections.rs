@@ -1,19 +1,6 @@
 //! Tests of real servers whose member lists differ, and of the reasons that they log.
 
-use super::ensemble::Ensemble;
-use super::operators::run;
-use super::recovery::{start, stop};
 use super::*;
-
-fn member_line(id: u8) -> String {
-    format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port())
-}
-
-fn member(id: u8, config: &str) -> Server {
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("myid"), id.to_string()).unwrap();
-    Server::start_in(dir, config)
-}
 
 /// Waits for a warning about a missing leader that contains all `parts`.
 pub(super) fn await_reason(server: &mut Server, parts: &[&str]) {
@@ -26,23 +13,23 @@ pub(super) fn await_reason(server: &mut Server, parts: &[&str]) {
 #[test]
 fn new_server_follows_before_the_others_list_it() {
     let lines = member_line(1) + &member_line(2);
-    let mut old = [1, 2].map(|id| member(id, &lines));
+    let mut old = [1, 2].map(|id| Server::start_in(member_dir(id), &lines));
     assert!(old[0].client().ask(&create("/a", b"")).result.is_ok());
-    let mut new = member(3, &(lines + &member_line(3)));
+    let mut new = Server::start_in(member_dir(3), &(lines + &member_line(3)));
     assert!(new.client().ask(&get("/a")).result.is_ok());
 }
 
 #[test]
 fn ordinary_start_blames_neither_a_late_peer_nor_a_client() {
     let lines = member_line(1) + &member_line(2) + "bootstrapWait=forever\n";
-    let mut first = member(1, &lines);
+    let mut first = Server::start_in(member_dir(1), &lines);
     first.wait_until(|server| server.log().contains("waiting for servers"));
     assert!(
         first.log().contains("INFO data directory is empty"),
         "{}",
         first.log()
     );
-    let second = member(2, &lines);
+    let second = Server::start_in(member_dir(2), &lines);
     let last_zxid_seen = first.client().ask(&get("/")).zxid;
     drop(second);
     first.restart(Signal::SIGKILL);
@@ -63,9 +50,9 @@ fn last_survivor_of_a_reconfigured_ensemble_logs_the_command_that_works() {
     let mut ensemble = Ensemble::start_with_client_ports_and("reconfigEnabled=true\nskipACL=yes\n");
     ensemble.all_serve();
     let servers = &mut ensemble.servers;
-    stop(&mut servers[2]);
+    servers[2].stop();
     let mut client = servers[0].client();
-    let reply = client.ask(&Request::Reconfig(jute::Reconfiguration {
+    let reply = client.reconfigure(&Request::Reconfig(jute::Reconfiguration {
         joining: String::new(),
         leaving: "3".to_owned(),
         members: String::new(),
@@ -73,10 +60,10 @@ fn last_survivor_of_a_reconfigured_ensemble_logs_the_command_that_works() {
     }));
     assert!(reply.result.is_ok(), "{reply:?}");
     assert!(client.ask(&create("/kept", b"")).result.is_ok());
-    stop(&mut servers[1]);
-    start(&mut servers[2]);
+    servers[1].stop();
+    servers[2].start_again();
     await_reason(&mut servers[2], &["was removed", "are 1,2"]);
-    stop(&mut servers[2]);
+    servers[2].stop();
 
     // The operator first tries to list only the survivor.
     ensemble.lines = ensemble.lines.lines().next().unwrap().to_owned();
@@ -85,14 +72,14 @@ fn last_survivor_of_a_reconfigured_ensemble_logs_the_command_that_works() {
     fs::write(survivor.dir.path().join("log"), "").unwrap();
     let command = "keepright force-new-cluster --config";
     await_reason(survivor, &["servers 2 are unreachable", "editing", command]);
-    stop(survivor);
+    survivor.stop();
     let config = survivor.dir.path().join("zoo.cfg");
     let config = config.to_str().unwrap();
     assert_eq!(
         run(&["force-new-cluster", "--config", config, "--yes"], "").2,
         0
     );
-    start(survivor);
+    survivor.start_again();
     assert!(survivor.client().ask(&get("/kept")).result.is_ok());
 }
 
@@ -102,9 +89,9 @@ fn servers_name_the_empty_disks_that_prevent_a_quorum() {
     ensemble.all_serve();
     let servers = &mut ensemble.servers;
     assert!(servers[0].client().ask(&create("/a", b"")).result.is_ok());
-    servers[1..].iter_mut().for_each(stop);
+    servers[1..].iter_mut().for_each(Server::stop);
     fs::remove_dir_all(servers[1].dir.path().join("version-2")).unwrap();
-    start(&mut servers[1]);
+    servers[1].start_again();
     for server in &mut servers[..2] {
         await_reason(server, &["servers 2 were empty", "force-new-cluster"]);
     }

@@ -1,6 +1,5 @@
 //! Tests what the clients of real servers see when the leader fails.
 
-use super::ensemble::Ensemble;
 use super::*;
 
 /// Kills the leader while a client of a follower has writes in flight. Returns the version of the
@@ -19,7 +18,7 @@ fn write_through_a_failover(more: &str, count: usize) -> io::Result<Vec<i32>> {
     };
     for number in 0..count {
         if number == count / 2 {
-            servers[2].process.kill().unwrap();
+            servers[2].kill();
         }
         (*client).send(&write)?;
     }

@@ -1,8 +1,6 @@
 //! Tests the change feed, the access to the history, and its purge on demand.
 
-use super::ensemble::Ensemble;
 use super::http::ask_with;
-use super::operators::{run, shell};
 use super::*;
 use serde_json::Value;
 use std::process::ChildStdout;
@@ -71,12 +69,15 @@ fn only_the_superuser_reads_the_history_and_each_request_is_audited() {
 }
 
 /// A running `history --follow`.
-struct Feed(Child, io::Lines<io::BufReader<ChildStdout>>);
+struct Feed {
+    _process: Process,
+    lines: io::Lines<io::BufReader<ChildStdout>>,
+}
 
 impl Feed {
     /// Starts to follow `/feed` at the present, and waits for the first position.
     fn start(server: &Server) -> Self {
-        let mut process = Command::new(PROGRAM)
+        let mut process = keepright()
             .args([
                 "history", "/feed", "--follow", "--auth", "-", "--from", "now",
             ])
@@ -93,24 +94,20 @@ impl Feed {
             .unwrap();
         let mut lines = io::BufReader::new(process.stdout.take().unwrap()).lines();
         lines.next().unwrap().unwrap();
-        Self(process, lines)
+        Self {
+            _process: Process(process),
+            lines,
+        }
     }
 
     fn next_change(&mut self) -> Value {
         let all = self
-            .1
+            .lines
             .by_ref()
             .map(|it| it.unwrap().parse::<Value>().unwrap());
         all.map(|txn| txn["changes"][0].clone())
             .find(Value::is_object)
             .unwrap()
-    }
-}
-
-impl Drop for Feed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

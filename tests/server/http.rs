@@ -1,6 +1,5 @@
 //! Tests the AdminServer, the status page and the Prometheus endpoint.
 
-use super::ensemble::Ensemble;
 use super::*;
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, pem::PemObject};
@@ -65,7 +64,6 @@ fn the_admin_server_uses_tls_and_reloads_its_certificate() {
         own.display()
     );
     let mut server = Server::start(&keys);
-    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
     let response = ask_securely(port, "GET /commands/ruok").unwrap();
     assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
     let mut clear = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
@@ -99,7 +97,6 @@ fn the_admin_server_can_accept_both_protocols_and_counts_plaintext_requests() {
     let mut server = Server::start(&keys);
     // Metrics are available only once the server serves.
     drop(server.client());
-    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
     assert!(ask_securely(port, "GET /live").unwrap().contains("200 OK"));
     let count = |server: &Server| {
         let mntr = server.word("mntr");
@@ -232,8 +229,7 @@ fn a_server_is_ready_when_it_serves_and_alive_before() {
     });
     assert_eq!(leaders.count(), 1);
     for server in &mut ensemble.servers[1..] {
-        server.process.kill().unwrap();
-        server.process.wait().unwrap();
+        server.kill();
     }
     let first = ports[0];
     ensemble.servers[0].wait_until(|_| ask(first, "GET /ready").0 == 503);
@@ -277,8 +273,7 @@ fn the_status_page_of_each_server_shows_the_whole_ensemble_and_who_is_missing() 
         assert_eq!((code, page.matches("class=\"server\"").count()), (200, 3));
         assert!(page.contains("data-is=\"leader\">leader</td>"), "{page}");
     }
-    ensemble.servers[2].process.kill().unwrap();
-    ensemble.servers[2].process.wait().unwrap();
+    ensemble.servers[2].kill();
     ensemble.servers[0].wait_until(|_| {
         let status = status(ports[0]);
         status["health"] == "degraded" && status["servers"][2]["role"] == "no answer"
@@ -349,8 +344,6 @@ fn idle_http_connections_do_not_block_clients() {
     let admin = free_port();
     let mut server = Server::start(&format!("admin.serverPort={admin}\n"));
     let connect = || TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).unwrap();
-    // The client port may open before the admin port.
-    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).is_ok());
     let silent: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
     assert!(server.client().ask(&create("/a", b"")).result.is_ok());
     // Connections beyond the limit are closed at once.

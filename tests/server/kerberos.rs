@@ -2,10 +2,9 @@
 //!
 //! Spec: `spec/server/kerberos.md`.
 
-use super::{PROGRAM, Server};
+use super::{Server, keepright};
 use ::kerberos::testing::{REALM, SERVICE, Ticket, keytab};
 use std::fs;
-use std::process::Command;
 use std::time::SystemTime;
 
 /// Starts a server that requires Kerberos, and whose superuser is `admin`.
@@ -34,7 +33,7 @@ fn start(more: &str) -> Server {
 fn run(server: &Server, ticket: &Ticket, arguments: &[&str]) -> Result<String, String> {
     let cache = server.dir.path().join("tickets");
     fs::write(&cache, ticket.cache()).unwrap();
-    let mut tool = Command::new(PROGRAM);
+    let mut tool = keepright();
     tool.env("KRB5_CONFIG", server.dir.path().join("krb5.conf"));
     let output = tool.env("KRB5CCNAME", cache).args(arguments).output();
     let output = output.unwrap();

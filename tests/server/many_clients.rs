@@ -48,9 +48,7 @@ fn connections_wait_in_the_backlog_while_the_server_is_busy() {
     for (line, expected) in [("", attempts), ("clientPortListenBacklog=9\n", 10)] {
         let mut server = Server::start(line);
         drop(server.client());
-        server.signal(Signal::SIGSTOP);
-        let status = format!("/proc/{}/status", server.process.id());
-        server.wait_until(|_| fs::read_to_string(&status).unwrap().contains("(stopped)"));
+        server.pause();
         let address = (Ipv4Addr::LOCALHOST, server.port).into();
         // A closed connection stays in the queue. A dropped attempt can never succeed.
         let is_queued =
@@ -63,7 +61,7 @@ fn connections_wait_in_the_backlog_while_the_server_is_busy() {
 #[cfg(target_os = "linux")]
 fn a_session_that_was_busy_takes_little_memory_while_it_is_idle() {
     const SESSIONS: usize = 400;
-    let mut program = Command::new(PROGRAM);
+    let mut program = keepright();
     // With huge pages, the resident memory would grow in steps of 2 MB.
     program.env("MIMALLOC_ALLOW_THP", "0");
     let keys = "maxClientCnxns=0\nclientThreads=0\nscrub.bytesPerSecond=0\n\

@@ -1,16 +1,14 @@
 //! Tests of `zookeeperPeers` that need no ZooKeeper server. `tests/system/migration` has the
 //! others.
 
-use super::PROGRAM;
-use super::ensemble::Ensemble;
+use super::{Ensemble, keepright};
 use std::io::Write;
 use std::net::TcpStream;
-use std::process::Command;
 
 /// Runs a command on the first server, and returns whether it succeeded and what it printed.
 fn run(ensemble: &Ensemble, command: &[&str]) -> (bool, String) {
     let address = format!("127.0.0.1:{}", ensemble.servers[0].port);
-    let mut program = Command::new(PROGRAM);
+    let mut program = keepright();
     let output = program.args(command).arg(address).output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     (output.status.success(), String::from_utf8(text).unwrap())

@@ -1,7 +1,5 @@
 //! Tests `keepright move-leader` with real servers.
 
-use super::ensemble::Ensemble;
-use super::operators::run;
 use super::*;
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -65,8 +63,7 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
 
     // Leadership cannot move to a server that is down.
     let server = &mut ensemble.servers[2];
-    server.process.kill().unwrap();
-    server.process.wait().unwrap();
+    server.kill();
     let (_, error, code) = ask(&["3"], PROOF);
     assert!(code == 1 && error.contains("server 3"), "{error}");
 }
@@ -94,11 +91,7 @@ fn servers_with_large_ids_report_them_and_restart() {
     for (id, server) in ids.into_iter().zip(&mut ensemble.servers) {
         assert!(config.contains(&format!("server.{id}=")), "{config}{error}");
         assert!(server.word("conf").contains(&format!("serverId={id}\n")));
-        assert!(
-            server.log().contains(&format!("leader={id} ")),
-            "{}",
-            server.log()
-        );
+        server.wait_for_log(&format!("leader={id} "));
         // The data files must not contain ids that a restart cannot read.
         server.restart(Signal::SIGKILL);
         leader(&host);

@@ -1,6 +1,5 @@
 //! Tests the operator commands `status`, `shell`, `backup` and `restore` with real servers.
 
-use super::ensemble::Ensemble;
 use super::*;
 use ::client::{ConnectString, Connector, RequestError, Session};
 use nix::pty::openpty;
@@ -8,29 +7,6 @@ use serde_json::Value;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
-
-/// Runs the program, and returns its stdout, its stderr and its exit code.
-pub fn run(arguments: &[&str], input: &str) -> (String, String, i32) {
-    let mut program = Command::new(PROGRAM);
-    program.args(arguments).stdin(Stdio::piped());
-    program.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut running = program.spawn().unwrap();
-    // A command that needs no input may have exited already.
-    let _ = running.stdin.take().unwrap().write_all(input.as_bytes());
-    let ended = running.wait_with_output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap().trim_end().to_owned();
-    let code = ended.status.code().unwrap();
-    (text(ended.stdout), text(ended.stderr), code)
-}
-
-/// Runs a shell command that must succeed, and returns its output.
-pub fn shell(server: &Server, arguments: &[&str]) -> String {
-    let host = format!("127.0.0.1:{}", server.port);
-    let all = [&["shell", host.as_str()][..], arguments].concat();
-    let (out, error, code) = run(&all, "");
-    assert_eq!((error.as_str(), code), ("", 0), "{arguments:?}");
-    out
-}
 
 #[test]
 fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
@@ -45,8 +21,7 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
     };
     let mut stop = |id: usize| {
         let server = &mut ensemble.servers[id - 1];
-        server.process.kill().unwrap();
-        server.process.wait().unwrap();
+        server.kill();
     };
     let wait_for = |code: i32| {
         let start = Instant::now();
@@ -89,8 +64,7 @@ fn one_address_is_enough_to_see_who_leads_and_who_is_missing() {
 #[test]
 fn status_claims_nothing_about_the_leader_at_a_wrong_port() {
     let admin = free_port();
-    let mut server = Server::start(&format!("admin.serverPort={admin}\n"));
-    server.wait_until(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, admin)).is_ok());
+    let _server = Server::start(&format!("admin.serverPort={admin}\n"));
     for port in [free_port(), admin] {
         let host = format!("127.0.0.1:{port}");
         let (text, _, code) = run(&["status", "--timeout", "1", &host], "");
@@ -114,9 +88,8 @@ fn status_does_not_count_a_server_that_no_reconfiguration_has_added() {
         "reconfigEnabled=true\nadmin.serverPort={admin}\n{members}\n\
          server.4=127.0.0.1:{peer}:{election};127.0.0.1:{client}\n"
     );
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("myid"), "4").unwrap();
-    let mut joiner = Server::start_at(client, Command::new(PROGRAM), dir, &lines);
+    let dir = member_dir(4);
+    let mut joiner = Server::start_at(client, keepright(), dir, &lines);
     let status = || run(&["status", &format!("127.0.0.1:{client}")], "");
     joiner.wait_until(|_| status().2 == 0);
     let (text, ..) = status();
@@ -264,7 +237,7 @@ fn shell_errors_use_the_text_of_zookeeper_and_stop_a_script() {
 fn a_write_that_was_reported_as_not_connected_is_never_sent() {
     let mut server = Server::start("");
     drop(server.client());
-    server.signal(Signal::SIGSTOP);
+    server.pause();
     let hosts: ConnectString = format!("127.0.0.1:{}", server.port).parse().unwrap();
     let connector = Connector::default();
     let timeout = Duration::from_secs(1);
@@ -282,7 +255,7 @@ fn a_write_that_was_reported_as_not_connected_is_never_sent() {
     assert_eq!(shell(&server, &["ls", "/"]), "[zookeeper]");
 
     // A request that was sent may take effect, so it gets a different error.
-    server.signal(Signal::SIGSTOP);
+    server.pause();
     let result = session.call(create("/c", b""));
     server.signal(Signal::SIGCONT);
     assert_eq!(result, Err(RequestError::ConnectionLoss));
@@ -290,13 +263,12 @@ fn a_write_that_was_reported_as_not_connected_is_never_sent() {
 
 /// Stops a server, replaces its data with `keepright restore`, and starts it again.
 fn restore_in(server: &mut Server, more: &[&str]) {
-    server.signal(Signal::SIGTERM);
-    server.process.wait().unwrap();
+    server.stop();
     let dir = server.dir.path();
     fs::rename(dir.join("version-2"), dir.join("old")).unwrap();
     let (out, error, code) = run(&[&["restore"], more, &[dir.to_str().unwrap()]].concat(), "");
     assert_eq!((error.as_str(), code), ("", 0), "{out}");
-    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    server.respawn();
 }
 
 #[test]
@@ -329,8 +301,7 @@ fn an_ensemble_restores_to_any_zxid_and_rejects_a_server_with_the_old_data() {
     shell(&ensemble.servers[0], &["create", "/lost", ""]);
 
     let (old, restored) = ensemble.servers.split_last_mut().unwrap();
-    old.signal(Signal::SIGTERM);
-    old.process.wait().unwrap();
+    old.stop();
     for server in restored.iter_mut() {
         restore_in(server, &["--to", &zxid, &file]);
     }
@@ -349,7 +320,7 @@ fn an_ensemble_restores_to_any_zxid_and_rejects_a_server_with_the_old_data() {
         "Created /n-0000000002"
     );
 
-    old.process = spawn(Command::new(PROGRAM), &old.dir);
+    old.respawn();
     old.wait_until(|server| {
         server.connect().is_ok() && server.word("quor").contains("belongs to ensemble")
     });
@@ -412,7 +383,7 @@ fn pasted_and_typed_ahead_input_is_not_lost() {
     let home = tempfile::tempdir().unwrap();
     let terminal = openpty(None, None).unwrap();
     let input = || Stdio::from(terminal.slave.try_clone().unwrap());
-    let mut program = Command::new(PROGRAM);
+    let mut program = keepright();
     program.args(["shell", &format!("127.0.0.1:{}", server.port)]);
     program.env("TERM", "xterm").env("HOME", home.path());
     program.stdin(input()).stdout(input()).stderr(input());

@@ -10,8 +10,7 @@ use std::path::Path;
 fn stopped() -> Server {
     let mut server = Server::start("");
     assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
-    server.signal(Signal::SIGKILL);
-    server.process.wait().unwrap();
+    server.kill();
     fs::remove_file(server.dir.path().join("keepright.lock")).unwrap();
     server
 }
@@ -30,7 +29,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, (u64, Option<Vec<u8>>)> {
 
 fn assert_fails_without_a_change(dir: &Path, arguments: &str, reason: &str) {
     let before = contents(dir);
-    let mut program = Command::new(PROGRAM);
+    let mut program = keepright();
     program.args(arguments.split(' ')).current_dir(dir);
     let output = program.output().unwrap();
     let error = String::from_utf8_lossy(&output.stderr);
@@ -102,7 +101,7 @@ fn no_command_changes_the_directory_of_another_process() {
     // Neither a reader nor a ZooKeeper server with another directory prevents a start.
     fs::create_dir_all(dir.join("other/version-2")).unwrap();
     let mut other = other_process("3<version-2/log.100000001", &[STANDALONE, "2181", "other"]);
-    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    server.respawn();
     assert!(server.client().ask(&get("/kept")).result.is_ok());
     other.wait().unwrap();
 }

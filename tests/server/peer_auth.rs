@@ -3,24 +3,9 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::ensemble::Ensemble;
-use super::{Client, PROGRAM, Server, create, spawn};
-use std::fs;
+use super::*;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
-use support::free_port;
-
-/// Writes for `duration`, and asserts that every write succeeds.
-fn write_for(client: &mut Client, duration: Duration, count: &mut u32) {
-    let start = Instant::now();
-    while start.elapsed() < duration {
-        *count += 1;
-        let reply = client.ask(&create(&format!("/{count}"), b"x"));
-        assert!(reply.result.is_ok(), "{reply:?}");
-    }
-}
 
 /// Returns whether both the log and `quor` report a problem with a peer.
 fn reports(server: &Server, peer: u8, problem: &str) -> bool {
@@ -33,7 +18,7 @@ fn reports(server: &Server, peer: u8, problem: &str) -> bool {
 }
 
 fn new_key() -> String {
-    let output = Command::new(PROGRAM).arg("keygen").output().unwrap();
+    let output = keepright().arg("keygen").output().unwrap();
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -49,17 +34,24 @@ fn a_key_is_replaced_under_load_without_an_election() {
     let mut client = ensemble.servers[0].client();
     let epoch = ensemble.epoch();
     let mut count = 0;
-    for keys in [format!("{old}{new}"), format!("{new}{old}"), new] {
+    for (round, keys) in (1..).zip([format!("{old}{new}"), format!("{new}{old}"), new]) {
         for server in &ensemble.servers {
-            fs::write(key_file(server.dir.path()), &keys).unwrap();
+            let temporary = server.dir.path().join("new.key");
+            fs::write(&temporary, &keys).unwrap();
+            fs::rename(temporary, key_file(server.dir.path())).unwrap();
         }
-        write_for(&mut client, Duration::from_secs(2), &mut count);
+        let reloads = |it: &Server| it.log().matches("reloaded peer credentials").count();
+        eventually("the reload", || {
+            let is_done = ensemble.servers.iter().all(|it| reloads(it) == round);
+            count += 1;
+            client
+                .ask(&create(&format!("/{count}"), b"x"))
+                .result
+                .unwrap();
+            is_done
+        });
     }
     assert_eq!(ensemble.epoch(), epoch, "there was no election");
-    for server in &ensemble.servers {
-        let log = server.log();
-        assert_eq!(log.matches("reloaded peer credentials").count(), 3, "{log}");
-    }
 }
 
 #[test]
@@ -68,7 +60,7 @@ fn a_server_with_another_key_is_rejected_and_both_sides_log_it() {
     let mut ensemble = Ensemble::start(|id, dir| {
         let file = dir.join("ensemble.key");
         fs::write(&file, if id == 3 { &another } else { &ours }).unwrap();
-        format!("ensembleKeyFile={}\n", file.display())
+        format!("ensembleKeyFile={}\nbootstrapWait=1000\n", file.display())
     });
     for at in [0, 1] {
         ensemble.servers[at].wait_until(|server| server.word("srvr").contains("Mode: "));
@@ -158,8 +150,7 @@ fn a_second_process_with_the_id_of_a_member_is_rejected_and_both_sides_log_it() 
     let others = original.lines().filter(|line| line.starts_with("server."));
     let others: String = others.take(2).map(|line| format!("{line}\n")).collect();
     let own = format!("server.3=127.0.0.1:{}:{}\n", free_port(), free_port());
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("myid"), "3").unwrap();
+    let dir = member_dir(3);
     let mut copy = Server::start_in(dir, &(others + &own));
     copy.wait_until(|copy| reports(copy, 1, "conflict") && reports(copy, 2, "conflict"));
     ensemble.servers[0].wait_until(|server| reports(server, 3, "conflict"));
@@ -172,13 +163,7 @@ fn a_second_process_with_the_id_of_a_member_is_rejected_and_both_sides_log_it() 
 fn a_key_is_written_to_a_new_file_that_only_its_owner_may_read() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("ensemble.key");
-    let keygen = || {
-        Command::new(PROGRAM)
-            .arg("keygen")
-            .arg(&file)
-            .output()
-            .unwrap()
-    };
+    let keygen = || keepright().arg("keygen").arg(&file).output().unwrap();
     assert!(keygen().status.success());
     let mode = fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
@@ -200,8 +185,9 @@ fn a_key_is_written_to_a_new_file_that_only_its_owner_may_read() {
         more.replace("server.1=a", "server.1=127.0.0.1"),
     )
     .unwrap();
-    let status = spawn(Command::new(PROGRAM), &dir).wait().unwrap();
-    let log = fs::read_to_string(dir.path().join("log")).unwrap();
+    let mut server = Server::spawn(0, keepright(), dir);
+    let status = server.wait_for_exit();
+    let log = server.log();
     assert!(
         !status.success() && log.contains("line 2: invalid key"),
         "{log}"

@@ -1,18 +1,6 @@
 //! Tests the recovery from disasters with real servers: `restore` and `force-new-cluster`.
 
-use super::ensemble::Ensemble;
-use super::operators::{run, shell};
 use super::*;
-
-pub fn stop(server: &mut Server) {
-    server.signal(Signal::SIGTERM);
-    server.process.wait().unwrap();
-}
-
-pub fn start(server: &mut Server) {
-    server.process = spawn(Command::new(PROGRAM), &server.dir);
-    server.wait_until(|server| server.connect().is_ok());
-}
 
 fn lock() -> Request {
     let mut request = create("/lock", b"");
@@ -45,14 +33,14 @@ fn a_restore_through_pipes_ends_all_sessions() {
     assert!(holder.ask(&create("/kept", b"")).result.is_ok());
     assert!(holder.ask(&lock()).result.is_ok());
     let dir = server.dir.path().to_owned();
-    let mut backup = Command::new(PROGRAM);
+    let mut backup = keepright();
     let backup = backup.arg("backup").arg(&dir).arg("-").output().unwrap();
     assert!(backup.status.success());
     let mut later = server.client();
     let seen = later.ask(&create("/lost", b"")).zxid;
-    stop(&mut server);
+    server.stop();
     fs::remove_dir_all(dir.join("version-2")).unwrap();
-    let mut restore = Command::new(PROGRAM);
+    let mut restore = keepright();
     restore.args(["restore", "-"]).arg(&dir);
     restore.stdin(Stdio::piped()).stdout(Stdio::null());
     let mut restore = restore.spawn().unwrap();
@@ -63,7 +51,7 @@ fn a_restore_through_pipes_ends_all_sessions() {
         .write_all(&backup.stdout)
         .unwrap();
     assert!(restore.wait().unwrap().success());
-    start(&mut server);
+    server.start_again();
 
     let mut new = server.client();
     assert!(new.ask(&get("/kept")).result.is_ok());
@@ -94,7 +82,7 @@ fn a_survivor_continues_alone_and_with_empty_servers() {
         code == 1 && error.contains("another server uses"),
         "{error}"
     );
-    servers.iter_mut().for_each(stop);
+    servers.iter_mut().for_each(Server::stop);
     let (out, error, code) = force(&[]);
     assert!(
         out.contains("is lost") && out.contains("server.3="),
@@ -107,7 +95,7 @@ fn a_survivor_continues_alone_and_with_empty_servers() {
     assert_eq!(force(&["--yes"]).2, 0);
     let second = servers[1].dir.path().to_str().unwrap();
     assert_eq!(run(&["reset-data", second], "").2, 0);
-    servers.iter_mut().for_each(start);
+    servers.iter_mut().for_each(Server::start_again);
     assert!(servers[1].client().ask(&lock()).result.is_ok());
     assert_eq!(shell(&servers[1], &["get", "/kept"]), "value");
     assert_expired(&servers[1], &holder, seen);
@@ -115,13 +103,13 @@ fn a_survivor_continues_alone_and_with_empty_servers() {
     assert!(!servers[2].word("srvr").contains("Mode: "));
 
     // Server 1 survives a second disaster, and continues alone.
-    servers.iter_mut().for_each(stop);
+    servers.iter_mut().for_each(Server::stop);
     let text = fs::read_to_string(&config).unwrap();
     let is_kept = |line: &&str| !line.starts_with("server.") || line.starts_with("server.1=");
     let lines: Vec<&str> = text.lines().filter(is_kept).collect();
     fs::write(&config, lines.join("\n")).unwrap();
     assert_eq!(force(&["--yes"]).2, 0);
-    start(&mut servers[0]);
+    servers[0].start_again();
     assert!(servers[0].client().ask(&lock()).result.is_ok());
     assert_eq!(shell(&servers[0], &["get", "/kept"]), "value");
 }
@@ -132,7 +120,7 @@ fn a_backup_of_snapshots_without_logs_needs_the_log_directory() {
     let logs = logs.path().to_str().unwrap();
     let mut server = Server::start(&format!("dataLogDir={logs}\n"));
     assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
-    stop(&mut server);
+    server.stop();
     // ZooKeeper's directories have no such file.
     fs::remove_file(server.dir.path().join("version-2/keepright.meta")).unwrap();
     let dir = server.dir.path().to_str().unwrap();

@@ -109,17 +109,8 @@ fn a_wrong_password_prevents_the_start() {
             free_port()
         );
         fs::write(dir.path().join("zoo.cfg"), text).unwrap();
-        let process = spawn(Command::new(PROGRAM), &dir);
-        let mut server = Server {
-            dir,
-            port: 0,
-            process,
-        };
-        let start = Instant::now();
-        while server.process.try_wait().unwrap().is_none() {
-            assert!(start.elapsed() < LIMIT, "{}", server.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let mut server = Server::spawn(0, keepright(), dir);
+        assert!(!server.wait_for_exit().success());
         let log = server.log();
         assert!(log.contains(&format!("check {key}.password")), "{log}");
     }

@@ -1,6 +1,5 @@
 //! Tests the commands and options that `keepright shell` adds to those of `zkCli.sh`.
 
-use super::operators::{run, shell};
 use super::*;
 use std::sync::mpsc::{Receiver, channel};
 
@@ -123,25 +122,16 @@ fn lines_of(stream: impl Read + Send + 'static) -> Receiver<String> {
     lines
 }
 
-/// A process that is killed if the test fails.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn a_watch_lasts_beyond_its_session_and_ends_at_an_interrupt() {
-    let (mut server, host) = start();
-    let mut program = Command::new(PROGRAM);
+    let mut server = Server::start("maxSessionTimeout=4000\n");
+    let host = format!("127.0.0.1:{}", server.port);
+    let mut program = keepright();
     program.args(["shell", &host, "watch", "-R", "-d", "/a"]);
     program.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut watch = Running(program.spawn().unwrap());
-    let events = lines_of(watch.0.stdout.take().unwrap());
-    let messages = lines_of(watch.0.stderr.take().unwrap());
+    let mut watch = Process(program.spawn().unwrap());
+    let events = lines_of(watch.stdout.take().unwrap());
+    let messages = lines_of(watch.stderr.take().unwrap());
     let wait_for = |text| while !messages.recv_timeout(LIMIT).unwrap().contains(text) {};
     let expect = |server: &Server, command: &[&str], event: &str| {
         shell(server, command);
@@ -152,17 +142,16 @@ fn a_watch_lasts_beyond_its_session_and_ends_at_an_interrupt() {
     expect(&server, &["create", "/a/b", "2"], "NodeCreated /a/b 2");
     expect(&server, &["set", "/a/b", "3"], "NodeDataChanged /a/b 3");
 
-    let pid = Pid::from_raw(watch.0.id().try_into().unwrap());
-    kill(pid, Signal::SIGSTOP).unwrap();
+    watch.signal(Signal::SIGSTOP);
     server.wait_until(|server| server.word("mntr").contains("zk_global_sessions\t0"));
-    kill(pid, Signal::SIGCONT).unwrap();
+    watch.signal(Signal::SIGCONT);
     wait_for("the session expired");
     wait_for("were not reported");
     expect(&server, &["delete", "/a/b"], "NodeDeleted /a/b");
-    kill(pid, Signal::SIGINT).unwrap();
+    watch.signal(Signal::SIGINT);
     let end = events.recv_timeout(LIMIT);
     assert_eq!(end, Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
-    assert!(watch.0.wait().unwrap().success());
+    assert!(watch.wait().unwrap().success());
 
     shell(&server, &["setAcl", "/a", "world:anyone:w"]);
     let (_, error, _) = run(&["shell", &host, "watch", "-n", "0", "/a"], "");

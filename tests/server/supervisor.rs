@@ -25,17 +25,15 @@ fn a_server_notifies_readiness_watchdog_and_shutdown() {
     let socket = dir.path().join("notify");
     let supervisor = UnixDatagram::bind(&socket).unwrap();
     supervisor.set_read_timeout(Some(LIMIT)).unwrap();
-    let line = |id: usize| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
-    let lines: String = (1..=3).map(line).collect();
+    let lines: String = (1..=3).map(member_line).collect();
     let start = |id: &str, supervised: bool| {
-        let mut program = Command::new(PROGRAM);
+        let mut program = keepright();
         if supervised {
             program.env("NOTIFY_SOCKET", &socket);
             program.env("WATCHDOG_USEC", "300000");
         }
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("myid"), id).unwrap();
-        Server::start_by(program, dir, &lines)
+        let dir = member_dir(id);
+        Server::start_by(program, dir, &format!("{lines}bootstrapWait=1000\n"))
     };
     let first = start("1", true);
     let alone = until(&supervisor, "STATUS=looking");
@@ -60,7 +58,7 @@ fn an_abstract_socket_works_and_a_full_one_does_not_block_the_server() {
     let address = SocketAddr::from_abstract_name(&name).unwrap();
     let supervisor = UnixDatagram::bind_addr(&address).unwrap();
     supervisor.set_read_timeout(Some(LIMIT)).unwrap();
-    let mut program = Command::new(PROGRAM);
+    let mut program = keepright();
     program.env("NOTIFY_SOCKET", format!("@{name}"));
     // One notification per millisecond quickly fills the socket of a manager that does not read.
     program.env("WATCHDOG_USEC", "3000");
@@ -73,8 +71,9 @@ fn an_abstract_socket_works_and_a_full_one_does_not_block_the_server() {
 #[test]
 fn sighup_reloads_the_log_level_and_the_log_can_be_json() {
     let mut shell = Command::new("sh");
-    shell.args(["-c", "exec \"$@\" --log json", "sh", PROGRAM]);
+    shell.args(["-c", "exec \"$@\" --log json", "sh", executable()]);
     let mut server = Server::start_by(shell, tempfile::tempdir().unwrap(), "logLevel=warn\n");
+    drop(server.client());
     assert_eq!(server.log(), "", "nothing is wrong");
     let file = server.dir.path().join("zoo.cfg");
     let text = fs::read_to_string(&file).unwrap();

@@ -77,20 +77,16 @@ fn collector() -> (u16, Receiver<Sent>) {
 
 /// Starts three servers that export their traces to the port `collector`.
 fn start(collector: u16) -> Vec<Server> {
-    let line = |id: usize| format!("server.{id}=127.0.0.1:{}:{}\n", free_port(), free_port());
-    let lines: String = (1..=3).map(line).collect();
-    let start = |id: usize| {
-        let dir = tempfile::tempdir().unwrap();
-        fs::write(dir.path().join("myid"), id.to_string()).unwrap();
-        let mut program = Command::new(PROGRAM);
+    let program = || {
+        let mut program = keepright();
         program.env(
             "OTEL_EXPORTER_OTLP_ENDPOINT",
             format!("http://127.0.0.1:{collector}"),
         );
         program.env("OTEL_BSP_SCHEDULE_DELAY", "50");
-        Server::start_by(program, dir, &lines)
+        program
     };
-    (1..=3).map(start).collect()
+    Ensemble::start_by(program, [1, 2, 3], "").servers
 }
 
 #[test]
@@ -153,7 +149,7 @@ fn the_parts_of_a_write_on_three_servers_make_one_trace() {
 #[test]
 fn an_unreachable_collector_is_logged_once_and_does_not_block_requests() {
     let mut server = {
-        let mut program = Command::new(PROGRAM);
+        let mut program = keepright();
         program.env(
             "OTEL_EXPORTER_OTLP_ENDPOINT",
             format!("http://127.0.0.1:{}", free_port()),

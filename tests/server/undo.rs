@@ -1,7 +1,5 @@
 //! Tests `keepright undo`, and the shell's reads of the past.
 
-use super::ensemble::Ensemble;
-use super::operators::run;
 use super::*;
 use ::client::requests::{create_with_mode, delete, exists, get_children, set_data};
 use jute::MultiResult;
@@ -80,7 +78,7 @@ impl Operator {
 
     /// Runs `script` between the plan of an undo and its confirmation. Returns the undo's error.
     fn undo_during(&self, to: &str, script: &str) -> String {
-        let mut program = Command::new(PROGRAM);
+        let mut program = keepright();
         program.args(self.arguments(&format!("undo /a --to {to}")));
         program.stdin(Stdio::piped()).stdout(Stdio::null());
         let mut undo = program.stderr(Stdio::piped()).spawn().unwrap();
@@ -96,7 +94,7 @@ impl Operator {
     /// Starts an undo whose connection stalls in its third batch of 100 KB, and returns both.
     fn stalled_undo(&self, server: &Server, to: &str) -> (Child, TcpStream) {
         let proxy = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let undo = Command::new(PROGRAM)
+        let undo = keepright()
             .args(["undo", "/a", "--yes", "--to", to, "--auth", &self.auth])
             .args(["--server", &proxy.local_addr().unwrap().to_string()])
             .args(["--admin", &admin_url(server)])

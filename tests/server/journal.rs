@@ -1,26 +1,54 @@
-//! Tests that `check-server replay` and `check-server explain` process the journals of real
-//! servers.
+//! Tests that the checker's `replay` and `explain` process the journals of real servers.
 //!
 //! Spec: `spec/server/server.md`.
 
-mod ensemble;
-
-use ensemble::Ensemble;
-use journal::{
+use super::fixture::checker;
+use super::*;
+use ::journal::{
     ChainDigests, FRAME_HEADER_BYTES, Frame, MAGIC, read_frame, read_header, read_record,
 };
 use service::Input;
 use service::PeerMsg;
-use std::fs;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::{Duration, Instant};
+use std::path::Path;
 use zab::Message;
 
-/// Runs `check-server replay`, and returns whether it succeeded and its output.
+/// Returns a command for a server that writes its journal to `root/ID`.
+fn journaling(root: &Path) -> Command {
+    // The last argument is the path of zoo.cfg.
+    let script = r#"exec "$@" --journal "$0/$(cat "${4%/*}/myid")""#;
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).arg(root).arg(executable());
+    shell
+}
+
+/// Creates `count` znodes, with up to 16 requests in flight.
+fn write(server: &mut Server, prefix: &str, count: usize) {
+    let mut client = server.client();
+    let paths = (0..count).map(|i| format!("/{prefix}-{i}"));
+    let requests = Vec::from_iter(paths.map(|path| create(&path, path.as_bytes())));
+    for batch in requests.chunks(16) {
+        client.call_batch(batch).unwrap();
+    }
+}
+
+/// Adds a server through its own client port, and returns the new membership.
+fn join(ensemble: &mut Ensemble, id: usize, leaving: &str) -> String {
+    let request = Request::Reconfig(jute::Reconfiguration {
+        joining: ensemble.lines.lines().nth(id - 1).unwrap().to_owned(),
+        leaving: leaving.to_owned(),
+        members: String::new(),
+        version: -1,
+    });
+    match ensemble.server(id).client().reconfigure(&request).result {
+        Ok(Response::Data(data, _)) => String::from_utf8(data.to_vec()).unwrap(),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Runs `replay`, and returns whether it succeeded and its output.
 fn replay(dirs: &[PathBuf], options: &[&str]) -> (bool, String) {
-    let output = Command::new(support::program("check-server"))
+    let output = checker()
         .arg("replay")
         .args(dirs)
         .args(options)
@@ -51,14 +79,11 @@ fn copy(journal: &Path, to: &Path) -> PathBuf {
     to.to_owned()
 }
 
-/// Returns the byte ranges of the records in a journal file, without the header.
+/// Returns the byte ranges of the complete records in a journal file, without the header.
 fn records(bytes: &[u8]) -> Vec<Range<usize>> {
     let mut ranges = Vec::new();
     let mut offset = MAGIC.len();
-    while offset < bytes.len() {
-        let Frame::Complete { rest, .. } = read_frame(&bytes[offset..]) else {
-            panic!("a frame at {offset}");
-        };
+    while let Frame::Complete { rest, .. } = read_frame(&bytes[offset..]) {
         let end = bytes.len() - rest.len();
         ranges.push(offset..end);
         offset = end;
@@ -112,20 +137,25 @@ fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
 }
 
 #[test]
-#[cfg_attr(windows, ignore = "needs signals")]
 fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
-    let mut ensemble = Ensemble::start("snapCount=100\n");
-    let first = ensemble.wait_for(3);
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    let mut ensemble = Ensemble::start_by(|| journaling(root), [1, 2, 3], "snapCount=100\n");
+    let first = ensemble.leader();
     let follower = first % 3 + 1;
-    ensemble.write(follower, "first", 120);
-    ensemble.kill(first);
-    let second = ensemble.wait_for(2);
-    ensemble.write(second, "second", 120);
-    ensemble.restart(first);
-    assert_eq!(ensemble.wait_for(3), second);
-    ensemble.write(first, "third", 120);
-    ensemble.stop();
-    let dirs: Vec<_> = (1..=3).map(|server| ensemble.journal(server)).collect();
+    write(ensemble.server(follower), "first", 120);
+    // A kill could tear the last record, but a pause does not interrupt a write.
+    ensemble.server(first).pause();
+    ensemble.server(first).kill();
+    let second = ensemble.leader();
+    write(ensemble.server(second), "second", 120);
+    ensemble.server(first).start_again();
+    ensemble.all_serve();
+    write(ensemble.server(first), "third", 120);
+    ensemble.servers.iter_mut().for_each(Server::stop);
+    let dirs: Vec<_> = (1..=3)
+        .map(|server| root.join(server.to_string()))
+        .collect();
 
     let (passed, text) = replay(&dirs, &[]);
     assert!(passed && text.contains("PASSED"), "{text}");
@@ -143,23 +173,23 @@ fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
     );
     assert!(number_before(&text, " elections won") >= 2, "{text}");
 
-    explain_reports_the_failover(&ensemble, first, second);
-    trace_is_exported(&ensemble, &dirs);
+    explain_reports_the_failover(root, first, second);
+    trace_is_exported(root, &dirs);
     missing_journal_is_reported(&dirs, first);
-    torn_record_is_dropped(&ensemble, &dirs, first);
-    corrupt_record_is_rejected(&ensemble, &dirs, follower);
-    modified_input_is_rejected(&ensemble, &dirs, follower);
-    missing_record_is_rejected(&ensemble, &dirs, follower);
-    forged_input_makes_the_replay_diverge(&ensemble, &dirs, follower);
-    lost_durable_state_is_reported(&ensemble, &dirs, first);
+    torn_record_is_dropped(root, &dirs, first);
+    corrupt_record_is_rejected(root, &dirs, follower);
+    modified_input_is_rejected(root, &dirs, follower);
+    missing_record_is_rejected(root, &dirs, follower);
+    forged_input_makes_the_replay_diverge(root, &dirs, follower);
+    lost_durable_state_is_reported(root, &dirs, first);
 }
 
-/// `check-server explain` finds the journals, and reports the crash and the new leader in its
-/// output and its page.
-fn explain_reports_the_failover(ensemble: &Ensemble, first: usize, second: usize) {
-    let page = ensemble.dir.path().join("incident.html");
-    let mut check = Command::new(support::program("check-server"));
-    check.arg("explain").arg(ensemble.dir.path());
+/// `explain` finds the journals, and reports the crash and the new leader in its output and
+/// its page.
+fn explain_reports_the_failover(root: &Path, first: usize, second: usize) {
+    let page = root.join("incident.html");
+    let mut check = checker();
+    check.arg("explain").arg(root);
     let output = check.arg("--page").arg(&page).output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}");
@@ -183,25 +213,26 @@ fn explain_reports_the_failover(ensemble: &Ensemble, first: usize, second: usize
     }
 }
 
-/// Configuration that enables reconfiguration for the superuser `super:test`.
-const RECONFIG_ENABLED: &str = "reconfigEnabled=true\nsnapCount=50\n\
-    zookeeper.DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n";
-
 #[test]
-#[cfg_attr(windows, ignore = "needs signals")]
 fn journals_of_a_run_with_reconfigurations_replay_without_violations() {
-    let mut ensemble = Ensemble::with_non_members(3, 1, RECONFIG_ENABLED);
-    let first = ensemble.wait_for(4);
-    ensemble.write(4, "non-member", 60);
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path();
+    let keys = "reconfigEnabled=true\nskipACL=yes\nsnapCount=50\n";
+    let mut ensemble = Ensemble::start_by(|| journaling(root), [1, 2, 3], keys);
+    ensemble.all_serve();
+    ensemble.add(journaling(root), 4, keys);
+    let first = ensemble.leader();
+    write(ensemble.server(4), "non-member", 60);
     // Server 4 joins, and the leader leaves.
-    let list = ensemble.reconfigure(4, &[4], &first.to_string());
+    let list = join(&mut ensemble, 4, &first.to_string());
     assert!(
         list.contains("server.4=") && !list.contains(&format!("server.{first}=")),
         "{list}"
     );
-    let second = wait_for_other(&ensemble, first);
-    ensemble.write(first, "replaced", 60);
-    let quorum = ensemble.command(second, "quor");
+    eventually("another leader", || ensemble.leader() != first);
+    let second = ensemble.leader();
+    write(ensemble.server(first), "replaced", 60);
+    let quorum = ensemble.server(second).word("quor");
     assert!(quorum.contains("Role: LEADING\nQuorum: yes\n"), "{quorum}");
     for server in (1..=4).filter(|server| *server != second) {
         let line = format!("Server {server}: has acknowledged 0x");
@@ -211,23 +242,26 @@ fn journals_of_a_run_with_reconfigurations_replay_without_violations() {
     let third = (1..=4)
         .find(|server| ![first, second].contains(server))
         .unwrap();
-    ensemble.kill(first);
-    ensemble.kill(third);
-    ensemble.write(ensemble.wait_for(2), "fewer", 60);
+    ensemble.server(first).kill();
+    ensemble.server(third).kill();
+    let leader = ensemble.leader();
+    write(ensemble.server(leader), "fewer", 60);
     // The configuration files still list the original members.
-    ensemble.restart(first);
-    ensemble.restart(third);
-    ensemble.wait_for(4);
-    ensemble.stop();
-    (1..=4).for_each(|server| ensemble.restart(server));
-    let leader = ensemble.wait_for(4);
+    ensemble.server(first).start_again();
+    ensemble.server(third).start_again();
+    ensemble.leader();
+    ensemble.servers.iter_mut().for_each(Server::stop);
+    (1..=4).for_each(|server| ensemble.server(server).start_again());
+    let leader = ensemble.leader();
     assert_ne!(leader, first, "it has no vote");
-    ensemble.write(first, "again", 60);
-    let list = ensemble.reconfigure(first, &[first], "");
+    write(ensemble.server(first), "again", 60);
+    let list = join(&mut ensemble, first, "");
     assert!(list.contains(&format!("server.{first}=")), "{list}");
-    ensemble.write(leader, "four", 60);
-    ensemble.stop();
-    let dirs: Vec<_> = (1..=4).map(|server| ensemble.journal(server)).collect();
+    write(ensemble.server(leader), "four", 60);
+    ensemble.servers.iter_mut().for_each(Server::stop);
+    let dirs: Vec<_> = (1..=4)
+        .map(|server| root.join(server.to_string()))
+        .collect();
     let (passed, text) = replay(&dirs, &[]);
     assert!(passed && text.contains("PASSED"), "{text}");
     assert!(
@@ -240,25 +274,9 @@ fn journals_of_a_run_with_reconfigurations_replay_without_violations() {
     }
 }
 
-/// Waits until a server other than `leader` leads, and returns it.
-fn wait_for_other(ensemble: &Ensemble, leader: usize) -> usize {
-    let start = Instant::now();
-    loop {
-        let other = ensemble.wait_for(4);
-        if other != leader {
-            return other;
-        }
-        assert!(
-            start.elapsed() < Duration::from_secs(60),
-            "server {leader} is still the leader"
-        );
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-fn trace_is_exported(ensemble: &Ensemble, dirs: &[PathBuf]) {
-    let json = ensemble.dir.path().join("run.json");
-    let svg = ensemble.dir.path().join("run.svg");
+fn trace_is_exported(root: &Path, dirs: &[PathBuf]) {
+    let json = root.join("run.json");
+    let svg = root.join("run.svg");
     let files = [json.to_str().unwrap(), svg.to_str().unwrap()];
     let (passed, text) = replay(
         dirs,
@@ -316,14 +334,14 @@ fn missing_journal_is_reported(dirs: &[PathBuf], missing: usize) {
 /// Replaces one server's journal with a copy whose first file is modified. Returns the directories
 /// and that file.
 fn tampered(
-    ensemble: &Ensemble,
+    root: &Path,
     dirs: &[PathBuf],
     server: usize,
     name: &str,
     tamper: impl FnOnce(&mut Vec<u8>),
 ) -> (Vec<PathBuf>, PathBuf) {
     let mut dirs = dirs.to_vec();
-    let copied = copy(&dirs[server - 1], &ensemble.dir.path().join(name));
+    let copied = copy(&dirs[server - 1], &root.join(name));
     let file = copied.join("journal.00000001");
     let mut bytes = fs::read(&file).unwrap();
     tamper(&mut bytes);
@@ -332,8 +350,8 @@ fn tampered(
     (dirs, file)
 }
 
-fn torn_record_is_dropped(ensemble: &Ensemble, dirs: &[PathBuf], killed: usize) {
-    let (dirs, file) = tampered(ensemble, dirs, killed, "torn", |bytes| {
+fn torn_record_is_dropped(root: &Path, dirs: &[PathBuf], killed: usize) {
+    let (dirs, file) = tampered(root, dirs, killed, "torn", |bytes| {
         let last = records(bytes).pop().unwrap();
         bytes.truncate(last.end - 3);
     });
@@ -347,9 +365,9 @@ fn torn_record_is_dropped(ensemble: &Ensemble, dirs: &[PathBuf], killed: usize) 
     );
 }
 
-fn corrupt_record_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
+fn corrupt_record_is_rejected(root: &Path, dirs: &[PathBuf], server: usize) {
     let mut offset = 0;
-    let (dirs, file) = tampered(ensemble, dirs, server, "corrupt", |bytes| {
+    let (dirs, file) = tampered(root, dirs, server, "corrupt", |bytes| {
         let frame = records(bytes).swap_remove(16);
         offset = frame.start;
         bytes[frame.end - 1] ^= 1;
@@ -362,9 +380,9 @@ fn corrupt_record_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usi
     assert!(!passed && text.contains(&location), "{location}: {text}");
 }
 
-fn modified_input_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
+fn modified_input_is_rejected(root: &Path, dirs: &[PathBuf], server: usize) {
     let mut location = String::new();
-    let (dirs, file) = tampered(ensemble, dirs, server, "changed", |bytes| {
+    let (dirs, file) = tampered(root, dirs, server, "changed", |bytes| {
         let (number, frame, name) = find_proposal(bytes);
         location = format!("record {number} at offset {}", frame.start);
         bytes[name] ^= 1;
@@ -375,9 +393,9 @@ fn modified_input_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usi
     assert!(!passed && text.contains(&location), "{location}: {text}");
 }
 
-fn missing_record_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
+fn missing_record_is_rejected(root: &Path, dirs: &[PathBuf], server: usize) {
     let mut location = String::new();
-    let (dirs, file) = tampered(ensemble, dirs, server, "missing", |bytes| {
+    let (dirs, file) = tampered(root, dirs, server, "missing", |bytes| {
         let (number, frame, _) = find_proposal(bytes);
         location = format!("record {number} at offset {}", frame.start);
         bytes.drain(frame);
@@ -389,8 +407,8 @@ fn missing_record_is_rejected(ensemble: &Ensemble, dirs: &[PathBuf], server: usi
 
 /// If the input digests are recomputed too, the actor's outputs reveal the change, in that step or
 /// a later one.
-fn forged_input_makes_the_replay_diverge(ensemble: &Ensemble, dirs: &[PathBuf], server: usize) {
-    let (dirs, file) = tampered(ensemble, dirs, server, "forged", |bytes| {
+fn forged_input_makes_the_replay_diverge(root: &Path, dirs: &[PathBuf], server: usize) {
+    let (dirs, file) = tampered(root, dirs, server, "forged", |bytes| {
         let records = records(bytes);
         let is_save = |frame: &Range<usize>| {
             let record = read_record(&bytes[frame.start + FRAME_HEADER_BYTES..frame.end]).unwrap();
@@ -418,9 +436,9 @@ fn forged_input_makes_the_replay_diverge(ensemble: &Ensemble, dirs: &[PathBuf], 
 }
 
 /// Replaces a server's second journal file with one that starts from an empty disk.
-fn lost_durable_state_is_reported(ensemble: &Ensemble, dirs: &[PathBuf], restarted: usize) {
+fn lost_durable_state_is_reported(root: &Path, dirs: &[PathBuf], restarted: usize) {
     let mut dirs = dirs.to_vec();
-    let copied = copy(&dirs[restarted - 1], &ensemble.dir.path().join("lost"));
+    let copied = copy(&dirs[restarted - 1], &root.join("lost"));
     let second = copied.join("journal.00000002");
     let bytes = fs::read(&second).unwrap();
     let Frame::Complete { content, .. } = read_frame(&bytes[MAGIC.len()..]) else {
@@ -432,12 +450,12 @@ fn lost_durable_state_is_reported(ensemble: &Ensemble, dirs: &[PathBuf], restart
     let mut state = None;
     let mut out = stateright::actor::Out::new();
     let mut file = Vec::new();
-    journal::push_start(&mut file, &header);
+    ::journal::push_start(&mut file, &header);
     let input = Input::Start(Box::default());
-    let record = journal::begin_record(&mut file, u64::MAX, &input);
+    let record = ::journal::begin_record(&mut file, u64::MAX, &input);
     input.run(&replica, &mut state, &mut out);
     let before = ChainDigests::default();
-    journal::end_record(&mut file, record, before, &out, &mut Vec::new());
+    ::journal::end_record(&mut file, record, before, &out, &mut Vec::new());
     fs::write(&second, file).unwrap();
     dirs[restarted - 1] = copied;
     let (passed, text) = replay(&dirs, &[]);

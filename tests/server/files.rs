@@ -2,10 +2,10 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::run;
 use service::ZooKeeper;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
 use storage::{Compression, DataDir, Layout, LogEvent, LogWriter, Purge, ZooKeeperCodec};
 use tempfile::TempDir;
 use types::{Epoch, Zxid};
@@ -75,6 +75,10 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
         }
     }
     drop(writer);
+    // A process that another test is starting holds a copy of the lock for a moment.
+    let lock = fs::File::open(dir.path().join("keepright.lock")).unwrap();
+    lock.lock().unwrap();
+    lock.unlock().unwrap();
     let version = dir.path().join("version-2");
     let snapshot = version.join("snapshot.100000003.gz");
     let log = version.join("log.100000004");
@@ -82,19 +86,8 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
     (dir, snapshot, log)
 }
 
-fn keepright(arguments: &[&str]) -> (i32, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_keepright"));
-    let Output {
-        status,
-        stdout,
-        stderr,
-    } = command.args(arguments).output().unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    (status.code().unwrap(), text(stdout), text(stderr))
-}
-
-fn on(what: &str, dir: &Path) -> (i32, String, String) {
-    keepright(&[what, dir.to_str().unwrap()])
+fn on(what: &str, dir: &Path) -> (String, String, i32) {
+    run(&[what, dir.to_str().unwrap()], "")
 }
 
 fn flip(file: &Path, at: usize) {
@@ -116,7 +109,7 @@ fn fsck_accepts_a_valid_directory_and_changes_nothing() {
         files
     };
     let before = list();
-    let (code, out, _) = on("fsck", dir.path());
+    let (out, _, code) = on("fsck", dir.path());
     assert_eq!(code, 0, "{out}");
     assert!(out.contains("snapshot.100000003.gz: valid, 4 znodes, 1 sessions"));
     assert!(out.contains("log.100000004: valid, 2 transactions, 0x100000004 to 0x100000005"));
@@ -124,7 +117,7 @@ fn fsck_accepts_a_valid_directory_and_changes_nothing() {
     assert!(out.contains("a server can start from this directory: history up to zxid 0x100000005"));
     assert_eq!(list(), before);
     // The path of the version-2 subdirectory is accepted too.
-    assert_eq!(on("fsck", &dir.path().join("version-2")).1, out);
+    assert_eq!(on("fsck", &dir.path().join("version-2")).0, out);
 }
 
 #[test]
@@ -134,7 +127,7 @@ fn fsck_reports_every_corrupt_file_with_offset_and_fix() {
     flip(&snapshot, 30);
     flip(&dir.path().join("version-2/currentEpoch"), 0);
     fs::write(dir.path().join("version-2/log.9.tmp"), "x").unwrap();
-    let (code, out, _) = on("fsck", dir.path());
+    let (out, _, code) = on("fsck", dir.path());
     assert_eq!(code, 1, "{out}");
     let log = log.display();
     assert!(out.contains(&format!(
@@ -156,7 +149,7 @@ fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
     fs::write(&log, [&bytes[..], &bytes[16..40]].concat()).unwrap();
     let lock = fs::File::open(dir.path().join("keepright.lock")).unwrap();
     lock.try_lock().unwrap();
-    let (code, out, _) = on("fsck", dir.path());
+    let (out, _, code) = on("fsck", dir.path());
     assert_eq!(code, 0, "{out}");
     assert!(out.contains("left by an interrupted write; the next startup drops it"));
     assert!(out.contains("history up to zxid 0x100000005"));
@@ -165,20 +158,20 @@ fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
 
 #[test]
 fn a_directory_that_cannot_be_examined_is_exit_code_2() {
-    let (code, _, error) = on("fsck", Path::new("/nonexistent"));
+    let (_, error, code) = on("fsck", Path::new("/nonexistent"));
     assert_eq!(code, 2);
     assert!(
         error.contains("/nonexistent does not exist; specify the dataDir"),
         "{error}"
     );
-    assert_eq!(on("dump", Path::new("/nonexistent")).0, 2);
-    assert_eq!(keepright(&["dump", "/tmp", "--from", "x"]).0, 64);
+    assert_eq!(on("dump", Path::new("/nonexistent")).2, 2);
+    assert_eq!(run(&["dump", "/tmp", "--from", "x"], "").2, 64);
 }
 
 #[test]
 fn dump_shows_the_snapshot_and_the_log_as_text() {
     let (dir, ..) = directory();
-    let (code, out, _) = on("dump", dir.path());
+    let (out, _, code) = on("dump", dir.path());
     assert_eq!(code, 0);
     assert!(
         out.contains("\nsession session=0x10 timeout_ms=4000\n"),
@@ -202,7 +195,7 @@ fn dump_selects_by_zxid_and_prints_json() {
     let dir = dir.path().to_str().unwrap();
     let bounds = ["--from", "0x100000005", "--to", "100000005"];
     let arguments = [&["dump", dir, "--json", "--only", "log"], &bounds[..]].concat();
-    let (code, out, _) = keepright(&arguments);
+    let (out, _, code) = run(&arguments, "");
     assert_eq!(code, 0);
     let lines: Vec<serde_json::Value> = out
         .lines()
@@ -213,7 +206,7 @@ fn dump_selects_by_zxid_and_prints_json() {
     assert_eq!(lines[0]["zxid"], "0x100000005");
     assert_eq!(lines[0]["type"], "SetData");
     assert_eq!(lines[0]["data"], "four");
-    let (_, out, _) = keepright(&["dump", dir, "--json", "--only", "snapshot"]);
+    let (out, ..) = run(&["dump", dir, "--json", "--only", "snapshot"], "");
     assert!(out.lines().all(|line| !line.contains("\"txn\"")));
     assert_eq!(out.matches("\"kind\":\"znode\"").count(), 4);
 }
@@ -223,11 +216,11 @@ fn dump_prints_the_records_before_a_corruption_and_fails() {
     let (dir, snapshot, log) = directory();
     let length = fs::metadata(&log).unwrap().len() as usize;
     flip(&log, length - 4);
-    let (code, out, error) = on("dump", dir.path());
+    let (out, error, code) = on("dump", dir.path());
     assert_eq!(code, 1);
     assert!(out.lines().last().unwrap().starts_with("0x100000004 "));
     assert!(error.contains("is corrupt at offset 79"), "{error}");
     flip(&snapshot, 40);
-    let (_, out, _) = on("dump", dir.path());
+    let (out, ..) = on("dump", dir.path());
     assert!(out.starts_with("snapshot 0x0 "), "{out}");
 }

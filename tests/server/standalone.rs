@@ -1,230 +1,7 @@
-//! End-to-end tests that run real server processes and connect to them as clients.
-//!
-//! This file has the harness and the tests of a single server. `tests/system/` has the tests that
-//! need an existing client library.
+//! Tests a single server: durability, limits, sessions and four-letter commands.
 
-#![cfg(unix)] // The harness controls the servers with signals and a shell.
-#![allow(clippy::disallowed_macros)] // The test harness captures printed output.
-
-#[path = "server/addresses.rs"]
-mod addresses;
-#[path = "server/alarms.rs"]
-mod alarms;
-#[path = "server/browser.rs"]
-mod browser;
-#[path = "server/client.rs"]
-mod client;
-#[path = "server/cluster.rs"]
-mod cluster;
-#[path = "server/containers.rs"]
-mod containers;
-#[path = "server/deploy.rs"]
-mod deploy;
-#[path = "server/diagnostics.rs"]
-mod diagnostics;
-#[path = "server/elections.rs"]
-mod elections;
-#[path = "server/ensemble.rs"]
-mod ensemble;
-#[path = "server/failover.rs"]
-mod failover;
-#[path = "server/handshakes.rs"]
-mod handshakes;
-#[path = "server/history.rs"]
-mod history;
-#[path = "server/http.rs"]
-mod http;
-#[path = "server/identities.rs"]
-mod identities;
-#[path = "server/kerberos.rs"]
-mod kerberos;
-#[path = "server/many_clients.rs"]
-mod many_clients;
-#[path = "server/migration.rs"]
-mod migration;
-#[path = "server/move_leader.rs"]
-mod move_leader;
-#[path = "server/operators.rs"]
-mod operators;
-#[path = "server/ownership.rs"]
-mod ownership;
-#[path = "server/peer_auth.rs"]
-mod peer_auth;
-#[path = "server/recovery.rs"]
-mod recovery;
-#[path = "server/secure_port.rs"]
-mod secure_port;
-#[path = "server/shell.rs"]
-mod shell;
-#[path = "server/supervisor.rs"]
-mod supervisor;
-#[path = "server/threads.rs"]
-mod threads;
-#[path = "server/tools.rs"]
-mod tools;
-#[path = "server/traces.rs"]
-mod traces;
-#[path = "server/undo.rs"]
-mod undo;
-#[path = "server/watchers.rs"]
-mod watchers;
-
+use super::*;
 use bytes::Bytes;
-use client::{Client, create, create_with, get, new_session, read_message};
-use jute::{
-    ConnectRequest, CreateMode, EventType, Request, Response, decode_connect_response,
-    decode_event, encode_connect, encode_request,
-};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-use std::fs;
-use std::io::{self, BufRead, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
-use support::free_port;
-use tempfile::TempDir;
-use types::Zxid;
-use znode::{Acl, AuthId, Data, ErrorCode, Perms, SessionId};
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_keepright");
-const LIMIT: Duration = Duration::from_secs(30);
-
-/// A server process, which is killed when this value is dropped.
-struct Server {
-    dir: TempDir,
-    port: u16,
-    process: Child,
-}
-
-impl Server {
-    /// Starts a standalone server. `more` is appended to its configuration.
-    fn start(more: &str) -> Self {
-        Self::start_in(tempfile::tempdir().unwrap(), more)
-    }
-
-    fn start_in(dir: TempDir, more: &str) -> Self {
-        Self::start_by(Command::new(PROGRAM), dir, more)
-    }
-
-    /// Starts a server with an open-file limit. `files` holds the arguments for `ulimit`.
-    fn start_with_files(files: &str, more: &str) -> Self {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("ulimit {files}; exec \"$@\""), "sh", PROGRAM]);
-        Self::start_by(shell, tempfile::tempdir().unwrap(), more)
-    }
-
-    fn start_by(program: Command, dir: TempDir, more: &str) -> Self {
-        Self::start_at(free_port(), program, dir, more)
-    }
-
-    fn start_at(port: u16, program: Command, dir: TempDir, more: &str) -> Self {
-        // Tests run in parallel, so the AdminServer is disabled unless the test configures it.
-        let admin = if more.contains("admin.") {
-            ""
-        } else {
-            "admin.enableServer=false\n"
-        };
-        // Use a fixed number of threads, independent of the machine.
-        let threads = if more.contains("clientThreads") {
-            ""
-        } else {
-            "clientThreads=2\n"
-        };
-        let text = format!(
-            "tickTime=200\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n{admin}{threads}{more}",
-            dir.path().display(),
-        );
-        fs::write(dir.path().join("zoo.cfg"), text).unwrap();
-        let process = spawn(program, &dir);
-        let mut server = Self { dir, port, process };
-        server.wait_until(|server| server.connect().is_ok());
-        server
-    }
-
-    fn connect(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.port))?;
-        stream.set_read_timeout(Some(LIMIT))?;
-        Ok(stream)
-    }
-
-    fn wait_until(&mut self, condition: impl Fn(&Self) -> bool) {
-        let start = Instant::now();
-        while !condition(self) {
-            assert!(start.elapsed() < LIMIT, "{}", self.log());
-            assert!(self.process.try_wait().unwrap().is_none(), "{}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    fn word(&self, word: &str) -> String {
-        self.try_word(word).unwrap()
-    }
-
-    /// Sends a four-letter command. Fails if the server is at its connection limit.
-    fn try_word(&self, word: &str) -> io::Result<String> {
-        let mut stream = self.connect()?;
-        stream.write_all(word.as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
-        Ok(response)
-    }
-
-    fn client(&mut self) -> Client {
-        self.try_to_be_client().unwrap()
-    }
-
-    /// Waits until the server serves, and connects. Fails if an election starts in between.
-    fn try_to_be_client(&mut self) -> io::Result<Client> {
-        let serves = |response: String| response.contains("Mode: ");
-        self.wait_until(|server| server.try_word("srvr").is_ok_and(serves));
-        Client::try_to_connect(self.connect()?)
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(self.dir.path().join("log")).unwrap()
-    }
-
-    fn signal(&self, signal: Signal) {
-        let pid = i32::try_from(self.process.id()).unwrap();
-        kill(Pid::from_raw(pid), signal).unwrap();
-    }
-
-    fn restart(&mut self, with: Signal) -> ExitStatus {
-        self.signal(with);
-        let status = self.process.wait().unwrap();
-        self.process = spawn(Command::new(PROGRAM), &self.dir);
-        self.wait_until(|server| server.connect().is_ok());
-        status
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        // The process may have exited already.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn spawn(mut program: Command, dir: &TempDir) -> Child {
-    let log = fs::File::options()
-        .create(true)
-        .append(true)
-        .open(dir.path().join("log"))
-        .unwrap();
-    program
-        .arg("server")
-        .arg("--config")
-        .arg(dir.path().join("zoo.cfg"))
-        .env_remove("RUST_LOG")
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(log)
-        .spawn()
-        .unwrap()
-}
 
 #[test]
 fn acknowledged_writes_survive_a_clean_stop_and_a_kill() {
@@ -311,12 +88,6 @@ fn responses_come_in_request_order() {
             }
             _ => assert!(reply.result.is_ok(), "{request:?}: {reply:?}"),
         }
-    }
-}
-
-impl Server {
-    fn client_and_server(mut self) -> (Client, Self) {
-        (self.client(), self)
     }
 }
 
@@ -409,23 +180,11 @@ fn total_connections_are_limited() {
 fn only_so_many_connections(key: &str) {
     let mut server = Server::start(&format!("{key}=3\n"));
     let mut first = server.client();
-    let second = Client::connect(server.connect().unwrap());
-    // The `srvr` connections that `client` used for polling may still count toward the limit.
-    let third = loop {
-        let mut stream = server.connect().unwrap();
-        let request = jute::encode_request(1, &Request::Ping);
-        let _ = stream.write_all(&request[..4]);
-        stream
-            .set_read_timeout(Some(Duration::from_millis(300)))
-            .unwrap();
-        match stream.read(&mut [0]) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break stream,
-            _ => std::thread::sleep(Duration::from_millis(10)),
-        }
-    };
+    let second = server.client();
+    let third = server.client();
     let mut rejected = server.connect().unwrap();
     assert_eq!(rejected.read(&mut [0]).unwrap_or(0), 0);
-    assert!(server.log().contains(&format!("({key})")));
+    server.wait_for_log(&format!("({key})"));
     assert!(first.ask(&Request::Ping).result.is_ok());
     drop((second, third));
     server.wait_until(|server| {
@@ -462,10 +221,13 @@ fn clients_cannot_use_up_the_file_descriptors_for_storage() {
 #[test]
 fn accept_failures_cause_one_warning_per_minute() {
     let mut shell = Command::new("sh");
-    shell.args(["-c", "RUST_LOG=debug exec \"$@\"", "sh", PROGRAM]);
+    shell.args(["-c", "RUST_LOG=debug exec \"$@\"", "sh", executable()]);
     let mut server = Server::start_by(shell, tempfile::tempdir().unwrap(), "");
-    // The storage layer opens no more files once it has been idle for a second.
-    std::thread::sleep(Duration::from_secs(3));
+    // The storage layer opens no more files once it has recorded the end of its log.
+    let zxid = server.client().ask(&get("/")).zxid;
+    let metadata = server.dir.path().join("version-2/keepright.meta");
+    let end = format!("end {:016x}", zxid.0);
+    server.wait_until(|_| fs::read_to_string(&metadata).is_ok_and(|it| it.contains(&end)));
     let pid = server.process.id().to_string();
     let mut prlimit = Command::new("prlimit");
     let limited = prlimit.args(["--pid", &pid, "--nofile=1:"]).status();
@@ -533,7 +295,7 @@ fn a_stalled_large_request_releases_its_memory_for_others() {
     let reply = other.ask(&create("/large", &[7; 500_000]));
     assert!(reply.result.is_ok(), "{reply:?}");
     assert!(read_message(&mut half.stream).is_err());
-    assert!(server.log().contains("timed out reading a large request"));
+    server.wait_for_log("timed out reading a large request");
 }
 
 #[test]
@@ -562,7 +324,7 @@ fn other_protocols_are_logged_once_per_address_and_minute() {
         assert!(server.word("srrv").contains("did you mean srvr?"));
     }
     for kind in ["received HTTP", "unknown four-letter command `srrv`"] {
-        assert_eq!(server.log().matches(kind).count(), 1, "{}", server.log());
+        assert_eq!(server.wait_for_log(kind).matches(kind).count(), 1);
     }
 }
 
@@ -609,8 +371,7 @@ fn a_session_moves_to_a_new_connection_with_its_password_only() {
 
 #[test]
 fn four_letter_commands_work_without_a_quorum() {
-    let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("myid"), "1").unwrap();
+    let dir = member_dir(1);
     let own = free_port();
     let other = free_port();
     let more = format!("server.1=127.0.0.1:{own}:{own}\nserver.2=127.0.0.1:{other}:{other}\n");
@@ -694,7 +455,7 @@ fn four_letter_commands_have_the_format_that_scripts_expect() {
 
 #[test]
 fn a_second_server_cannot_use_the_same_data_directory() {
-    let server = Server::start("");
+    let (_, server) = Server::start("").client_and_server();
     let other = tempfile::tempdir().unwrap();
     let text = format!(
         "dataDir={}\nclientPort={}\nadmin.enableServer=false\n",
@@ -702,9 +463,9 @@ fn a_second_server_cannot_use_the_same_data_directory() {
         free_port()
     );
     fs::write(other.path().join("zoo.cfg"), text).unwrap();
-    let mut second = spawn(Command::new(PROGRAM), &other);
-    assert_eq!(second.wait().unwrap().code(), Some(1));
-    let log = fs::read_to_string(other.path().join("log")).unwrap();
+    let mut second = Server::spawn(0, keepright(), other);
+    assert_eq!(second.wait_for_exit().code(), Some(1));
+    let log = second.log();
     assert!(log.contains("another server uses"), "{log}");
 }
 
@@ -719,13 +480,12 @@ fn a_corrupt_log_prevents_startup_and_the_error_names_file_and_offset() {
                 .is_ok()
         );
     }
-    server.signal(Signal::SIGTERM);
-    server.process.wait().unwrap();
+    server.stop();
     let file: PathBuf = server.dir.path().join("version-2/log.100000001");
     let mut bytes = fs::read(&file).unwrap();
     bytes[40] ^= 1;
     fs::write(&file, bytes).unwrap();
-    server.process = spawn(Command::new(PROGRAM), &server.dir);
+    server.respawn();
     assert_eq!(server.process.wait().unwrap().code(), Some(1));
     let log = server.log();
     assert!(
