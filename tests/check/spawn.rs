@@ -1,7 +1,7 @@
 //! Tests `check spawn`, and how `check` handles write errors and signals.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::Read;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -73,22 +73,30 @@ fn write_error_exits_with_3_and_closed_pipe_with_141() {
             let full = File::options().write(true).open("/dev/full").unwrap();
             assert_eq!(run(arguments, full.into()), (Some(3), false), "{arguments}");
         }
-        let (reader, writer) = io::pipe().unwrap();
-        drop(reader);
+        let writer = support::closed_pipe();
         let closed = run(arguments, writer.into());
         assert_eq!(closed, (Some(141), false), "{arguments}");
     }
 }
 
 #[test]
-#[cfg_attr(windows, ignore = "needs signals")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn sigterm_stops_a_search_with_a_partial_report() {
     let mut program = Command::new(env!("CARGO_BIN_EXE_check"));
     program.args(["run", "zab", "--writes", "3", "--timeouts", "3"]);
     program.stdout(Stdio::piped()).stderr(Stdio::null());
     let mut search = program.spawn().unwrap();
-    // Wait until the search has started. It would run for minutes.
-    std::thread::sleep(Duration::from_secs(2));
+    // The search catches the signal once it has started. It would run for minutes.
+    let status = format!("/proc/{}/status", search.id());
+    let catches_sigterm = || {
+        let status = std::fs::read_to_string(&status).unwrap();
+        let mask = status.lines().find_map(|it| it.strip_prefix("SigCgt:\t"));
+        u64::from_str_radix(mask.unwrap(), 16).unwrap() & (1 << 14) != 0
+    };
+    while !catches_sigterm() {
+        assert_eq!(search.try_wait().unwrap(), None);
+        std::thread::sleep(Duration::from_millis(10));
+    }
     support::send_signal(search.id(), "SIGTERM").unwrap();
     let mut report = String::new();
     let mut output = search.stdout.take().unwrap();
