@@ -16,7 +16,7 @@ IS_IDLE = """document.getElementById('play').textContent != 'Pause'
 
 # Lists the elements that are outside the window or cover each other.
 LAYOUT_PROBLEMS = """(() => {
-    const selector = '.server, .message:enabled, .link, #summary, #lesson, #controls, #lessons'
+    const selector = '.server, .message:enabled, .link, #links text, #summary, #lesson, #controls, #lessons'
     const boxes = [...document.querySelectorAll(selector)]
         .filter(element => element.checkVisibility())
         .map(element => [element.textContent, element.getBoundingClientRect()])

@@ -171,6 +171,10 @@ const drawLinks = (positions, messages) => {
     if (status == 'in-flight' && !blocked) lines.push(line(path(0), path(1), 'in-flight'))
   }
   $('links').innerHTML = lines.join('')
+  for (const label of $('links').querySelectorAll('text')) {
+    const { x, y, width, height } = label.getBBox()
+    occupied.push({ x: x + width / 2, y: y + height / 2, width: width + 8, height: height + 4 })
+  }
 }
 
 const MESSAGE_STATUS = {
