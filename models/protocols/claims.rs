@@ -65,11 +65,12 @@ pub fn try_all<'a>(claims: &'a [Claimed], limits: Limits) -> Vec<Found<'a>> {
 impl Found<'_> {
     /// Returns whether the search found the weakness.
     pub fn as_claimed(&self) -> bool {
-        self.outcome.end == End::Violation
+        self.outcome.end == End::Violation && !self.outcome.has_panicked()
     }
 
     fn verdict(&self) -> &'static str {
         match self.outcome.end {
+            End::Violation if self.outcome.has_panicked() => "PANICS",
             End::Violation => "found, as expected",
             End::Complete => "NOT FOUND",
             End::Stopped | End::OutOfMemory | End::Failed => "not found so far",
@@ -112,7 +113,10 @@ pub fn conclusion(all: &[Found<'_>], planned: usize) -> Conclusion {
     let found = all.iter().filter(|found| found.as_claimed()).count();
     let verdict = if found == planned {
         Verdict::Passed
-    } else if all.iter().any(|found| found.outcome.end == End::Complete) {
+    } else if all
+        .iter()
+        .any(|found| found.outcome.end == End::Complete || found.outcome.has_panicked())
+    {
         Verdict::Failed
     } else {
         Verdict::Incomplete

@@ -211,6 +211,9 @@ impl Kind {
             let (outcome, _) = case.exploration().find_violation(name, limits(), false);
             let id = case.invariant;
             let (verdict, reason) = match outcome.end {
+                End::Violation if outcome.has_panicked() => {
+                    (Verdict::Failed, "panics instead of violating")
+                }
                 End::Violation => {
                     outln!("The mutant {name} violates {id}. To see how, add --mutant {name}");
                     continue;

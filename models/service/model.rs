@@ -248,6 +248,7 @@ impl Checked for Model {
             self.bounds.flags(),
         )
         .with_invariants(self.checked.iter().map(|it| it.ids()))
+        .with_differences(self.differences())
         .with_optional_mutant(case.map(|case| case.name))
     }
 

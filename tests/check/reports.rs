@@ -1,7 +1,9 @@
 //! Tests the reports of the `check` program.
 
 use serde_json::Value;
-use std::process::Command;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
 
 /// Runs `check` and returns its standard output and its exit code.
 fn check(arguments: &str) -> (String, Option<i32>) {
@@ -46,8 +48,94 @@ fn report_lists_the_differences_from_a_real_server() {
     let (text, _) = check("run production --servers 2 --writes 1 --batches");
     assert!(text.contains("max_batch_bytes=2"), "{text}");
     assert!(!text.contains("flow_control=off"), "{text}");
-    let (text, _) = check("run zab --servers 2 --writes 1");
-    assert!(text.contains("flow_control=off"), "{text}");
+    for arguments in [
+        "run zab --servers 2 --writes 1",
+        "run repair",
+        "live zab --servers 2 --writes 1",
+        "bugs zk962",
+        "bugs",
+        "mutants no_trunc",
+    ] {
+        let (text, _) = check(&format!("{arguments} --max-states 10"));
+        assert!(text.contains("flow_control=off"), "{arguments}: {text}");
+    }
+}
+
+/// A running `check explore`, and its output up to the URL of stateright's explorer.
+struct Explorer {
+    process: Child,
+    port: u16,
+    output: String,
+}
+
+impl Explorer {
+    fn start(arguments: &str) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_check"));
+        command
+            .args(["explore", "--port", "0"])
+            .args(arguments.split_whitespace());
+        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut reader = BufReader::new(process.stdout.as_mut().unwrap());
+        let mut output = String::new();
+        while !output.contains("/stateright") {
+            assert!(reader.read_line(&mut output).unwrap() > 0, "{output}");
+        }
+        let port = between(&output, "localhost:", "/").parse().unwrap();
+        Self {
+            process,
+            port,
+            output,
+        }
+    }
+
+    fn get(&self, path: &str) -> String {
+        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
+        write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+        let response = std::io::read_to_string(stream).unwrap();
+        response.split_once("\r\n\r\n").unwrap().1.to_owned()
+    }
+
+    /// Asserts that the URL in `text` leads to a violation in stateright's explorer.
+    fn assert_violation_at_url(&self, text: &str) {
+        let address = between(text, "/stateright#/steps/", "\n");
+        let (before, last) = address.rsplit_once('/').unwrap();
+        let states: Value = self.get(&format!("/.states/{before}")).parse().unwrap();
+        let state = &states[last.parse::<usize>().unwrap()];
+        assert!(state["outcome"].to_string().contains("BROKEN"), "{state}");
+        assert_eq!(state["properties"][0][2], address);
+    }
+}
+
+impl Drop for Explorer {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text.split_once(start).expect(text);
+    rest.split_once(end).expect(text).0
+}
+
+#[test]
+fn name_of_a_bug_opens_its_counterexample_in_stateright() {
+    let explorer = Explorer::start("ZOOKEEPER-962");
+    explorer.assert_violation_at_url(&explorer.output);
+}
+
+#[test]
+fn printed_command_and_url_open_the_counterexample_in_stateright() {
+    let (text, _) = check("bugs zk962");
+    let arguments = between(&text, " explore ", "then open").replace('\\', "");
+    Explorer::start(&arguments).assert_violation_at_url(&text);
+}
+
+#[test]
+fn lessons_and_stateright_share_a_port() {
+    let explorer = Explorer::start("");
+    assert!(explorer.get("/").contains("/.playground"));
+    assert!(explorer.get("/stateright").contains("Stateright Explorer"));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 //! through this trait.
 
 use super::coverage::Coverage;
+use super::differences::Differences;
 use crate::display::svg::Diagram;
 use search::engine::Expand;
 use serde::{Deserialize, Serialize};
@@ -105,6 +106,8 @@ pub struct ModelInfo {
     pub mutant: Option<String>,
     /// The invariants that the model checks.
     pub invariants: Vec<InvariantIds>,
+    /// The differences from a server, if the model runs the Zab actor.
+    pub differences: Option<Differences>,
 }
 
 impl ModelInfo {
@@ -117,6 +120,7 @@ impl ModelInfo {
             bounds_as_flags,
             mutant: None,
             invariants: Vec::new(),
+            differences: None,
         }
     }
 
@@ -124,6 +128,14 @@ impl ModelInfo {
     pub fn with_invariants(self, invariants: impl Iterator<Item = InvariantIds>) -> Self {
         Self {
             invariants: invariants.collect(),
+            ..self
+        }
+    }
+
+    /// Sets the differences from a server.
+    pub fn with_differences(self, differences: Option<Differences>) -> Self {
+        Self {
+            differences,
             ..self
         }
     }

@@ -8,11 +8,10 @@ use super::checked::StateLine;
 use super::checked::{Checked, ModelInfo};
 use super::coverage::Coverage;
 use super::properties::{self, IndexedProperties};
-use super::trace;
 use crate::display::svg::Diagram;
 use search::engine::{Expand, Successor, fingerprint};
 use serde_json::Value;
-use stateright::{Expectation, Model, Path, Property};
+use stateright::{Expectation, Model, Property};
 use std::any::Any;
 use std::fmt::{self, Debug, Formatter};
 use std::hash::{Hash, Hasher};
@@ -335,15 +334,6 @@ impl Model for AnyModel {
 
     fn format_action(&self, action: &AnyAction) -> String {
         self.model.description(action)
-    }
-
-    fn format_step(&self, before: &AnyState, action: AnyAction) -> Option<String> {
-        let after = self.next_state(before, action.clone())?;
-        Some(trace::step_diff(self, before, &action, &after))
-    }
-
-    fn as_svg(&self, path: Path<AnyState, AnyAction>) -> Option<String> {
-        Some(self.diagram(&path.into_vec()).draw())
     }
 }
 

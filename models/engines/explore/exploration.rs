@@ -7,6 +7,8 @@ use super::checked::{Checked, ModelInfo};
 use super::erased::AnyModel;
 use super::error::Error;
 use super::exact::{self, Comparison};
+use super::explorer::Start;
+use super::guarded::Guarded;
 use super::run::{self, Run};
 use super::trace::{Trace, TraceReport};
 use super::{explorer, replay};
@@ -24,7 +26,7 @@ pub trait Exploration {
     fn run(&self, limits: Limits) -> Run;
 
     /// Searches a mutant for a violation. `title` labels the progress report. Also returns the
-    /// counterexample if one is found and `with_trace` is set.
+    /// counterexample if one is found and `with_trace` is set, or if the model has panicked.
     fn find_violation(
         &self,
         title: &str,
@@ -37,6 +39,20 @@ pub trait Exploration {
 }
 
 impl dyn Exploration {
+    /// Searches a mutant, and serves the explorer at its counterexample until the process exits.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the search finds no violation, or if the explorer cannot listen on `port`.
+    pub fn serve_counterexample(self: Box<Self>, port: u16) -> Result<(), Error> {
+        let heading = self.model_info().heading();
+        let (_, report) = self.find_violation(&heading, explorer::search_limits(), true);
+        let missing = || Error::Usage(format!("no violation was found in {heading}"));
+        let address = report.ok_or_else(missing)?.address;
+        run::exit_on_interrupt();
+        self.erased().serve_from(port, Start::Path(&address))
+    }
+
     /// Counts the states twice: by their hashes, and by comparing full states.
     pub fn compare(self: Box<Self>, limits: Limits) -> Comparison {
         let heading = self.model_info().heading();
@@ -48,7 +64,9 @@ impl dyn Exploration {
 impl AnyModel {
     /// Searches the model with stateright's checker.
     pub fn run_by_stateright(self, limits: Limits) -> Run {
-        engine::search_by_stateright(self, limits, Run::of)
+        // Stateright's threads need a model that lives forever.
+        let model = Guarded::new(&*Box::leak(Box::new(self)));
+        engine::search_by_stateright(model, limits, Run::of)
     }
 
     /// Replays the steps of a saved trace.
@@ -57,8 +75,9 @@ impl AnyModel {
     ///
     /// Fails at the first step that is not enabled or that differs from the trace.
     pub fn replay(&self, trace: &Trace) -> Result<TraceReport, Error> {
-        let path = replay::replay(self, trace)?;
-        Ok(TraceReport::of(self, &path, trace.invariant.as_deref()))
+        let model = Guarded::new(self);
+        let path = replay::replay(&model, trace)?;
+        Ok(TraceReport::of(&model, &path, trace.invariant.as_deref()))
     }
 
     /// Serves the explorer on localhost until the process exits.
@@ -67,7 +86,16 @@ impl AnyModel {
     ///
     /// Fails if it cannot listen on `port`.
     pub fn serve(self, port: u16) -> Result<(), Error> {
-        explorer::serve(self.keep_idle_steps(), port)
+        self.serve_from(port, Start::Initial)
+    }
+
+    /// Like [`Self::serve`], but with another start.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it cannot listen on `port`.
+    pub fn serve_from(self, port: u16, start: Start<'_>) -> Result<(), Error> {
+        explorer::serve(self.keep_idle_steps(), port, start)
     }
 }
 
@@ -101,7 +129,14 @@ impl<M: Checked + Send + 'static> Exploration for M {
         with_trace: bool,
     ) -> (Outcome, Option<TraceReport>) {
         let outcome = run::explore(title, self, limits, &|_, _| {});
-        let found = outcome.discoveries.first().filter(|_| with_trace);
+        let invariants = self.info().invariants;
+        let is_witness = |id| invariants.iter().any(|it| it.witness_id == id);
+        let with_trace = with_trace || outcome.has_panicked();
+        let found = outcome
+            .discoveries
+            .iter()
+            .find(|it| !is_witness(it.property));
+        let found = found.filter(|it| with_trace && outcome.has_path(it));
         let trace = found.map(|discovery| run::counterexample(self, &outcome, discovery));
         (outcome, trace)
     }

@@ -6,6 +6,7 @@
 
 pub mod checked;
 pub mod coverage;
+pub mod differences;
 pub mod display;
 pub mod erased;
 mod error;
@@ -14,6 +15,7 @@ pub mod exploration;
 pub mod explorer;
 pub mod fault_free;
 pub mod flags;
+mod guarded;
 pub mod output;
 pub mod progress;
 pub mod properties;

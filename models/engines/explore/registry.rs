@@ -9,6 +9,7 @@ use crate::exploration::Exploration;
 use crate::flags::Flags;
 use crate::trace::{Trace, UNMODIFIED};
 use clap::{Args, Command, Id};
+use search::panics::NO_PANIC;
 use std::fmt::{self, Display, Formatter};
 use std::sync::Arc;
 
@@ -242,7 +243,8 @@ impl Entry {
             UNMODIFIED => None,
             name => self.case(name)?.mutant,
         };
-        let ids = match (&trace.invariant, mutant) {
+        let invariant = trace.invariant.as_ref().filter(|id| *id != NO_PANIC);
+        let ids = match (invariant, mutant) {
             (Some(id), _) => vec![self.property(id)?],
             (None, Some(name)) => self.violated_by(name),
             (None, None) => return Ok(configuration.unmodified()),
@@ -281,7 +283,11 @@ impl Entry {
         found.ok_or_else(|| Error::unknown(&format!("invariant of {}", self.name()), id, known))
     }
 
-    fn property(&self, id: &str) -> Result<&'static str, Error> {
+    /// Returns the id of the invariant or other property called `id`.
+    ///
+    /// # Errors
+    /// Fails if the model has no such property.
+    pub fn property(&self, id: &str) -> Result<&'static str, Error> {
         let others = self.description.other_properties.iter().copied();
         let mut others = others.chain(self.cases().map(|case| case.invariant));
         let found = others.find(|known| *known == id);

@@ -2,9 +2,12 @@
 
 use super::checked::{Checked, InvariantIds};
 use super::coverage::Coverage;
+use super::differences::Differences;
+use super::guarded::Guarded;
 use super::progress::{self, ProgressTracker};
 use super::trace::TraceReport;
 use search::engine::{self, Discovery, Limits, Outcome, Progress};
+use search::panics::NO_PANIC;
 use search::watchdog::Watchdog;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,6 +21,8 @@ pub struct Run {
     pub bounds: String,
     /// The invariants that were checked.
     pub invariants: Vec<InvariantIds>,
+    /// The differences from a server, if the model runs the Zab actor.
+    pub differences: Option<Differences>,
     /// The state counts and discoveries of the search.
     pub outcome: Outcome,
     /// The trace to the violation, if there is one.
@@ -38,6 +43,7 @@ impl Run {
             name: info.name,
             bounds: info.bounds,
             invariants: info.invariants,
+            differences: info.differences,
             outcome,
             counterexample: None,
             coverage: model.coverage().map(Coverage::snapshot),
@@ -54,7 +60,8 @@ impl Run {
     /// Returns the first violation of an invariant, if the search found one.
     pub fn violation(&self) -> Option<&Discovery> {
         let mut discoveries = self.outcome.discoveries.iter();
-        discoveries.find(|found| self.invariants.iter().any(|ids| ids.id == found.property))
+        let is_invariant = |id| id == NO_PANIC || self.invariants.iter().any(|ids| ids.id == id);
+        discoveries.find(|found| is_invariant(found.property))
     }
 
     /// Returns whether the search found a counterexample or a witness for `property`.
@@ -66,7 +73,8 @@ impl Run {
 
 /// Searches a model and reports progress under `title`. Calls `visit` with each state and its
 /// depth. SIGINT and SIGTERM stop the search early. If a step exceeds
-/// [`Limits::max_call_time`], the process prints an error and exits with code 1.
+/// [`Limits::max_call_time`], the process prints an error and exits with code 1. A panic
+/// of the model or of `visit` is a violation of [`NO_PANIC`].
 pub fn explore<M: Checked>(
     title: &str,
     model: &M,
@@ -79,7 +87,7 @@ pub fn explore<M: Checked>(
     let mut tracker = ProgressTracker::new(title);
     let mut exit_if_stuck = watch(title, &progress, limits.max_call_time);
     progress::report_while(
-        || engine::search_and_visit(model, limits, &progress, visit),
+        || engine::search_catching_panics(model, limits, &progress, visit),
         || {
             exit_if_stuck();
             tracker.status(&progress, started.elapsed())
@@ -119,11 +127,7 @@ pub fn counterexample<M: Checked>(
     outcome: &Outcome,
     discovery: &Discovery,
 ) -> TraceReport {
-    TraceReport::of(
-        model,
-        &outcome.path(model, discovery),
-        Some(discovery.property),
-    )
+    Guarded::new(model).counterexample(outcome, discovery)
 }
 
 /// The search that a signal stops. `None` until the signal handler is installed.
@@ -134,6 +138,11 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 /// Catches SIGINT and SIGTERM from now on. [`interrupted`] reports whether one has arrived.
 pub fn listen_for_interrupt() {
     stop_on_interrupt(&Arc::default());
+}
+
+/// Makes the next signal end the process, because no further search will report a result.
+pub(crate) fn exit_on_interrupt() {
+    INTERRUPTED.store(true, Relaxed);
 }
 
 /// Returns whether the process has received SIGINT or SIGTERM.

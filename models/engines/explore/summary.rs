@@ -1,6 +1,7 @@
 //! Formats the results of searches: a row per search, the status of each invariant, and the
 //! verdict.
 
+use super::differences;
 use super::run::Run;
 use crate::display::conclusion::{Conclusion, Verdict};
 use crate::display::style::wrapped;
@@ -121,10 +122,10 @@ pub fn remarks(runs: &[Run]) -> String {
             probability * probability
         ));
     }
-    notes
-        .iter()
-        .map(|note| wrapped("", 4, note) + "\n")
-        .collect()
+    let title = |run: &Run| format!("{} {}", run.name, run.bounds);
+    let mut text = differences::describe(runs.iter().map(|run| (title(run), &run.differences)));
+    text.extend(notes.iter().map(|note| wrapped("", 4, note) + "\n"));
+    text
 }
 
 /// Returns the probability that two different states had the same hash in any of the searches.

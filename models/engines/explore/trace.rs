@@ -3,8 +3,8 @@
 //! A trace lists every step, the state after it, and the invariant that the last state violates.
 
 use super::checked::{Checked, StateLine};
-use super::explorer::step;
-use crate::display::style::{self, Palette, wrapped};
+use super::explorer::{self, step};
+use crate::display::style::{Palette, wrapped};
 use crate::display::svg::{Diagram, Row};
 use crate::display::table::counted;
 use search::engine::Path;
@@ -174,14 +174,13 @@ impl TraceReport {
 
     /// Formats the report.
     pub fn text(&self, palette: Palette) -> String {
-        let command = &self.command;
-        let address = &self.address;
-        format!(
-            "{}{}\nTo step through it in a browser, run\n{}\nthen open\n  http://localhost:3000/#/steps/{address}\n\n",
-            self.trace.text(&self.trace.title(), palette),
-            self.epilogue,
-            style::command(command),
-        )
+        let trace = self.trace.text(&self.trace.title(), palette);
+        format!("{trace}{}\n{}\n\n", self.epilogue, self.instructions())
+    }
+
+    /// Returns the instructions that open the last state in stateright's explorer.
+    pub fn instructions(&self) -> String {
+        explorer::instructions(&self.command, &self.address)
     }
 }
 

@@ -23,6 +23,7 @@ mod space;
 mod tests;
 
 use super::collisions;
+use super::panics::NO_PANIC;
 use super::visited::Visited;
 use super::workers::Failure;
 pub use checkpoint::{CheckpointConfig, CheckpointInfo};
@@ -76,6 +77,20 @@ pub fn search_and_visit<M: Expand>(
     search_space(&mut ModelSpace::new(model, visit), limits, progress)
 }
 
+/// Like [`search_and_visit`], but a panic of the model is a discovery of [`NO_PANIC`] in the state
+/// that was being checked or expanded. If the model has panicked before it had an initial state,
+/// [`Outcome::path`] panics too.
+pub fn search_catching_panics<M: Expand>(
+    model: &M,
+    limits: Limits,
+    progress: &Progress,
+    visit: &(dyn Fn(&M::State, usize) + Sync),
+) -> Outcome {
+    let mut space = ModelSpace::new(model, visit);
+    space.catches_panics = true;
+    search_space(&mut space, limits, progress)
+}
+
 fn search_space(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Outcome {
     let outcome = search_once(space, limits, progress);
     if outcome.end == End::Violation && !outcome.visited.has_parents() {
@@ -105,7 +120,8 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
     let end = end.unwrap_or(End::Complete);
     let elapsed = search.elapsed();
     let mut discoveries = search.discoveries;
-    discoveries.sort_by_key(|d| (d.depth, d.property));
+    // A step that panics comes after the violations of the state in which it starts.
+    discoveries.sort_by_key(|d| (d.depth, d.property == NO_PANIC, d.property));
     let distinct = progress.distinct.load(Relaxed);
     Outcome {
         distinct,
@@ -122,6 +138,11 @@ fn search_once(space: &mut dyn Space, limits: Limits, progress: &Progress) -> Ou
 }
 
 impl Outcome {
+    /// Returns whether the model has panicked.
+    pub fn has_panicked(&self) -> bool {
+        self.discoveries.iter().any(|it| it.property == NO_PANIC)
+    }
+
     /// Returns whether the path to a discovery can be reconstructed. After a violation it can,
     /// unless the second search, which records parents, was interrupted.
     pub fn has_path(&self, discovery: &Discovery) -> bool {

@@ -11,6 +11,7 @@ pub mod intern;
 pub mod lossy_cache;
 pub mod memo;
 pub mod memory;
+pub mod panics;
 pub mod row;
 pub mod visited;
 pub mod watchdog;

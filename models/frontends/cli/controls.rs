@@ -73,14 +73,18 @@ impl Controls {
         if interrupted() {
             return;
         }
-        match model.find_violation(title, limits, false).0.end {
+        let (outcome, trace) = model.find_violation(title, limits, true);
+        match outcome.end {
             End::Complete => self.passed += 1,
-            End::Violation => self.failed.push(failure),
+            End::Violation => self.failed.push(match trace {
+                Some(trace) => format!("{failure}\n{}", trace.instructions()),
+                None => failure,
+            }),
             End::Stopped | End::OutOfMemory | End::Failed => {}
         }
     }
 
-    /// Prints one line for each search that found a violation.
+    /// Prints each search that found a violation.
     pub fn print_failures(&self) {
         self.failed.iter().for_each(|failure| outln!("{failure}"));
     }

@@ -8,6 +8,7 @@ use clap::Args;
 use console::outln;
 use explore::display::table::counted;
 use explore::erased::AnyModel;
+use explore::explorer::Start;
 use explore::output::OutputFiles;
 use explore::trace::TraceReport;
 use explore::trace_file;
@@ -62,9 +63,7 @@ pub fn run(paths: &[PathBuf], port: Option<u16>, output: &OutputFiles) -> Result
     }
     output.write(last.as_ref().map(|(_, report)| report))?;
     if let (Some(port), Some((exploration, report))) = (port, last) {
-        let address = &report.address;
-        outln!("\nThe last state is at http://localhost:{port}/#/steps/{address}");
-        exploration.serve(port)?;
+        exploration.serve_from(port, Start::Path(&report.address))?;
     }
     Ok(holds)
 }

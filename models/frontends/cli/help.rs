@@ -175,5 +175,5 @@ Examples:
   check explore                            serve the lessons and the playground
   check explore zab                        serve the explorer at http://localhost:3000
   check explore ensemble --writes 1 --port 3001
-  check explore zab --mutant no_trunc      look for the counterexample of a mutant
+  check explore ZOOKEEPER-962              open the counterexample of a bug or a mutant
   check explore paxos --claim paxos_duel   look for a known weakness of Paxos";

@@ -9,6 +9,7 @@ mod compare;
 mod controls;
 mod error;
 mod exact;
+mod explorer;
 mod files;
 mod help;
 mod limits;
@@ -50,7 +51,6 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 use suite::Suite;
 use workers::WorkerOptions;
-use zab_models::playground::Playground;
 
 /// Runs `program` with the arguments of this process and returns its exit code.
 pub fn main(program: &'static Program) -> ExitCode {
@@ -186,7 +186,9 @@ enum Command {
     /// Open the lessons and the playground in a browser, or step through the states of any model
     #[command(after_help = help::EXPLORE)]
     Explore {
-        /// The model to open (see the command list) [default: the lessons and the playground]
+        /// A model, or a bug or mutant whose counterexample to open [default: the lessons and the
+        /// playground]
+        #[arg(value_name = "NAME")]
         model: Option<String>,
         /// The port to listen on, on localhost
         #[arg(long, default_value_t = 3000)]
@@ -194,6 +196,14 @@ enum Command {
         /// Open this mutant or historical bug instead of the unmodified protocol
         #[arg(long, value_name = "NAME", requires = "model")]
         mutant: Option<String>,
+        /// Check only this invariant or liveness property
+        #[arg(
+            long,
+            value_name = "NAME",
+            requires = "model",
+            conflicts_with = "mutant"
+        )]
+        invariant: Option<String>,
         #[command(flatten)]
         bounds: ModelOptions,
     },
@@ -261,14 +271,16 @@ impl Cli {
                 model,
                 port,
                 mutant,
+                invariant,
                 bounds,
             } => {
-                match model {
-                    Some(model) => select::open(&model, mutant.as_deref(), &bounds.flags)?
-                        .erased()
-                        .serve(port)?,
-                    None => serve_playground(&bounds, port)?,
-                }
+                explorer::serve(
+                    model.as_deref(),
+                    mutant.as_deref(),
+                    invariant.as_deref(),
+                    &bounds.flags,
+                    port,
+                )?;
                 Ok(true)
             }
             Command::Replay(replay) => replay.run(),
@@ -277,13 +289,6 @@ impl Cli {
             Command::Exact { scope, limits } => exact::run(scope.plan()?, limits.get()),
         }
     }
-}
-
-fn serve_playground(bounds: &ModelOptions, port: u16) -> Result<()> {
-    registry::reject_options(&bounds.flags)?;
-    let playground = Playground::new(list::INVARIANTS).expect("the list of invariants is valid");
-    let respond = |request: &str| playground.respond(request);
-    Ok(explore::explorer::serve_playground(port, &respond)?)
 }
 
 fn print_list(filter: Option<&str>, as_json: bool) -> Result<bool> {

@@ -9,12 +9,15 @@ use crate::report::json;
 use crate::select::hint;
 use clap::Args;
 use console::outln;
+use explore::differences;
 use explore::display::conclusion::{Conclusion, Verdict};
+use explore::display::style::wrapped;
 use explore::output::OutputOptions;
 use explore::registry::AnyCase;
 use explore::run::interrupted;
 use explore::trace::TraceReport;
 use search::engine::End;
+use search::panics::NO_PANIC;
 use serde_json::Value;
 use zab_models::unbounded;
 
@@ -153,10 +156,25 @@ impl CaseOptions {
             fields["smaller"] = serde_json::json!(smaller);
             outln!("{:#}", json::report(kind, &conclusion, fields));
         } else {
+            print_differences(searches);
             smaller.iter().for_each(Controls::print_failures);
             conclusion.print();
         }
         conclusion.is_passed()
+    }
+}
+
+/// Prints all differences from a server for the searches of one mutant, and otherwise a summary.
+fn print_differences(searches: &[&Search]) {
+    let all = searches.iter().map(|it| &it.differences);
+    if searches
+        .iter()
+        .all(|it| it.case.name == searches[0].case.name)
+    {
+        let titles = searches.iter().map(|it| it.case.configuration.to_string());
+        console::write_stdout(format_args!("{}", differences::describe(titles.zip(all))));
+    } else if let Some(summary) = differences::summarize(all) {
+        outln!("{}", wrapped("", 4, &summary));
     }
 }
 
@@ -169,7 +187,11 @@ pub fn caught(searches: &[&Search], planned: usize, noun: &str) -> Conclusion {
     let count = |end| searches.iter().filter(|s| s.outcome.end == end).count();
     let caught = count(End::Violation);
     let survived = count(End::Complete);
-    if survived > 0 {
+    if let Some(Search { case, .. }) = searches.iter().find(|it| it.outcome.has_panicked()) {
+        // A panic does not show that the invariant detects the mutant.
+        let reason = format!("{NO_PANIC} is violated in the search of {}", case.name);
+        Conclusion::new(Verdict::Failed, reason)
+    } else if survived > 0 {
         let reason = format!("{survived} of {planned} {noun} were not caught");
         Conclusion::new(Verdict::Failed, reason)
     } else if caught < planned {

@@ -111,7 +111,10 @@ pub fn run_all(
         };
     }
     let counterexample = runs.iter().find_map(|run| run.counterexample.as_ref());
-    let claim_traces = claims.iter().filter_map(|claim| claim.trace.as_ref());
+    let panicked = claims.iter().find(|claim| claim.outcome.has_panicked());
+    let counterexample = counterexample.or_else(|| panicked?.trace.as_ref());
+    let found = claims.iter().filter(|claim| claim.as_claimed());
+    let claim_traces = found.filter_map(|claim| claim.trace.as_ref());
     files.write(counterexample.or(claim_traces.clone().next()))?;
     if format == Format::Tables && planned > 0 {
         outln!("\n{}", summary::remarks(&runs));

@@ -68,7 +68,9 @@ pub fn assert_valid(example: &str) {
             mutant,
             bounds,
             ..
-        }) => select::open(&model, mutant.as_deref(), &bounds.flags).map(|_| ()),
+        }) => select::open(&model, mutant.as_deref(), &bounds.flags)
+            .or_else(|error| crate::explorer::open_mutant(&model, &bounds.flags).or(Err(error)))
+            .map(|_| ()),
         _ => Ok(()),
     };
     is_known.unwrap_or_else(|error| panic!("{example}: {error}"));

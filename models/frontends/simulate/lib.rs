@@ -194,7 +194,7 @@ impl RunOptions {
             let ids = Promise::ALL
                 .map(Promise::id)
                 .into_iter()
-                .chain([refinement::ID, world::NO_PANIC]);
+                .chain([refinement::ID, search::panics::NO_PANIC]);
             let found = ids.clone().find(|id| id == name);
             subject.only = Some(found.ok_or_else(|| Error::Usage(unknown("check", name, ids)))?);
         }

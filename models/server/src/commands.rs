@@ -2,8 +2,8 @@
 
 use crate::help;
 use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
-use console::outln;
 use explore::exploration::Exploration;
+use explore::explorer::Start;
 use explore::output::OutputFiles;
 use explore::trace::{Trace, UNMODIFIED};
 use keepright_check::{BasicLimits, Error, ModelOptions, Replay, Result};
@@ -47,7 +47,7 @@ enum Command {
 /// Adds the commands, options and help of this program.
 pub fn extend(shared: clap::Command) -> clap::Command {
     let paths = "Trace files written by --save, or one journal directory per server";
-    let models = "The model to open (see the command list), or simulation";
+    let models = "A model, a mutant whose counterexample to open, or simulation";
     Command::augment_subcommands(shared)
         .about(help::ABOUT)
         .after_help(help::PROGRAM)
@@ -120,13 +120,20 @@ fn explore_simulation(options: &ArgMatches) -> Result<Option<bool>> {
         }
         return Ok(None);
     }
+    if text("invariant").is_some() {
+        return Err(Error::usage(
+            "for a simulation, use --only instead of --invariant",
+        ));
+    }
     let port: u16 = *options.get_one("port").expect("the port has a default");
     let bounds: ModelOptions = ModelOptions::from_arg_matches(options)?;
     keepright_check::reject_options(&bounds.flags)?;
     let recording = run.record(text("mutant"), &bugs()).map_err(boxed)?;
     let address = recording.address();
-    outln!("The whole run is at http://localhost:{port}/#/steps/{address}");
-    recording.into_exploration().erased().serve(port)?;
+    recording
+        .into_exploration()
+        .erased()
+        .serve_from(port, Start::Path(&address))?;
     Ok(Some(true))
 }
 

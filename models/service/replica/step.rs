@@ -5,8 +5,10 @@ use crate::Model;
 use crate::cache::Store;
 use crate::log::Transaction;
 use crate::monitor::{ReplicaStep, Transition};
+use crate::scenario::Layer;
 use crate::steps::{self, Output};
 use crate::transition::Run;
+use explore::differences::Differences;
 use members::Members;
 use search::intern::Interned;
 use search::memo::Memo;
@@ -63,6 +65,16 @@ impl Model {
             self.mutant.configure(&mut running, &mut zab);
             let replica = Replica::new(Zab::new(zab), running);
             Box::leak(Box::new(Actor { replica, config }))
+        })
+    }
+
+    /// Returns how the configuration of Zab differs from a server's, if the model runs Zab.
+    pub(crate) fn differences(&self) -> Option<Differences> {
+        (self.bounds.scenario.layer == Layer::Zab).then(|| {
+            let config = &self.actor(ServerId(1), 0).replica.zab().config;
+            let server = zab::Config::new(config.membership.clone());
+            let notes = vec!["The scenario also changes timeouts and limits of the service."];
+            Differences::between(config, &server, notes)
         })
     }
 

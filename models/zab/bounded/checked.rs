@@ -30,7 +30,8 @@ impl Checked for Environment {
         };
         let bounds = self.bounds;
         let about = ModelInfo::unmodified(self.setting.name, bounds.to_string(), bounds.flags())
-            .with_invariants(self.invariants.iter().map(named));
+            .with_invariants(self.invariants.iter().map(named))
+            .with_differences(Some(self.differences()));
         match self.zab.mutant() {
             Mutant::Unmodified => about,
             mutant => about.with_optional_mutant(self.mutant.or(Some(&format!("{mutant:?}")))),
@@ -87,10 +88,6 @@ impl Checked for Environment {
 
     fn coverage(&self) -> Option<&Coverage> {
         Some(&self.coverage)
-    }
-
-    fn remark(&self) -> Option<String> {
-        Some(self.describe_differences())
     }
 
     fn epilogue(&self, last: &World, property: &str) -> String {

@@ -195,7 +195,13 @@ impl ConvergenceModel {
         let recoveries = recoveries.into_inner().expect(NOT_POISONED);
         let recoveries: Vec<Recovery> = recoveries.into_values().collect();
         let violation = search.discoveries.first();
-        let counterexample = violation.map(|found| run::counterexample(model, &search, found));
+        let counterexample = violation.map(|found| {
+            let mut report = run::counterexample(model, &search, found);
+            // The explorer checks a liveness property only on request.
+            let id = IDS.into_iter().find(|id| *id == found.property);
+            report.command += &format!(" --invariant {}", id.unwrap_or(CONVERGES));
+            report
+        });
         let trace = match (&counterexample, recoveries.first()) {
             (Some(counterexample), _) => counterexample.text(Palette::of_stdout()),
             (None, Some(Recovery { slowest, .. })) if shows_slowest => {

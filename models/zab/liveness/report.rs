@@ -96,6 +96,9 @@ pub fn run(
     }
     if table.is_some() {
         print_histograms(&outcomes);
+        let models = outcomes.iter().map(|outcome| &outcome.model);
+        let searches = models.map(|it| (it.heading(), &it.differences));
+        outln!("{}", explore::differences::describe(searches));
         for outcome in outcomes.iter().filter(|outcome| !outcome.trace.is_empty()) {
             outln!("{}", outcome.trace);
         }

@@ -4,6 +4,7 @@ use super::bounds::Bounds;
 use super::ensemble::{Code, Ensemble, SERVERS, groups, subsets};
 use super::invariants::Invariant;
 use explore::checked::{Checked, ModelInfo, StateLine};
+use explore::differences::Differences;
 use explore::display::svg::{Diagram, LaneRole, LaneState, Mark};
 use explore::properties::{self, IndexedProperties};
 use explore::trace;
@@ -268,7 +269,11 @@ impl Expand for Model {
 
 impl Checked for Model {
     fn info(&self) -> ModelInfo {
+        let config = &self.code.zab.config;
+        let server = zab::Config::new(config.membership.clone());
+        let notes = vec!["One step runs a whole election or write, with one order of messages."];
         ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_differences(Some(Differences::between(config, &server, notes)))
             .with_invariants(self.invariants.iter().map(|it| it.ids))
             .with_optional_mutant(self.mutant)
     }

@@ -95,11 +95,13 @@ def test_zab(browser, explore):
     browser.open(url)
     expect(browser, {"a link to the result of the search": ">counterexample</a>"})
 
-    browser.open(site + "stateright#/steps/0/0")
+    browser.open(browser.value("document.getElementById('stateright').href"))
     expect(
         browser,
         {
             "the name of the model in stateright's own explorer": "zab (3,1,1,0), mutant keep_own_history</span>",
+            "the same state there": "BROKEN: committed_survives",
+            "the violated property": "Counterexample found",
             "steps with the same numbers there": 'class="path-list" start="0"',
         },
     )

@@ -1,14 +1,12 @@
 //! A background search of the whole model that finds a path to each violation and each witness.
 
+use super::Shown;
 use crate::checked::Checked;
-use crate::erased::AnyModel;
 use search::engine::{self, End, Limits, Progress};
-use search::memory;
 use serde_json::{Value, json};
 use stateright::{Expectation, Model};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
-use std::thread::available_parallelism;
 use types::small::VecMap;
 
 /// The state of the background search, which starts when the user requests it.
@@ -22,14 +20,13 @@ pub struct FullSearch {
 
 impl FullSearch {
     /// Runs the search, unless it has already started.
-    pub fn run(&self, model: &AnyModel) {
+    pub fn run(&self, model: &Shown) {
         if self.started.swap(true, Relaxed) {
             return;
         }
         let limits = Limits {
             stop_at_first: false,
-            max_memory: memory::limit(),
-            ..Limits::none(available_parallelism().map_or(1, usize::from))
+            ..super::search_limits()
         };
         let outcome = engine::search(model, limits, &self.progress);
         let found = outcome.discoveries.iter();
@@ -40,7 +37,7 @@ impl FullSearch {
 
     /// Returns the progress of the search, and each property with the path to its counterexample or
     /// witness.
-    pub fn status(&self, model: &AnyModel) -> Value {
+    pub fn status(&self, model: &Shown) -> Value {
         let result = self.result.lock().unwrap_or_else(PoisonError::into_inner);
         let found = result.as_ref().map(|(_, found)| found);
         let ids = model.info().invariants;

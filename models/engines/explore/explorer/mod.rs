@@ -1,6 +1,7 @@
 //! The explorer: a web page for stepping through the states of a model.
 //!
-//! The HTTP server listens only on localhost. It also forwards to stateright's explorer.
+//! The HTTP server listens only on localhost. It also serves the playground, and forwards to
+//! stateright's explorer.
 
 mod full_search;
 mod path;
@@ -11,44 +12,98 @@ pub mod step;
 use super::checked::Checked;
 use super::erased::AnyModel;
 use super::error::Error;
+use super::guarded::Guarded;
+use crate::display::{page, style};
 use console::outln;
 use full_search::FullSearch;
-pub use playground::serve_playground;
+use search::engine::Limits;
 use serde_json::{Value, json};
 pub use stateright::STEP_LIST_PATCH;
 use stateright::StaterightProxy;
 use std::io::Cursor;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
-use std::thread;
+use std::thread::{self, Scope};
 use tiny_http::{Header, Method, Request, Response, Server};
 
+/// The model that the explorer shows.
+type Shown = Guarded<'static, AnyModel>;
+
+/// What the explorer shows first.
+#[derive(Clone, Copy)]
+pub enum Start<'a> {
+    /// The initial state.
+    Initial,
+    /// The last state of the path with this address, such as `0/3/1`.
+    Path(&'a str),
+    /// The playground, which replaces our page of the model. The function maps each JSON request of
+    /// the playground to its JSON response.
+    Playground(&'a (dyn Fn(&str) -> String + Sync)),
+}
+
+/// Returns the instructions that open the path at `address`. `command` starts the explorer.
+pub fn instructions(command: &str, address: &str) -> String {
+    format!(
+        "To step through it in stateright's explorer, run\n{}\nthen open\n  \
+         http://localhost:3000/stateright#/steps/{address}",
+        style::command(command)
+    )
+}
+
 /// The state that all requests share.
-struct Explorer {
-    model: AnyModel,
+struct Explorer<'a> {
+    model: Shown,
+    start: Start<'a>,
     full_search: FullSearch,
     stateright: StaterightProxy,
 }
 
 /// Serves the explorer on localhost until the process exits.
-pub(crate) fn serve(model: AnyModel, port: u16) -> Result<(), Error> {
+pub(crate) fn serve(model: AnyModel, port: u16, start: Start<'_>) -> Result<(), Error> {
     let server = listen(port)?;
+    // With port 0, the operating system chooses one.
+    let port = server.server_addr().to_ip().map_or(port, |it| it.port());
+    let model = &*Box::leak(Box::new(model));
     let heading = model.info().heading();
-    let stateright = StaterightProxy::start(model.clone(), heading.clone())
+    let fragment = match start {
+        Start::Path(address) => format!("#/steps/{address}"),
+        Start::Initial | Start::Playground(_) => String::new(),
+    };
+    let stateright = StaterightProxy::start(Guarded::new(model), heading.clone())
         .map_err(|error| Error::Listen(0, error))?;
-    outln!("{heading}");
-    outln!("The explorer is at http://localhost:{port}/ (press Ctrl-C to stop it).");
-    outln!("Stateright's explorer is at http://localhost:{port}/stateright");
-    let explorer = Arc::new(Explorer {
-        model,
+    let site = format!("http://localhost:{port}/");
+    if matches!(start, Start::Playground(_)) {
+        outln!(
+            "The playground is at {site} (press Ctrl-C to stop it).\n\
+                Stateright's explorer is at {site}stateright and shows {heading}."
+        );
+    } else {
+        outln!(
+            "{heading}\n\
+                Stateright's explorer is at {site}stateright{fragment}\n\
+                Keepright's explorer is at {site}{fragment}\n\
+                Press Ctrl-C to stop them."
+        );
+    }
+    let explorer = &Explorer {
+        model: Guarded::new(model),
+        start,
         full_search: FullSearch::default(),
         stateright,
+    };
+    thread::scope(|scope| {
+        for request in server.incoming_requests() {
+            scope.spawn(move || explorer.handle(request, scope));
+        }
     });
-    for request in server.incoming_requests() {
-        let explorer = Arc::clone(&explorer);
-        thread::spawn(move || explorer.handle(request));
-    }
     Ok(())
+}
+
+/// Returns the limits of the explorer's searches, which may use the whole machine.
+pub(crate) fn search_limits() -> Limits {
+    Limits {
+        max_memory: search::memory::limit(),
+        ..Limits::none(thread::available_parallelism().map_or(1, usize::from))
+    }
 }
 
 fn listen(port: u16) -> Result<Server, Error> {
@@ -63,14 +118,19 @@ fn response(status: u16, content_type: &str, body: &str) -> Response<Cursor<Vec<
         .with_header(header.expect("the header is ASCII"))
 }
 
-impl Explorer {
-    fn handle(self: &Arc<Self>, request: Request) {
+impl Explorer<'_> {
+    fn handle<'s>(&'s self, mut request: Request, scope: &'s Scope<'s, '_>) {
+        if let Start::Playground(respond) = self.start
+            && let Some(response) = playground::handle(&mut request, respond)
+        {
+            let _ = request.respond(response);
+            return;
+        }
         let json = |status, body: Value| response(status, "application/json", &body.to_string());
         let response = match (request.method(), request.url()) {
-            (Method::Get, "/") => response(200, "text/html", &crate::display::page::explorer()),
+            (Method::Get, "/") => response(200, "text/html", &page::explorer()),
             (Method::Post, "/.search") => {
-                let explorer = Arc::clone(self);
-                thread::spawn(move || explorer.full_search.run(&explorer.model));
+                scope.spawn(move || self.full_search.run(&self.model));
                 json(200, json!({}))
             }
             (Method::Get, "/.search") => json(200, self.full_search.status(&self.model)),

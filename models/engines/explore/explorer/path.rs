@@ -1,8 +1,9 @@
 //! Describes a path through a model, and the steps enabled at its end, as JSON for the explorer.
 
-use super::step;
+use super::{Shown, step};
 use crate::checked::Checked;
-use crate::erased::{AnyAction, AnyModel, AnyState};
+use crate::erased::{AnyAction, AnyState};
+use crate::guarded::State;
 use serde_json::{Value, json};
 use stateright::{Expectation, Model};
 
@@ -10,7 +11,7 @@ use stateright::{Expectation, Model};
 ///
 /// An address such as `0/3/1` is the index of an initial state, followed by the index of the action
 /// taken in each state.
-pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
+pub fn describe(model: &Shown, address: &str) -> Option<Value> {
     let numbers = address.split('/').filter(|number| !number.is_empty());
     let numbers: Vec<usize> = numbers
         .map(|number| number.parse().ok())
@@ -20,13 +21,13 @@ pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
     let mut steps = vec![describe_step(model, None, &state)];
     let mut path = Vec::new();
     for number in rest {
-        let action = actions(model, &state).into_iter().nth(*number)?;
+        let action = model.enabled(&state).into_iter().nth(*number)?;
         let next = model.next_state(&state, action.clone())?;
         steps.push(describe_step(model, Some((&state, &action)), &next));
         path.push((state, Some(action)));
         state = next;
     }
-    let next = actions(model, &state).into_iter().enumerate();
+    let next = model.enabled(&state).into_iter().enumerate();
     let next = next.filter_map(|(number, action)| {
         let after = model.next_state(&state, action.clone())?;
         let mut json = describe_step(model, Some((&state, &action)), &after);
@@ -43,16 +44,10 @@ pub fn describe(model: &AnyModel, address: &str) -> Option<Value> {
     }))
 }
 
-fn actions(model: &AnyModel, state: &AnyState) -> Vec<AnyAction> {
-    let mut actions = Vec::new();
-    model.actions(state, &mut actions);
-    actions
-}
-
 fn describe_step(
-    model: &AnyModel,
-    step: Option<(&AnyState, &AnyAction)>,
-    state: &AnyState,
+    model: &Shown,
+    step: Option<(&State<AnyState>, &AnyAction)>,
+    state: &State<AnyState>,
 ) -> Value {
     let (before, action) = step.unzip();
     let mut json = step::to_json(model, before, action, state, &model.violated(state));
@@ -61,7 +56,7 @@ fn describe_step(
 }
 
 /// Returns the ids of the witness conditions that `state` meets.
-fn witnesses(model: &AnyModel, state: &AnyState) -> Value {
+fn witnesses(model: &Shown, state: &State<AnyState>) -> Value {
     let properties = model.properties().into_iter();
     let sometimes = properties.filter(|property| property.expectation == Expectation::Sometimes);
     sometimes

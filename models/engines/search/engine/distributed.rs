@@ -383,7 +383,7 @@ impl<'s, 'a> DistributedSearch<'s, 'a> {
         run_parallel(self.search.limits.threads, shards, |shard| shard());
         self.search.drop_parents_if_large();
         self.record_discoveries(&least, depth, before)?;
-        if self.search.limits.stop_at_first && self.search.is_violated() {
+        if self.search.must_report() {
             return Ok(Some(End::Violation));
         }
         Ok(end)

@@ -88,7 +88,14 @@ impl<'a> Search<'a> {
     /// Returns the initial states and marks them as visited.
     pub fn first_level(&mut self) -> Level {
         let activity = &self.progress.activity;
-        let mut states = activity.call(|| self.space.initial_states());
+        let Some(mut states) = activity.call(|| self.space.initial_states()) else {
+            // The start of the model has panicked. Any hash can stand for the missing state.
+            let hash = NO_PARENT + 1;
+            self.discover(self.properties.len() - 1, hash, 1, 0);
+            let mut visited = self.visited.split(1).next().expect("one partition");
+            visited.insert(hash, NO_PARENT);
+            return Level::default();
+        };
         let hashes = self.space.hashes(Piece::Whole(&*states, 0..states.len()));
         self.progress.generated.fetch_add(hashes.len(), Relaxed);
         let mut visited = self.visited.split(1).next().expect("one partition");
@@ -110,6 +117,7 @@ impl<'a> Search<'a> {
     ) -> Option<End> {
         loop {
             match level.len() {
+                0 if self.must_report() => return Some(End::Violation),
                 0 => return Some(End::Complete),
                 states if states >= enough => return None,
                 states => self.progress.queue.store(states, Relaxed),
@@ -118,7 +126,7 @@ impl<'a> Search<'a> {
             self.progress.depth.store(*depth, Relaxed);
             let stopped = self.explore(level, *depth);
             self.drop_parents_if_large();
-            if self.is_violated() && self.limits.stop_at_first {
+            if self.must_report() {
                 return Some(End::Violation);
             }
             if stopped.is_some() {
@@ -245,10 +253,17 @@ impl<'a> Search<'a> {
     }
 
     /// Returns whether the search has found a violation of an invariant.
-    pub fn is_violated(&self) -> bool {
+    fn is_violated(&self) -> bool {
         let mut properties = self.properties.iter().enumerate();
         properties
             .any(|(number, (_, is_invariant))| *is_invariant && self.open & (1 << number) == 0)
+    }
+
+    /// Returns whether a violation ends the search. A panic always does, because the successors of
+    /// some states are missing.
+    pub fn must_report(&self) -> bool {
+        let has_panicked = self.open & (1 << (self.properties.len() - 1)) == 0;
+        has_panicked || self.is_violated() && self.limits.stop_at_first
     }
 
     /// Returns the reason if the search was interrupted or has reached a limit.

@@ -1,6 +1,7 @@
 //! Reconstructs a path from the parent hashes in the visited set by replaying actions.
 
 use super::{Discovery, Expand, Outcome, fingerprint};
+use crate::panics::catch;
 use stateright::Model;
 
 impl Outcome {
@@ -124,7 +125,8 @@ impl<M: Expand> Path<M> {
             .zip(again)
             .enumerate()
             .find_map(|(index, (action, same))| {
-                let state = model.next_state(last, action)?;
+                // A step that a reduction has skipped may panic.
+                let state = catch(|| model.next_state(last, action)).ok()??;
                 (fingerprint(&state) == hash).then_some(PathStep {
                     index,
                     action: same,

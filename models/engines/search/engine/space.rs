@@ -5,6 +5,7 @@
 
 use super::expand::{Expand, Successor, fingerprint, touch};
 use super::frontier::{Batch, Piece};
+use crate::panics::{NO_PANIC, catch};
 use crate::visited::{Visited, owner};
 use stateright::{Expectation, Property};
 use std::any::Any;
@@ -57,9 +58,11 @@ impl<S: Send + Sync + 'static> StateList for Vec<S> {
 
 /// A model and its caches, as the engine sees them. Most methods forward to [`Expand`].
 pub trait Space: Sync {
-    /// Returns the name of each property, and whether it is an invariant.
+    /// Returns the name of each property, and whether it is an invariant. The last one is
+    /// [`NO_PANIC`].
     fn properties(&self) -> Vec<(&'static str, bool)>;
-    fn initial_states(&self) -> States;
+    /// Returns `None` if a panic was caught.
+    fn initial_states(&self) -> Option<States>;
     fn hashes(&self, piece: Piece<'_>) -> Vec<u64>;
     /// Checks the properties in the states of `piece`, and adds their successors to `expansion`.
     fn expand(&self, piece: Piece<'_>, task: Task<'_>, expansion: &mut Expansion);
@@ -156,6 +159,8 @@ pub struct ModelSpace<'a, M: Expand> {
     properties: Vec<Property<M>>,
     memory: M::Memory,
     visit: Visitor<'a, M::State>,
+    /// Whether a panic of the model is a discovery. Otherwise it reaches the caller of the search.
+    pub catches_panics: bool,
 }
 
 impl<'a, M: Expand> ModelSpace<'a, M> {
@@ -165,6 +170,7 @@ impl<'a, M: Expand> ModelSpace<'a, M> {
             properties: model.properties(),
             memory: M::Memory::default(),
             visit,
+            catches_panics: false,
         }
     }
 
@@ -182,6 +188,42 @@ impl<'a, M: Expand> ModelSpace<'a, M> {
 
     fn downcast(states: &dyn Any) -> &[M::State] {
         states.downcast_ref::<Vec<_>>().expect(SAME_MODEL)
+    }
+
+    /// Checks and visits `states`, and puts their successors into the empty list `found`.
+    fn process(
+        &self,
+        states: &[M::State],
+        task: Task<'_>,
+        discovered: &mut Vec<(usize, u64)>,
+        found: &mut Vec<Successor<M::State>>,
+    ) {
+        let no_panic = self.properties.len();
+        let open = task.open & !(1 << no_panic);
+        let mut work = |states: &[M::State]| {
+            if open != 0 {
+                self.check(states, open, discovered);
+            }
+            for state in states {
+                (self.visit)(state, task.depth);
+            }
+            self.model.successors(&self.memory, states, found);
+        };
+        if !self.catches_panics {
+            return work(states);
+        }
+        let Err(panic) = catch(|| work(states)) else {
+            return;
+        };
+        // Repeat the work for each state alone, to learn which of them cause a panic.
+        let causes = states.chunks(1).filter(|one| catch(|| work(one)).is_err());
+        let causes = Vec::from_iter(causes.map(|one| (no_panic, fingerprint(&one[0]))));
+        assert!(
+            !causes.is_empty(),
+            "the model is not deterministic: {panic}"
+        );
+        discovered.extend(causes);
+        found.clear();
     }
 
     /// Appends the open properties that `states` discover to `found`.
@@ -203,11 +245,17 @@ impl<M: Expand> Space for ModelSpace<'_, M> {
     fn properties(&self) -> Vec<(&'static str, bool)> {
         let all = self.properties.iter();
         all.map(|property| (property.name, property.expectation == Expectation::Always))
+            .chain([(NO_PANIC, true)])
             .collect()
     }
 
-    fn initial_states(&self) -> States {
-        Box::new(self.model.init_states())
+    fn initial_states(&self) -> Option<States> {
+        let start = || Box::new(self.model.init_states()) as States;
+        if self.catches_panics {
+            catch(start).ok()
+        } else {
+            Some(start())
+        }
     }
 
     fn hashes(&self, piece: Piece<'_>) -> Vec<u64> {
@@ -221,13 +269,7 @@ impl<M: Expand> Space for ModelSpace<'_, M> {
         let mut found: Vec<Successor<M::State>> = Vec::new();
         self.open(piece, |states| {
             for states in states.chunks(PREFETCH_STATES) {
-                for state in states {
-                    (self.visit)(state, task.depth);
-                }
-                if task.open != 0 {
-                    self.check(states, task.open, &mut expansion.discovered);
-                }
-                self.model.successors(&self.memory, states, &mut found);
+                self.process(states, task, &mut expansion.discovered, &mut found);
                 let own = found.iter().filter(|next| task.owns(next.hash));
                 touch(own.map(|next| task.visited.touch(next.hash)));
                 expansion.generated += found.len();

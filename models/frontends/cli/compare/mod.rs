@@ -126,7 +126,10 @@ fn of_zab(limits: Limits) -> Row {
 
 /// Combines the results for the invariants `ids` and for the searches for known weaknesses.
 fn status(run: &Run, ids: &[&'static str], claims: &[End]) -> Status {
-    if ids.iter().any(|id| run.found(id)) || claims.contains(&End::Complete) {
+    if run.outcome.has_panicked()
+        || ids.iter().any(|id| run.found(id))
+        || claims.contains(&End::Complete)
+    {
         Status::Violated
     } else if run.outcome.end != End::Complete || claims.iter().any(|end| *end != End::Violation) {
         Status::Incomplete

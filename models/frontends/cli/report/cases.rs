@@ -1,5 +1,6 @@
 //! The search of a mutant, and the table that shows how each mutant was caught.
 
+use explore::differences::Differences;
 use explore::display::table::{StreamingTable, grouped, number_column, seconds, text_column};
 use explore::registry::AnyCase;
 use explore::trace::TraceReport;
@@ -29,6 +30,7 @@ pub fn table(title: &'static str, cases: &[AnyCase]) -> StreamingTable {
 pub struct Search {
     pub case: AnyCase,
     pub outcome: Outcome,
+    pub differences: Option<Differences>,
 }
 
 impl Search {
@@ -37,7 +39,15 @@ impl Search {
         let title = format!("{} in {}", case.name, case.configuration);
         let model = case.exploration();
         let (outcome, trace) = model.find_violation(&title, limits, with_trace);
-        (Self { case, outcome }, trace)
+        let differences = model.model_info().differences;
+        (
+            Self {
+                case,
+                outcome,
+                differences,
+            },
+            trace,
+        )
     }
 
     /// Returns the cells of this search in [`table`].
@@ -52,6 +62,7 @@ impl Search {
     pub fn cost(&self) -> [String; 3] {
         let outcome = &self.outcome;
         let (steps, states) = match outcome.discoveries.first() {
+            Some(_) if outcome.has_panicked() => ("PANICS".to_owned(), outcome.distinct),
             Some(violation) => ((violation.depth - 1).to_string(), violation.states),
             None if outcome.end == End::Complete => ("SURVIVES".to_owned(), outcome.distinct),
             None => ("stopped".to_owned(), outcome.distinct),

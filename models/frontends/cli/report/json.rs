@@ -15,7 +15,7 @@ use search::engine::{End, Outcome};
 use serde_json::{Value, json};
 
 /// The version of the format. Increase it when a field is removed or changes its meaning.
-pub const VERSION: u32 = 3;
+pub const VERSION: u32 = 4;
 
 /// Returns a report of the given kind: the common fields, followed by `fields`.
 pub fn report(kind: &str, conclusion: &Conclusion, fields: Value) -> Value {
@@ -34,7 +34,7 @@ pub fn runs(runs: &[Run], planned: usize, conclusion: &Conclusion) -> Value {
         let row = json!({
             "model": run.name,
             "bounds": run.bounds,
-            "remark": run.remark,
+            "differences": run.differences,
             "counterexample": run.counterexample.as_ref().map(counterexample),
         });
         merged(row, search(&run.outcome))
@@ -112,13 +112,20 @@ fn search(outcome: &Outcome) -> Value {
     })
 }
 
-fn mutant_search(Search { case, outcome }: &Search) -> Value {
+fn mutant_search(
+    Search {
+        case,
+        outcome,
+        differences,
+    }: &Search,
+) -> Value {
     let violation = outcome.discoveries.first();
     let fields = json!({
         "name": case.name,
         "configuration": case.configuration.to_string(),
         "invariant": case.invariant,
-        "caught": violation.is_some(),
+        "differences": differences,
+        "caught": violation.is_some() && !outcome.has_panicked(),
         "steps": violation.map(|violation| violation.depth - 1),
         "states": violation.map_or(outcome.distinct, |violation| violation.states),
     });

@@ -170,6 +170,10 @@ impl Overview<'_> {
         }
         outline.not_covered.iter().copied().for_each(print_item);
         print_item("Forged messages, and disks that silently lose data that they have flushed.");
+        let differences = self.runs.iter().map(|run| &run.differences);
+        if let Some(summary) = explore::differences::summarize(differences) {
+            print_item(&summary);
+        }
         let probability = summary::collision_probability(self.runs);
         print_item(&format!(
             "A state that a hash collision hides. The probability is {probability:.0e}."

@@ -9,9 +9,6 @@ use std::time::Duration;
 use types::ServerId;
 use types::quorum::{Membership, ServerSet};
 
-/// The id of the check that no handler panics.
-pub const NO_PANIC: &str = "no_panic";
-
 const WRITES: &str = "acknowledged writes";
 const EXPIRIES: &str = "expired sessions";
 const DEGRADED: &str = "quorums that served while a voter was faulty";

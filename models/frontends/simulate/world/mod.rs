@@ -29,15 +29,15 @@ use promises::Violation;
 use promises::event_queue::EventQueue;
 use promises::faults::{Fault, MAX_WAIT_MS};
 use promises::oracle::Oracle;
+use search::panics::{NO_PANIC, catch};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 use types::ServerId;
 use types::rng::Rng;
 use types::small::VecMap;
 
-pub use checks::{NO_PANIC, WITNESSES};
+pub use checks::WITNESSES;
 pub use migration::MIXED_WITNESSES;
 
 /// The interval at which links are updated and progress is checked.
@@ -75,10 +75,8 @@ pub struct Step {
 pub fn run(plan: &Plan, subject: &Subject, is_recorded: bool) -> Outcome {
     let mut world = World::new(plan, subject);
     world.outcome.trace = is_recorded.then(Vec::new);
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run(plan))) {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let text = text.or(panic.downcast_ref::<&str>().copied());
-        let what = format!("the code panics: {}", text.unwrap_or_default());
+    if let Err(panic) = catch(|| world.run(plan)) {
+        let what = panic.to_string();
         world.fail(Violation { id: NO_PANIC, what });
     }
     world.outcome.simulated = world.now;

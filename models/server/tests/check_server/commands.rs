@@ -132,3 +132,9 @@ fn invalid_commands_are_rejected_with_a_hint() {
         assert!(error.contains(expected), "{line}: {error}");
     }
 }
+
+#[test]
+fn report_of_a_replica_lists_its_differences_from_a_server() {
+    let (text, _) = crate::check("run replica --scenario sync --max-states 1");
+    assert!(text.contains("flow_control=off"), "{text}");
+}

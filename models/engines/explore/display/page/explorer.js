@@ -64,6 +64,7 @@ await start({
   },
   render() {
     setTitle(view.title)
+    $('stateright').href = `/stateright#/steps/${pathOf(run.origin, run.steps)}?offset=${run.steps.length - run.position}`
     renderSearch()
   },
 })
