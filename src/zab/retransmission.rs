@@ -128,7 +128,10 @@ impl<P: Payload> Step<'_, '_, P> {
     fn repeat_to(&mut self, peer: ServerId) {
         let config = &self.zab.config;
         let progress = self.state.progress(peer);
-        let has_advanced = config.flow_control.is_some() && progress.idle <= config.heartbeat;
+        // `idle` stops growing at a stall, which a short timeout causes on the first heartbeat.
+        let has_advanced = config.flow_control.is_some()
+            && !progress.is_stalled
+            && progress.idle <= config.heartbeat;
         let is_in_transit = has_advanced || self.state.congested.contains(peer);
         let acked = self.broadcast().acked[&peer];
         if !is_in_transit && !progress.is_stalled {
