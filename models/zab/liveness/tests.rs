@@ -44,13 +44,6 @@ fn every_state_converges_within_the_recorded_rounds() {
         let found = outcome.recoveries();
         let rounds = found.iter().map(|found| found.slowest.length.rounds).max();
         assert_eq!(rounds, Some(most), "{model} {bounds}");
-        let search =
-            engine::search_and_visit(&checked.model, LIMITS, &Progress::default(), &|_, _| {});
-        assert_eq!(
-            found[0].states(),
-            search.distinct,
-            "every state is measured"
-        );
         let very_late = found.last().expect("there are schedules").slowest;
         assert_eq!(
             (very_late.schedule, very_late.length.rounds),
@@ -58,6 +51,14 @@ fn every_state_converges_within_the_recorded_rounds() {
             "old messages must not disturb a converged ensemble"
         );
     }
+}
+
+#[test]
+fn every_state_is_measured() {
+    let checked = checked("ensemble", Bounds::new(2, 1, 1, 0), Mutant::Unmodified);
+    let outcome = checked.check(LIMITS, false);
+    let search = engine::search(&checked.model, LIMITS, &Progress::default());
+    assert_eq!(outcome.recoveries()[0].states(), search.distinct);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use crate::bounded::bounds::Bounds;
 use crate::bounded::catalogue;
+use crate::bounded::model::Environment;
 use explore::erased::AnyModel;
 use explore::exploration::Exploration;
 use explore::explorer;
@@ -13,6 +14,7 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
+use verification::Mutant;
 
 const LIMITS: Limits = Limits::none_in_tests(1);
 
@@ -78,7 +80,8 @@ fn hashed_and_exact_state_counts_agree() {
 
 /// Returns the number of states at each depth of a model.
 fn level_sizes(model: &str, bounds: Bounds) -> Vec<usize> {
-    let environment = catalogue::find(model).expect("a model").unmodified(bounds);
+    let setting = catalogue::find(model).expect("a model").setting;
+    let environment = Environment::new(setting, bounds, Mutant::Unmodified, &[], false);
     let sizes = Mutex::new(Vec::new());
     let look = |_: &_, depth: usize| {
         let mut sizes = sizes.lock().expect("no thread panics with this lock");

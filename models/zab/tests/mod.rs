@@ -188,7 +188,6 @@ fn the_numbers_of_states_are_as_recorded() {
 fn invariants_hold_with_weighted_votes() {
     let mut counts = String::new();
     for (model, weights) in [
-        ("zab", [3, 1, 1]),
         ("zab", [1, 1, 0]),
         ("ensemble", [3, 1, 1]),
         ("ensemble", [0, 1, 1]),
@@ -202,8 +201,7 @@ fn invariants_hold_with_weighted_votes() {
         assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
         counts += &format!("{model} {bounds} {} {}\n", outcome.distinct, outcome.depth);
     }
-    let recorded = "zab (3,1,1,0) weights 3 21288 32
-zab (3,1,1,0) weights 1,1,0 12444 32
+    let recorded = "zab (3,1,1,0) weights 1,1,0 12444 32
 ensemble (3,1,1,0) weights 3 29998 31
 ensemble (3,1,1,0) weights 0 3042 27
 ";

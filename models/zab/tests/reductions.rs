@@ -119,7 +119,14 @@ impl Search<'_> {
         let reduced = self
             .run(spec.setting)
             .expect("a reduced search is within the limit");
+        let reductions = |it: &Setting| (it.keeps_obsolete, it.symmetry, it.heartbeats);
         for (name, setting) in &settings[..settings.len() - 1] {
+            if [spec.setting, none]
+                .iter()
+                .any(|done| reductions(done) == reductions(setting))
+            {
+                continue; // The model does not use every reduction, so this search has already run.
+            }
             let (verdict, _) = self
                 .run(*setting)
                 .expect("a reduced search is within the limit");
@@ -382,6 +389,7 @@ fn por_hides_no_mutant_or_bug() {
     let spec = catalogue::find("zab").expect("it is in the catalogue");
     let mut compared = 0;
     let mut passed = 0;
+    let mut searched = Vec::new();
     for case in cases {
         let name = case.name;
         let mut ids = spec.invariants();
@@ -392,6 +400,12 @@ fn por_hides_no_mutant_or_bug() {
         let Ok(bounds) = spec.validate(case.bounds.with_por()) else {
             continue; // The reduction does not support these kinds of events.
         };
+        compared += 1;
+        let search = (case.mutant, bounds, ids.clone());
+        if searched.contains(&search) {
+            continue;
+        }
+        searched.push(search);
         let model = environment(spec.setting, bounds, case.mutant, &ids, false);
         let limits = Limits {
             max_states: Some(3 * MANY),
@@ -405,7 +419,6 @@ fn por_hides_no_mutant_or_bug() {
         let violated = model.property(outcome.discoveries[0].property);
         assert!(!(violated.condition)(&model, last), "{name}");
         passed += path.steps.len() + 1 - outcome.discoveries[0].depth;
-        compared += 1;
     }
     assert!(compared >= 47 && passed > 0, "{compared} {passed}");
 }
