@@ -9,7 +9,7 @@ use super::environment::{Action, Budget, Ensemble, World};
 use super::explain::describe_action;
 use super::protocol::Protocol;
 use search::engine::{Limits, Progress, fingerprint};
-use search::fair::{self, Branching, Class, LivenessGoal, Step};
+use search::fair::{self, Branching, Class, Step};
 use std::collections::HashMap;
 
 /// A predicate for the states that a path should reach.
@@ -72,7 +72,7 @@ impl<P: Protocol> Ensemble<P> {
     /// Describes the steps of a fault-free path from `world` to a state with the same normal form,
     /// which is a livelock.
     pub fn comes_back(&self, world: &World<P>, shape: Shape<P>) -> Option<Vec<String>> {
-        let mut graph = FaultFree { model: self, shape };
+        let graph = FaultFree { model: self, shape };
         let start = shape(self, &graph.with_one_timeout(world))?;
         let cycle = CYCLE_SEARCH_LIMITS
             .into_iter()
@@ -111,15 +111,14 @@ struct FaultFree<'a, P: Protocol> {
 
 impl<P: Protocol> FaultFree<'_, P> {
     /// Returns the states of a fair cycle through `start`, if there is one within `limit` states.
-    fn cycle(&mut self, start: &World<P>, limit: usize) -> Option<Vec<World<P>>> {
+    fn cycle(&self, start: &World<P>, limit: usize) -> Option<Vec<World<P>>> {
         let limits = Limits {
             max_states: Some(limit),
             ..Limits::none(1)
         };
         let explored = fair::explore(self, [start.clone()], limits, &Progress::default());
         let has_left: Vec<_> = explored.states.iter().map(|state| state != start).collect();
-        let goal = LivenessGoal::EventuallyAlways(&has_left);
-        let cycle = explored.graph.violation(&explored.first, goal)?.cycle;
+        let cycle = explored.graph.violation(&explored.first, &has_left)?.cycle;
         let states = cycle
             .iter()
             .map(|taken| explored.states[taken.to as usize].clone());
@@ -153,7 +152,6 @@ impl<P: Protocol> Branching for FaultFree<'_, P> {
             Some(Step {
                 to: (self.shape)(self.model, &next)?,
                 class: class.map(Class::strong),
-                is_progress: false,
             })
         };
         self.successors(world).filter_map(step).collect()

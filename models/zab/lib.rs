@@ -12,6 +12,5 @@ pub mod playground;
 mod repair;
 #[cfg(test)]
 mod tests;
-pub mod unbounded;
 
 pub use definition::entries;

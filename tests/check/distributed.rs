@@ -30,7 +30,6 @@ fn found(output: &Output) -> Vec<Value> {
 fn state_counts_do_not_depend_on_the_number_of_workers() {
     for options in [
         "zab --writes 1 --timeouts 1 --crashes 0",
-        "unbounded --epochs 2",
         "election --timeouts 0 --crashes 1",
     ] {
         let single = found(&check(options).output().expect("check starts"));

@@ -205,16 +205,6 @@ fn a_bug_is_explained_and_linked_to_its_report() {
 }
 
 #[test]
-fn the_unbounded_verdict_is_not_printed_if_no_write_is_possible() {
-    let (text, _) = check("run unbounded --max-in-flight 0");
-    let verdict = last_line(&text);
-    assert!(
-        verdict.contains("vacuous") && !verdict.contains("any number"),
-        "{verdict}"
-    );
-}
-
-#[test]
 fn two_phase_commit_has_agreement_but_can_block() {
     let (report, code) = check("compare --json");
     let report: Value = serde_json::from_str(&report).expect("the report is JSON");

@@ -79,12 +79,6 @@ pub trait Checked:
         None
     }
 
-    /// Returns the claim that a complete search without violations proves for executions of any
-    /// length, including its assumptions. Only the unbounded model makes such a claim.
-    fn unbounded_claim(&self) -> Option<String> {
-        None
-    }
-
     /// Returns text that is printed after the last state of a counterexample to `property`.
     fn epilogue(&self, _last: &Self::State, _property: &str) -> String {
         String::new()

@@ -169,7 +169,6 @@ trait Erased: Send + Sync {
     fn disable_caches(&mut self);
     fn coverage(&self) -> Option<&Coverage>;
     fn remark(&self) -> Option<String>;
-    fn unbounded_claim(&self) -> Option<String>;
     fn epilogue(&self, last: &AnyState, property: &str) -> String;
 }
 
@@ -285,10 +284,6 @@ impl<M: Checked + Send> Erased for WithProperties<M> {
 
     fn remark(&self) -> Option<String> {
         self.model.remark()
-    }
-
-    fn unbounded_claim(&self) -> Option<String> {
-        self.model.unbounded_claim()
     }
 
     fn epilogue(&self, last: &AnyState, property: &str) -> String {
@@ -409,10 +404,6 @@ impl Checked for AnyModel {
 
     fn remark(&self) -> Option<String> {
         self.model.remark()
-    }
-
-    fn unbounded_claim(&self) -> Option<String> {
-        self.model.unbounded_claim()
     }
 
     fn epilogue(&self, last: &AnyState, property: &str) -> String {

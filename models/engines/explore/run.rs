@@ -31,8 +31,6 @@ pub struct Run {
     pub coverage: Option<Coverage>,
     /// See [`Checked::remark`].
     pub remark: Option<String>,
-    /// See [`Checked::unbounded_claim`].
-    pub unbounded_claim: Option<String>,
 }
 
 impl Run {
@@ -48,7 +46,6 @@ impl Run {
             counterexample: None,
             coverage: model.coverage().map(Coverage::snapshot),
             remark: model.remark(),
-            unbounded_claim: model.unbounded_claim(),
         };
         run.counterexample = run
             .violation()

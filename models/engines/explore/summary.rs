@@ -20,7 +20,6 @@ Messages can be lost, duplicated, delayed or reordered. The bounds limit all oth
   service:    scenario (servers, elections, crashes, reconnects, expirations)
   replica:    scenario: budgets; most scenarios deliver some messages once and in order
   disk:       start (devices, writes, crashes)
-  unbounded:  the number of transactions in flight at one time
 \"pending\" means that saves take time and a crash can lose them. Other bounds: run --help-all
 ";
 
@@ -272,12 +271,9 @@ pub fn conclusion(runs: &[Run], planned: usize, witnesses: Witnesses) -> Conclus
             format!("nothing is violated so far, {complete} of {planned} searches were finished");
         (Verdict::Incomplete, reason)
     } else if missing.is_empty() {
-        // The claim is only made here, where every invariant was tested, so it is never vacuous.
-        let claim = runs.iter().find_map(|run| run.unbounded_claim.as_ref());
-        let claim = claim.map(|claim| format!("; {claim}")).unwrap_or_default();
         (
             Verdict::Passed,
-            format!("every invariant holds within the bounds{claim}"),
+            "every invariant holds within the bounds".to_owned(),
         )
     } else if witnesses == Witnesses::Required {
         (

@@ -1,4 +1,4 @@
-//! Checks liveness properties by searching for fair cycles in a state graph.
+//! Checks that a predicate eventually holds forever, by searching a state graph for fair cycles.
 //!
 //! Some steps are guaranteed to happen eventually, such as a server's next step or the delivery of
 //! a retransmitted message. Each such step belongs to a fairness [`Class`]. A run is fair if no
@@ -55,9 +55,6 @@ pub struct Step<S> {
     pub to: S,
     /// The fairness class, or `None` for a step that need not happen, such as a fault or a request.
     pub class: Option<Class>,
-    /// Whether the step completes useful work. A run with infinitely many such steps makes
-    /// progress.
-    pub is_progress: bool,
 }
 
 /// A state graph in compressed sparse row form, with five bytes per edge. States are numbered
@@ -72,22 +69,11 @@ pub struct Graph {
     strong: Classes,
 }
 
-/// The tag of an edge without a class. The low seven bits of a tag are the class number.
+/// The tag of an edge without a class.
 const NO_CLASS: u8 = Class::COUNT;
-const PROGRESS: u8 = 1 << 7;
 
 /// A set of classes.
 type Classes = u128;
-
-/// A liveness property that every fair run must satisfy. The slice has the value of a predicate for
-/// each state.
-#[derive(Clone, Copy)]
-pub enum LivenessGoal<'a> {
-    /// The predicate holds infinitely often, or the run has infinitely many progress steps.
-    InfinitelyOften(&'a [bool]),
-    /// From some point on, the predicate holds forever.
-    EventuallyAlways(&'a [bool]),
-}
 
 impl Graph {
     /// Adds the outgoing edges of the next state.
@@ -98,8 +84,7 @@ impl Graph {
                 self.strong |= 1 << class;
             }
             self.to.push(step.to);
-            self.tags
-                .push(class | if step.is_progress { PROGRESS } else { 0 });
+            self.tags.push(class);
         }
         self.ends.push(self.to.len());
     }
@@ -121,7 +106,7 @@ impl Graph {
     }
 
     fn class_at(&self, edge: usize) -> Classes {
-        match self.tags[edge] & !PROGRESS {
+        match self.tags[edge] {
             NO_CLASS => 0,
             class => 1 << class,
         }
@@ -135,31 +120,5 @@ impl Graph {
 
     fn is_explored(&self, state: u32) -> bool {
         (state as usize) < self.ends.len()
-    }
-}
-
-impl LivenessGoal<'_> {
-    /// Returns whether the cycle of a violating run may contain this state.
-    fn may_stay(self, state: u32) -> bool {
-        match self {
-            Self::InfinitelyOften(holds) => !holds[state as usize],
-            Self::EventuallyAlways(_) => true,
-        }
-    }
-
-    /// Returns whether visiting this state infinitely often can make a run violate the property.
-    fn violates(self, state: u32) -> bool {
-        match self {
-            Self::InfinitelyOften(_) => true,
-            Self::EventuallyAlways(holds) => !holds[state as usize],
-        }
-    }
-
-    /// Returns whether the cycle of a violating run may contain an edge with this tag.
-    fn allows(self, tag: u8) -> bool {
-        match self {
-            Self::InfinitelyOften(_) => tag & PROGRESS == 0,
-            Self::EventuallyAlways(_) => true,
-        }
     }
 }

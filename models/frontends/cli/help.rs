@@ -89,7 +89,6 @@ Examples:
   check run zab --writes 1 --crashes 1 --pending-saves
   check run zab --crashes 1 --coverage     show which handlers were exercised
   check run election --max-time 60         stop each search after a minute
-  check run unbounded --max-in-flight 2    cover executions of any length in an abstract model
   check run paxos                          also find the known weaknesses of Paxos
   check run paxos --proposers 2 --acceptors 3 --timeouts 0 --crashes 1
   check run two_phase --claim coordinator_blocks --svg it.svg
@@ -153,11 +152,9 @@ Examples:
   check live                               all liveness checks (several minutes)
   check live ensemble --worst              one model, and its slowest recovery
   check live zab --writes 1 --crashes 1    one model with other bounds
-  check live unbounded                     every fair run of the unbounded model
-  check live --election                    the same with the real election
+  check live --fair                        every fair run of the model production
   check live paxos                         progress and known livelocks of another protocol
-  check live --mutant no_new_epoch --svg it.svg
-  check live --election --mutant zk1419    an election that never ends
+  check live --fair --mutant commit_waits_for_all --svg it.svg
 
 The properties and assumptions are in spec/verification/convergence.md and
 spec/verification/liveness.md.";

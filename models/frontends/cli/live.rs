@@ -1,7 +1,7 @@
 //! `check live`: checks that the ensemble serves clients again after the faults end.
 //!
-//! The model selects the method. The bounded Zab models and the service model follow deterministic
-//! fair schedules from every state. The unbounded model covers every fair run. The other
+//! The model selects the method. The Zab models and the service model follow deterministic
+//! fair schedules from every state. With `--fair`, the check covers every fair run. The other
 //! protocols check that a fault-free path to completion exists, and show their known livelocks.
 //!
 //! Spec: `spec/verification/convergence.md`, `spec/verification/liveness.md`.
@@ -23,28 +23,26 @@ use std::path::PathBuf;
 use zab_models::bounded::bounds::Bounds;
 use zab_models::bounded::catalogue::{self, Spec};
 use zab_models::bounded::coverage;
-use zab_models::liveness::report::{self, Detail};
-use zab_models::unbounded;
-
-/// The values of the shared bounds whose options are not given.
-const DEFAULT: Bounds = Bounds::new(3, 2, 1, 0);
+use zab_models::liveness::report::{self, Detail, FAIR_MODEL};
 
 /// The options of `check live`.
 #[derive(Args)]
 #[group(skip)]
 pub struct Options {
-    /// The model or protocol (see the command list) [default: all, or unbounded if one of its
-    /// options is given]
+    /// The model or protocol (see the command list) [default: all]
     model: Option<String>,
-    /// Check a mutant or a historical bug in the model unbounded, and search for a counterexample
-    #[arg(long, value_name = "NAME")]
+    /// Check every fair run of the model production, instead of a few schedules
+    #[arg(long, conflicts_with = "worst")]
+    fair: bool,
+    /// Search for a counterexample with a mutant or a historical bug (needs --fair)
+    #[arg(long, value_name = "NAME", requires = "fair")]
     mutant: Option<String>,
     /// Print the path to the state that takes longest to recover, and the recovery (bounded Zab
     /// models only)
     #[arg(long, help_heading = "Output")]
     worst: bool,
-    /// Write the counterexample as an SVG sequence diagram (model unbounded only)
-    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    /// Write the counterexample as an SVG sequence diagram (needs --fair)
+    #[arg(long, value_name = "FILE", requires = "fair", help_heading = "Output")]
     svg: Option<PathBuf>,
     #[command(flatten)]
     bounds: ModelOptions<true>,
@@ -63,18 +61,14 @@ impl Options {
     /// Returns the selected checks. Fails if an option does not apply to the selected model.
     pub fn checks(&self) -> Result<Vec<Check>> {
         let flags = &self.bounds.flags;
-        let has_unbounded_option =
-            flags.group::<unbounded::bounds::Options>() != Default::default();
-        let needs_unbounded = self.mutant.is_some() || self.svg.is_some() || has_unbounded_option;
-        let implied = needs_unbounded.then_some(unbounded::NAME);
+        let implied = self.fair.then_some(FAIR_MODEL);
         let Some(model) = self.model.as_deref().or(implied) else {
             registry::reject_options(flags)?;
             if !crate::program::is_check() {
                 let recorded = registry::own().iter().flat_map(|it| it.recorded.clone());
                 return Ok(vec![search_check(&Vec::from_iter(recorded), flags)]);
             }
-            let mut of_zab = report::default_checks(None);
-            of_zab.push(self.fair_runs_check()?);
+            let of_zab = report::suite_checks();
             let others = progress_check(protocols::ALL.iter().map(|kind| kind.info.name))?;
             return Ok(vec![Check::Zab(of_zab), others]);
         };
@@ -85,14 +79,9 @@ impl Options {
             let problem = "--worst applies only to the bounded Zab models";
             return Err(Error::usage(problem));
         }
-        if model == unbounded::NAME {
-            return Ok(vec![Check::Zab(vec![self.fair_runs_check()?])]);
-        }
-        if needs_unbounded {
-            let problem = "--mutant and --svg apply only to the model unbounded";
-            return Err(Error::usage(problem));
-        }
-        let check = if let Some(spec) = catalogue::find(model) {
+        let check = if self.fair {
+            self.fair_check(model)?
+        } else if let Some(spec) = catalogue::find(model) {
             convergence_check(spec, flags.has_bounds().then(|| flags.group()))?
         } else if entry.recorded[0].converging().is_some() {
             search_check(&entry.selected(flags)?, flags)
@@ -110,21 +99,16 @@ impl Options {
         Ok(vec![check])
     }
 
-    fn fair_runs_check(&self) -> Result<report::Check> {
+    fn fair_check(&self, model: &str) -> Result<Check> {
+        if model != FAIR_MODEL {
+            let problem = format!("--fair applies only to the model {FAIR_MODEL}");
+            return Err(Error::Usage(problem));
+        }
         let flags = &self.bounds.flags;
-        let given: Bounds = flags.group();
-        if given != DEFAULT && given != DEFAULT.with_pending_saves() {
-            return Err(Error::usage(
-                "check live unbounded always has three servers; of the shared bounds, it accepts only --pending-saves",
-            ));
-        }
-        let mut bounds = flags.group::<unbounded::bounds::Options>().of(given);
-        if bounds.election {
-            bounds.epochs.get_or_insert(1); // Two epochs take far longer.
-        }
+        let bounds = flags.has_bounds().then(|| flags.group());
         let case = self.mutant.as_deref().map(zab_mutant).transpose()?;
         let mutant = case.map(|case| (case.name, case.mutant));
-        Ok(report::Check::FairRuns(bounds, mutant))
+        Ok(Check::Zab(report::fair_checks(bounds, mutant)?))
     }
 }
 

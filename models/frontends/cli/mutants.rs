@@ -3,7 +3,7 @@
 use crate::controls::Controls;
 use crate::error::{Error, Result};
 use crate::limits::SearchLimits;
-use crate::registry::{self, all_mutants, find_mutant};
+use crate::registry::all_mutants;
 use crate::report::cases::{self, Search};
 use crate::report::json;
 use crate::select::hint;
@@ -19,16 +19,12 @@ use explore::trace::TraceReport;
 use search::engine::End;
 use search::panics::NO_PANIC;
 use serde_json::Value;
-use zab_models::unbounded;
 
 /// The options of `check mutants`.
 #[derive(Args)]
 pub struct Mutants {
     /// Search only this mutant and print its counterexample
     pub name: Option<String>,
-    /// Search the mutants and the reproduced bugs in the unbounded model
-    #[arg(long, conflicts_with = "smallest")]
-    unbounded: bool,
     #[command(flatten)]
     options: CaseOptions,
 }
@@ -63,21 +59,13 @@ impl Mutants {
     }
 
     fn selected(&self) -> Result<Vec<AnyCase>> {
-        let all: Vec<_> = if self.unbounded {
-            registry::find(unbounded::NAME)?.cases().cloned().collect()
-        } else {
-            all_mutants().collect()
-        };
+        let all: Vec<_> = all_mutants().collect();
         let Some(name) = &self.name else {
             return Ok(all);
         };
         let (selected, others): (Vec<_>, _) = all.into_iter().partition(|case| case.name == name);
         if !selected.is_empty() {
             Ok(selected)
-        } else if self.unbounded && find_mutant(name).is_some() {
-            Err(Error::usage(format!(
-                "{name} has no safety case in the unbounded model; try check mutants {name} or check live --mutant {name}"
-            )))
         } else {
             let known = others.iter().map(|case| case.name);
             Err(hint(name).map_or_else(|| Error::unknown("mutant", name, known), Error::Usage))

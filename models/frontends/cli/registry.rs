@@ -74,7 +74,7 @@ pub fn reject_options(flags: &Flags) -> Result<()> {
 }
 
 /// The models whose options `check live` has.
-const LIVE_MODELS: [&str; 3] = ["zab", "unbounded", "service"];
+const LIVE_MODELS: [&str; 2] = ["zab", "service"];
 
 /// The options of all models, or only those for `check live`.
 pub struct ModelOptions<const IS_LIVE: bool = false> {

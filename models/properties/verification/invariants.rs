@@ -27,14 +27,12 @@ mod lineage;
 mod progress;
 mod reconfiguration;
 mod record;
-mod reductions;
 mod synchronization;
 
 pub use diagnosis::LastStep;
 pub use ensemble::{Ensemble, Recorded, Server, delivered, is_durable};
 pub use reconfiguration::breaks_promise;
 pub use record::Record;
-pub use reductions::REDUCTION_INVARIANTS;
 pub use synchronization::leaves_behind;
 
 use crate::Writes;
@@ -44,7 +42,6 @@ use ensemble::{Stored, Verdict, Violation, unless_flagged, whole};
 use lineage::*;
 use progress::*;
 use reconfiguration::*;
-use reductions::*;
 use synchronization::*;
 use types::{Epoch, ServerId, Zxid};
 use zab::{Entry, Payload, State, Storage};
@@ -80,7 +77,7 @@ pub enum Group {
     Batch,
     /// Invariants that state one rule of the protocol each. A wrong rule violates them long before
     /// it loses a transaction. They assume intact disks, whole histories and the record of the
-    /// bounded models, so the unbounded model omits them.
+    /// bounded models.
     Rule,
     /// Invariants about quorums and histories, which a run can exercise although only leaders deliver.
     Quorum,
@@ -532,7 +529,6 @@ fn refinement<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// that all servers began with empty disks, which excludes imported or foreign data.
 pub fn general<P: Recorded>() -> Vec<Invariant<P>> {
     let mut all = all();
-    all.retain(|invariant| !REDUCTION_INVARIANTS.contains(&invariant.id));
     all.retain(|invariant| {
         !["one_ensemble_serves", "member_never_rejected"].contains(&invariant.id)
     });
@@ -597,8 +593,6 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         promise_kept of Record / epoch_promised of Pair in [Rule, Quorum],
         commit_never_decreases of Record / follower_delivered of Pair in [Rule],
         reconfig_survives_leader of Ensemble / leader_dispensable of Server in [Joining],
-        canonical_steps_match of Record / follower_delivered of Pair in [],
-        obsolete_ignored of Record / two_epochs_led of Record in [],
         one_leader_per_round of Ensemble / leader_supported of Ensemble in [Election],
         highest_vote_wins of Record / leader_elected of Pair in [Election],
     ]

@@ -11,7 +11,6 @@ mod mutants;
 pub mod obsolete;
 mod process;
 pub mod refinement;
-pub mod renumber;
 pub mod runtime;
 pub mod symmetry;
 #[cfg(test)]

@@ -1,15 +1,13 @@
 //! A simulated server with its disk, and the messages that such servers exchange.
 //!
-//! Spec: `spec/protocol/assumptions.md`, `spec/verification/unbounded-model.md`.
+//! Spec: `spec/protocol/assumptions.md`.
 
 use crate::transaction::Writes;
 use crate::{Mutant, torn};
 use serde::{Deserialize, Serialize};
 use std::fmt;
-use types::quorum::ServerSet;
-use types::{EpochId, ServerId};
-use zab::{DurableMark, Election, Follower, Leader, Lineage, Message, Role, Stage, State};
-use zab::{EpochRecord, StateSummary, Storage};
+use types::ServerId;
+use zab::{DurableMark, Message, Role, State, Storage};
 
 /// One server and its disk.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -70,11 +68,6 @@ impl Process {
         self.state.as_ref().map(State::role)
     }
 
-    /// Returns the role for modification, or `None` while the server is down.
-    pub fn role_mut(&mut self) -> Option<&mut Role<Writes>> {
-        self.state.as_mut().map(|state| &mut state.role)
-    }
-
     /// Returns whether the server follows another server.
     pub fn follows(&self) -> bool {
         matches!(self.role(), Some(Role::Following(_)))
@@ -118,95 +111,5 @@ impl Process {
         next.map_or(Vec::new(), |next| {
             torn::between(mutant, self.on_disk(kept), next)
         })
-    }
-}
-
-/// Changes that no handler makes. The unbounded model uses them to merge states that differ only in
-/// irrelevant details.
-impl Process {
-    /// Resets the *dead fields*, which no later step reads, so that equivalent servers become
-    /// equal.
-    pub fn without_dead_fields(mut self) -> Self {
-        // Once a later epoch is promised, the record of an epoch without transactions is dead.
-        let reset = |storage: &mut Storage<Writes>| {
-            if storage.accepted_epoch > storage.current_epoch {
-                storage.lineage = storage.known_lineage();
-            }
-        };
-        self.saves_mut().for_each(reset);
-        if let Some(state) = &mut self.state {
-            reset(&mut state.storage);
-            // Once the epoch is adopted, the data of discovery is dead.
-            let current = state.storage.current_epoch;
-            match &mut state.role {
-                Role::Following(follower) if follower.epoch == Some(current) => {
-                    follower.leader_summary = StateSummary::default();
-                    follower.promised = true;
-                }
-                Role::Leading(leader) if matches!(leader.stage, Stage::Broadcast(_)) => {
-                    leader.own_summary = StateSummary::default();
-                    leader.own_lineage = Lineage::default();
-                }
-                Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
-            }
-        }
-        self
-    }
-
-    /// Returns a copy whose dead fields have values that a real server could have kept. This is the
-    /// inverse of [`Self::without_dead_fields`].
-    pub fn with_dead_fields(&self) -> Self {
-        let fill = |storage: &mut Storage<Writes>| {
-            let epoch = storage.current_epoch;
-            let recorded = storage.lineage.last().map(|record| record.epoch);
-            if storage.accepted_epoch > epoch && recorded.unwrap_or_default() < epoch {
-                storage.lineage = storage.lineage.begin(EpochRecord {
-                    epoch,
-                    id: EpochId::NONE,
-                    after: storage.history.last_zxid(),
-                    voters: ServerSet::EMPTY,
-                });
-            }
-        };
-        let mut process = self.clone();
-        process.saves_mut().for_each(fill);
-        if let Some(state) = &mut process.state {
-            fill(&mut state.storage);
-            let summary = state.storage.summary();
-            match &mut state.role {
-                Role::Following(follower) if follower.epoch == Some(summary.current_epoch) => {
-                    follower.leader_summary = summary;
-                    follower.promised = false;
-                }
-                Role::Leading(leader) if matches!(leader.stage, Stage::Broadcast(_)) => {
-                    leader.own_summary = summary;
-                    leader.own_lineage = state.storage.known_lineage();
-                }
-                Role::Looking(_) | Role::Following(_) | Role::Leading(_) => {}
-            }
-        }
-        process
-    }
-
-    /// Drops all entries in memory that the snapshot covers.
-    pub fn compacted(mut self) -> Self {
-        if let Some(state) = &mut self.state {
-            let history = &mut state.storage.history;
-            history.compact(history.snapshot().clone(), 0, history.snapshot().zxid);
-        }
-        self
-    }
-
-    /// Maps the count of the election round through `count`, and keeps the round's epoch.
-    pub fn with_round_count(mut self, count: impl FnOnce(u32) -> u32) -> Self {
-        if let Some(
-            Role::Looking(Election { round, .. })
-            | Role::Following(Follower { round, .. })
-            | Role::Leading(Leader { round, .. }),
-        ) = self.role_mut()
-        {
-            round.count = count(round.count);
-        }
-        self
     }
 }

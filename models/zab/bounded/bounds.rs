@@ -60,6 +60,10 @@ pub struct Bounds {
     #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub max_counter: u32,
+    /// Epoch that every server has accepted at the start. A large value reveals overflows
+    #[arg(long, value_name = "N", default_value_t = 0,
+          value_parser = clap::value_parser!(u32).range(0..=4_000_000_000))]
+    pub accepted_epoch: u32,
     /// Vote weight of each server, for example `3,1,0` [default: 1 for every server]
     #[arg(long, default_value_t = Weights::EQUAL, hide_default_value = true)]
     pub weights: Weights,
@@ -112,16 +116,8 @@ pub enum BoundsError {
     DiskErrorsWithoutPendingSaves,
     #[error("--malformed-votes can be at most {} with --servers {servers}", servers / 2)]
     TooManyMalformedVotes { servers: u8 },
-    #[error(
-        "--election explores only the election; use it with two or more --servers and nothing else"
-    )]
-    ElectionBounds,
-    #[error(
-        "--unreduced keeps the messages of all past epochs, so the search cannot end; add --epochs 2"
-    )]
-    UnreducedWithoutEpochLimit,
-    #[error("a non-voter can return to any past epoch, so the search cannot end; add --epochs 2")]
-    NonVoterWithoutEpochLimit,
+    #[error("--fair needs at most three --servers, and no --observers, --reconfigure or --por")]
+    FairBounds,
 }
 
 fn parse_number(text: &str) -> Result<u8, BoundsError> {
@@ -188,15 +184,6 @@ impl Reconfiguration {
         transaction::voters(self.voters)
     }
 
-    /// Returns only the first reconfiguration, performed by write number `write`.
-    pub const fn by_write(self, write: u8) -> Self {
-        Self {
-            write,
-            second: 0,
-            ..self
-        }
-    }
-
     /// Formats the ids of the new voters, for example `2,3` or `2,3/1,2`.
     pub fn ids(self) -> String {
         let list = |set: ServerSet| Vec::from_iter(set.iter().map(|sid| sid.to_string())).join(",");
@@ -248,11 +235,6 @@ pub struct Weights([u8; 6]);
 impl Weights {
     /// Every server has weight 1.
     pub const EQUAL: Self = Self([1; 6]);
-
-    /// Returns whether some server has weight 0.
-    pub fn has_zero(self) -> bool {
-        self.0.contains(&0)
-    }
 
     /// Sets the weights of the first three servers. The other servers have weight 1.
     pub const fn of_three([one, two, three]: [u8; 3]) -> Self {
@@ -366,6 +348,7 @@ impl Bounds {
             batches: false,
             malformed_votes: 0,
             max_counter: u32::MAX,
+            accepted_epoch: 0,
             unreduced: false,
             por: false,
             weights: Weights::EQUAL,
@@ -376,6 +359,12 @@ impl Bounds {
     /// Enables pending saves.
     pub const fn with_pending_saves(mut self) -> Self {
         self.pending_saves = true;
+        self
+    }
+
+    /// Lets every server start with this accepted epoch.
+    pub const fn with_accepted_epoch(mut self, epoch: u32) -> Self {
+        self.accepted_epoch = epoch;
         self
     }
 
@@ -431,19 +420,13 @@ impl Bounds {
     /// Formats the bounds as command-line flags.
     pub fn flags(&self) -> String {
         let [servers, writes, timeouts, crashes] = self.main_numbers();
-        let more = self.more_flags();
+        let more: String = self
+            .options()
+            .map(|(flag, _, value)| format!(" --{flag}{value}"))
+            .collect();
         format!(
             "--servers {servers} --writes {writes} --timeouts {timeouts} --crashes {crashes}{more}"
         )
-    }
-
-    /// Formats all flags except --servers, --writes, --timeouts and --crashes. Each flag is
-    /// preceded by a space.
-    pub fn more_flags(&self) -> String {
-        let flags = self
-            .options()
-            .map(|(flag, _, value)| format!(" --{flag}{value}"));
-        flags.collect()
     }
 
     /// Returns the arguments of [`Self::new`].
@@ -457,6 +440,7 @@ impl Bounds {
         let budget = |count: u8| (count > 0).then(|| format!(" {count}"));
         let switch = |is_on: bool| is_on.then(String::new);
         let counter = (self.max_counter != u32::MAX).then(|| format!(" {}", self.max_counter));
+        let epoch = (self.accepted_epoch > 0).then(|| format!(" {}", self.accepted_epoch));
         let weights = (self.weights != Weights::EQUAL).then(|| format!(" {}", self.weights));
         let reconfigure = self.reconfigure.map(|change| format!(" {change}"));
         let malformed_votes = budget(self.malformed_votes);
@@ -469,6 +453,7 @@ impl Bounds {
             ("snapshots", "snapshots", budget(self.snapshots)),
             ("malformed-votes", "malformed votes", malformed_votes),
             ("max-counter", "counter", counter),
+            ("accepted-epoch", "epoch", epoch),
             ("weights", "weights", weights),
             ("reconfigure", "reconfigure", reconfigure),
             ("batches", "batches", switch(self.batches)),

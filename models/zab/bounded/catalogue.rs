@@ -165,6 +165,10 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 3, 1, 0),
             Bounds::new(3, 2, 1, 0).with(COUNTER),
             Bounds::new(3, 2, 1, 0).with(LINK_FAILURE),
+            // A longer history, and epochs that outgrow 16 and 31 bits.
+            Bounds::new(2, 5, 0, 0),
+            Bounds::new(3, 1, 1, 0).with_accepted_epoch(0xfffe),
+            Bounds::new(3, 1, 1, 0).with_accepted_epoch(0x7fff_fffe),
             // Other quorums.
             Bounds::new(4, 1, 1, 0),
             Bounds::new(5, 1, 0, 0),
@@ -222,6 +226,9 @@ pub const ALL: &[Spec] = &[
             // The reductions assume some of the guards that they should test. These rows have none.
             Bounds::new(3, 1, 0, 1).without_reductions(),
             Bounds::new(3, 2, 1, 0).without_reductions(),
+            Bounds::new(2, 2, 0, 0)
+                .with(SNAPSHOT | WEIGHTS)
+                .without_reductions(),
             Bounds::new(2, 2, 0, 0)
                 .with(OUTAGE | PENDING)
                 .without_reductions(),

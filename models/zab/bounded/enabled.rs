@@ -221,7 +221,11 @@ impl Model for Environment {
         if let Some(start) = &self.start {
             return vec![start.clone()];
         }
-        let new_disks = vec![self.setting.disks.new_disk(); self.size().into()];
+        let new_disk = Storage {
+            accepted_epoch: Epoch(self.bounds.accepted_epoch),
+            ..self.setting.disks.new_disk()
+        };
+        let new_disks = vec![new_disk; self.size().into()];
         let mut worlds = vec![self.init_state(&new_disks)];
         if self.setting.election_alone {
             let disks: Vec<_> = (1..=self.size()).map(diverse_disk).collect();

@@ -1,7 +1,7 @@
 //! Text descriptions of states and steps for counterexamples.
 
 use super::action::{Action, CrashOutcome};
-use super::state::{Budget, Envelope, Process, World, Writes};
+use super::state::{Envelope, Process, World, Writes};
 use explore::checked::StateLine;
 use std::fmt::{self, Write as _};
 use types::{ServerId, Zxid};
@@ -190,9 +190,6 @@ impl fmt::Debug for World {
         messages.sort();
         writeln!(f, "network:\n{}", messages.join("\n"))?;
         let budget = &self.budget;
-        if budget.timeouts == Budget::UNCOUNTED {
-            return Ok(());
-        }
         write!(
             f,
             "left: {} writes, {} timeouts, {} crashes",

@@ -31,5 +31,3 @@ pub(crate) mod successors;
 pub(crate) mod symmetry;
 pub(crate) mod timers;
 mod transition;
-
-pub(crate) use verification::transaction;

@@ -234,7 +234,7 @@ impl Environment {
     }
 
     /// Updates the inbox of the server `to` after a step of another server.
-    pub(crate) fn receive(
+    fn receive(
         &self,
         to: &Peer<'_, Writes>,
         inbox: &mut Inbox,
@@ -266,27 +266,16 @@ impl Environment {
     ) -> Interned<Node> {
         let to = peer(node.id, &process);
         let mut inbox = Inbox::from_slice(&node.inbox);
-        self.drop_obsolete(&to, &mut inbox, &|id| world.server(id), rules);
+        inbox.retain(|envelope| {
+            let from = sender(envelope.src, world.server(envelope.src).get());
+            !self.is_obsolete(rules, from, &to, envelope)
+        });
+        self.drop_superseded(rules, &to, &mut inbox);
         self.intern_node(node.id, process, inbox)
     }
 
-    /// Removes the obsolete messages from the inbox of the server `to`. `server` returns a sender.
-    pub(crate) fn drop_obsolete(
-        &self,
-        to: &Peer<'_, Writes>,
-        inbox: &mut Inbox,
-        server: &dyn Fn(ServerId) -> Interned<CachedProcess>,
-        rules: RemainingFaults,
-    ) {
-        inbox.retain(|envelope| {
-            let from = sender(envelope.src, server(envelope.src).get());
-            !self.is_obsolete(rules, from, to, envelope)
-        });
-        self.drop_superseded(rules, to, inbox);
-    }
-
     /// Returns whether this model drops a message as obsolete.
-    pub(crate) fn is_obsolete(
+    fn is_obsolete(
         &self,
         rules: RemainingFaults,
         from: Sender,

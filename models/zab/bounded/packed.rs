@@ -179,9 +179,9 @@ mod tests {
 
     #[test]
     fn a_budget_has_a_short_code_unless_it_is_large() {
-        let [small, large] = [14, 15].map(|writes| Budget {
+        let [small, large] = [15, 16].map(|writes| Budget {
             writes,
-            link_failures: Budget::UNCOUNTED,
+            link_failures: 1,
             ..Budget::default()
         });
         let code = small.short_code().expect("it is small");

@@ -97,9 +97,6 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// The value of an unlimited budget. The unbounded model restores it after every step.
-    pub const UNCOUNTED: u8 = u8::MAX;
-
     /// Returns the budget at the start of a run.
     pub fn of(bounds: &Bounds) -> Self {
         Self {
@@ -143,22 +140,17 @@ impl Budget {
         }
     }
 
-    /// Encodes the budget with four bits per field. Returns `None` if a limited field exceeds 14.
+    /// Encodes the budget with four bits per field. Returns `None` if a field exceeds 15.
     pub fn short_code(self) -> Option<u32> {
         let mut parts = self.code().to_le_bytes().into_iter().rev();
-        parts.try_fold(0, |code, part| match part {
-            0..15 => Some(code << 4 | u32::from(part)),
-            Self::UNCOUNTED => Some(code << 4 | 15),
-            _ => None,
+        parts.try_fold(0, |code, part| {
+            (part < 16).then(|| code << 4 | u32::from(part))
         })
     }
 
     /// Decodes the output of [`Self::short_code`].
     pub fn from_short_code(code: u32) -> Self {
-        let bytes = std::array::from_fn(|part| match (code >> (4 * part) & 15) as u8 {
-            15 => Self::UNCOUNTED,
-            left => left,
-        });
+        let bytes = std::array::from_fn(|part| (code >> (4 * part) & 15) as u8);
         Self::from_code(u64::from_le_bytes(bytes))
     }
 
@@ -218,11 +210,6 @@ impl World {
     #[inline]
     pub fn server(&self, id: ServerId) -> Interned<CachedProcess> {
         self.node(id).process
-    }
-
-    /// Returns a node for replacement. The caller must update the fingerprint.
-    pub fn node_mut(&mut self, id: ServerId) -> &mut Interned<Node> {
-        &mut self.nodes[id.0 as usize - 1]
     }
 
     /// Returns the state of a server, or `None` if it is down.

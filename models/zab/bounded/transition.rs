@@ -44,23 +44,18 @@ impl Environment {
         })
     }
 
-    /// Returns the effect of an action on a server, as if no budget had been spent yet. Returns
-    /// `None` if the action has no effect.
-    pub fn step_at(
-        &self,
-        before: Interned<CachedProcess>,
-        action: Action,
-    ) -> Option<&'static LocalStep> {
-        self.known_step(action.server(), before, &Budget::of(&self.bounds), action)
-    }
-
     /// Returns the effect of a message on a server, or `None` if it has no effect.
     pub fn delivery(
         &self,
         before: Interned<CachedProcess>,
         envelope: Interned<Envelope>,
     ) -> Option<&'static LocalStep> {
-        self.step_at(before, Action::Deliver(envelope))
+        self.known_step(
+            envelope.dst,
+            before,
+            &Budget::default(),
+            Action::Deliver(envelope),
+        )
     }
 
     /// Calls `f` with the runtime of server `id`, which counts handler coverage.
@@ -165,7 +160,7 @@ impl Environment {
                 // The first transaction of a batch gets a number above those of all writes.
                 let first = || (2 * self.bounds.writes - budget.writes + 1).min(100);
                 let mut txns = Vec::from_iter(self.bounds.batches.then(first));
-                txns.push(self.next_write(state?, budget));
+                txns.push(self.next_write(budget));
                 local(process, Msg::Propose(txns))
             }
             Action::Snapshot(_) => {
@@ -196,20 +191,14 @@ impl Environment {
     }
 
     /// Returns the transaction of the next client write.
-    fn next_write(&self, state: &State<Writes>, budget: &Budget) -> u8 {
+    fn next_write(&self, budget: &Budget) -> u8 {
         let number = self.bounds.writes - budget.writes + 1;
         let Some(change) = self.bounds.reconfigure.filter(|r| r.write == number) else {
             let previous = self.bounds.reconfigure.filter(|r| r.write == number - 1);
             let second = previous.and_then(Reconfiguration::second);
             return second.map_or(number, transaction::proposing);
         };
-        // The unbounded model reconfigures repeatedly and alternates between the two sets of
-        // voters.
-        if self.zab.voter_config(state).now.voters == change.voters() {
-            transaction::proposing(self.zab.config.membership.voters.clone())
-        } else {
-            transaction::proposing(change.voters())
-        }
+        transaction::proposing(change.voters())
     }
 
     /// Returns the outcome that the actor reports for an action, or `None` if the action has no
@@ -225,7 +214,7 @@ impl Environment {
     }
 
     /// Interns a step and computes its effects on the other servers.
-    pub fn interned(&self, action: Action, before: &CachedProcess, step: Step) -> LocalStep {
+    fn interned(&self, action: Action, before: &CachedProcess, step: Step) -> LocalStep {
         let server = action.server();
         let old = before.state.as_ref();
         let new = step.process.state.as_ref();

@@ -2,16 +2,15 @@
 //!
 //! The faults can end in any state of a model. There are two ways to continue from there:
 //!
-//! * `convergence` follows a few deterministic schedules of the `scheduler` in a bounded model, and
-//!   measures the rounds until recovery. It covers all features of those models. Spec:
-//!   `spec/verification/convergence.md`.
-//! * `fair_runs` covers every fair run of the unbounded model, with fewer features. Spec:
+//! * `convergence` follows a few deterministic schedules of the `scheduler`, and measures the rounds
+//!   until recovery. It covers all features. Spec: `spec/verification/convergence.md`.
+//! * `fair_runs` covers every fair run of the model `production`. Spec:
 //!   `spec/verification/liveness.md`.
 //!
 //! Both produce an `outcome`, and `report` runs them and prints the outcomes. The searches
 //! themselves are [`explore::fault_free`] and [`search::fair`], which other models also use.
 //!
-//! This module may depend on `bounded`, `unbounded`, `explore` and `search`.
+//! This module may depend on `bounded`, `explore` and `search`.
 
 pub mod convergence;
 mod fair_runs;

@@ -29,10 +29,6 @@ pub enum Runs {
         start_states: usize,
         /// The number of states in the fault-free suffix.
         suffix_states: usize,
-        /// The number of transitions in the graph.
-        steps: usize,
-        /// The statement that a complete search without a violation proves.
-        claim: String,
     },
 }
 

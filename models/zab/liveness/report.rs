@@ -5,9 +5,8 @@
 use super::convergence::{self, ConvergenceModel};
 use super::fair_runs;
 use super::outcome::{BUCKETS, Outcome, Runs};
-use crate::bounded::bounds::Bounds;
+use crate::bounded::bounds::{Bounds, BoundsError};
 use crate::bounded::catalogue::{self, Spec};
-use crate::unbounded::{self, Unbounded};
 use console::outln;
 use explore::coverage::Coverage;
 use explore::display::conclusion::{Conclusion, Verdict};
@@ -17,13 +16,15 @@ use explore::display::table::{
 use search::engine::Limits;
 use verification::Mutant;
 
+pub use super::fair_runs::MODEL as FAIR_MODEL;
+
 /// A liveness check of one model within one set of bounds.
 #[derive(Clone, Copy)]
 pub enum Check {
     /// The deterministic schedules in a bounded model.
     Convergence(&'static Spec, Bounds),
-    /// Every fair run of the unbounded model, optionally with a mutant and its name.
-    FairRuns(unbounded::bounds::Bounds, Option<(&'static str, Mutant)>),
+    /// Every fair run of [`FAIR_MODEL`], optionally with a mutant and its name.
+    FairRuns(Bounds, Option<(&'static str, Mutant)>),
 }
 
 /// The amount of output.
@@ -47,14 +48,25 @@ pub fn default_checks(model: Option<&str>) -> Vec<Check> {
         .collect()
 }
 
-/// Returns the checks of `check --all`: the default convergence checks, and every fair run with one
-/// transaction in flight, from the states that refer to one epoch.
+/// Returns the checks of every fair run within `bounds`, or within all default bounds.
+///
+/// # Errors
+/// Returns an error if the check does not support the bounds.
+pub fn fair_checks(
+    bounds: Option<Bounds>,
+    mutant: Option<(&'static str, Mutant)>,
+) -> Result<Vec<Check>, BoundsError> {
+    let all = bounds.map_or(fair_runs::DEFAULT.to_vec(), |bounds| vec![bounds]);
+    let check = |bounds| Ok(Check::FairRuns(fair_runs::validate(bounds)?, mutant));
+    all.into_iter().map(check).collect()
+}
+
+/// Returns the checks of `check --all`: convergence and every fair run, within the default bounds.
 pub fn suite_checks() -> Vec<Check> {
-    let fair_runs = Check::FairRuns(unbounded::bounds::Bounds::new(3, 1).with_epochs(1), None);
-    default_checks(None)
-        .into_iter()
-        .chain([fair_runs])
-        .collect()
+    let fair_runs = fair_runs::DEFAULT
+        .iter()
+        .map(|bounds| Check::FairRuns(*bounds, None));
+    default_checks(None).into_iter().chain(fair_runs).collect()
 }
 
 /// Runs the checks until one fails, and adds the handler coverage of the bounded models to
@@ -76,14 +88,7 @@ pub fn run(
                 coverage.merge(&checked.model.coverage);
                 outcome
             }
-            Check::FairRuns(bounds, None) => {
-                fair_runs::check(&Unbounded::for_liveness(bounds, Mutant::Unmodified), limits)
-            }
-            Check::FairRuns(bounds, Some((name, mutant))) => {
-                let mut model = Unbounded::for_liveness(bounds, mutant);
-                model.environment.mutant = Some(name);
-                fair_runs::check_mutant(&model, limits)
-            }
+            Check::FairRuns(bounds, mutant) => fair_runs::check(bounds, mutant, limits),
         };
         if let Some(table) = &table {
             print_rows(table, &outcome);
@@ -141,10 +146,11 @@ fn claims(outcomes: &[Outcome]) -> Vec<String> {
         .map(|recovery| recovery.slowest.length.rounds)
         .max();
     let converges = rounds.map(|rounds| format!("every state converges within {rounds} rounds"));
-    let of_fair_runs = outcomes.iter().filter_map(|outcome| match &outcome.runs {
-        Runs::Scheduled(_) => None,
-        Runs::AllFair { claim, .. } => Some(claim.clone()),
-    });
+    let is_fair = |outcome: &Outcome| matches!(outcome.runs, Runs::AllFair { .. });
+    let of_fair_runs = outcomes
+        .iter()
+        .any(is_fair)
+        .then(|| fair_runs::CLAIM.to_owned());
     converges.into_iter().chain(of_fair_runs).collect()
 }
 
@@ -173,9 +179,17 @@ fn print_header(checks: &[Check]) -> StreamingTable {
     {
         outln!("{SCHEDULES_LEGEND}");
     }
+    if checks
+        .iter()
+        .any(|check| matches!(check, Check::FairRuns(..)))
+    {
+        outln!(
+            "\"all fair\" covers every fair run, and \"(suffix)\" counts the states after the faults."
+        );
+    }
     let columns = vec![
-        text_column("model", 9),
-        text_column("bounds", 39),
+        text_column("model", 10),
+        text_column("bounds", 38),
         number_column("states", 9),
         text_column("schedule", 9),
         number_column("rounds", 6),
@@ -217,15 +231,9 @@ fn print_rows(table: &StreamingTable, outcome: &Outcome) {
         Runs::AllFair {
             start_states,
             suffix_states,
-            steps,
-            ..
         } => {
             print(start_states, "all fair", ["-"; 3]);
-            let states = grouped(suffix_states);
-            let steps = grouped(steps);
-            outln!(
-                "\nThe graph of all fair runs has {states} fault-free states and {steps} steps."
-            );
+            print(suffix_states, "(suffix)", ["-"; 3]);
         }
     }
 }

@@ -5,7 +5,6 @@ use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::{Environment, Setting};
 use crate::bugs::{self, case::Case};
 use crate::liveness::convergence;
-use explore::registry;
 use verification::Mutant;
 
 /// Returns the cases of all mutants and reproduced bugs of the Zab actor.
@@ -30,16 +29,6 @@ pub fn environment(
 }
 
 impl Case {
-    /// Returns this case as a row of the registry, with the bounds of any model.
-    pub(crate) fn with_bounds<B>(&self, bounds: B) -> registry::Case<Mutant, B> {
-        registry::Case {
-            name: self.name,
-            mutant: self.mutant,
-            invariant: self.invariant,
-            bounds,
-        }
-    }
-
     /// Returns the model in which the mutant is searched.
     pub fn spec(&self) -> &'static Spec {
         catalogue::find(self.model).expect("the model of a case exists")

@@ -9,7 +9,6 @@
 pub mod cases;
 #[cfg(test)]
 mod tests;
-pub(crate) mod unbounded;
 
 use crate::bounded::bounds::{Bounds, Weights};
 use crate::bounded::features::{
@@ -155,6 +154,12 @@ pub const ALL: &[Case] = &[
     case("gap_accepted", Mutant::GapAccepted)
         .within("zab", Bounds::new(3, 2, 0, 0))
         .violates("total_order"),
+    case("late_gap_accepted", Mutant::LateGapAccepted)
+        .within("zab", Bounds::new(2, 5, 0, 0))
+        .violates("local_primary_order"),
+    case("epoch_saturates", Mutant::EpochSaturates)
+        .within("zab", Bounds::new(3, 0, 1, 0).with_accepted_epoch(0xfffe))
+        .violates("leadership2"),
     case("deliver_proposal", Mutant::DeliverProposal)
         .within("zab", Bounds::new(3, 1, 0, 0).with(PENDING))
         .violates("committed_survives"),

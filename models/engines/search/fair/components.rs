@@ -1,12 +1,13 @@
 //! Finds the strongly connected components that contain a fair cycle.
 
-use super::{Classes, Graph, LivenessGoal};
+use super::{Classes, Graph};
 
-/// The components of the subgraph in which a run that violates `goal` may stay.
+/// The components of a graph, and those in which a run that violates `goal` can stay.
 pub struct Components<'a> {
     pub graph: &'a Graph,
-    pub goal: LivenessGoal<'a>,
-    /// The component number of each state, starting at 1. It is 0 for a state outside the subgraph.
+    /// The value of the predicate in each state.
+    pub goal: &'a [bool],
+    /// The component number of each state, starting at 1.
     pub of: Vec<u32>,
     /// For each component, whether it contains a fair violating run. Index 0 is unused.
     traps: Vec<bool>,
@@ -14,15 +15,14 @@ pub struct Components<'a> {
 
 impl<'a> Components<'a> {
     /// Decomposes the graph and marks the components that contain a fair run that violates `goal`.
-    pub fn new(graph: &'a Graph, goal: LivenessGoal<'a>) -> Self {
+    pub fn new(graph: &'a Graph, goal: &'a [bool]) -> Self {
         let mut components = Self {
             graph,
             goal,
             of: vec![0; graph.states()],
             traps: vec![false],
         };
-        let states = 0..graph.states() as u32;
-        let mut rest: Vec<u32> = states.filter(|state| goal.may_stay(*state)).collect();
+        let mut rest: Vec<u32> = (0..graph.states() as u32).collect();
         while !rest.is_empty() {
             rest = components.decompose(&rest);
         }
@@ -41,7 +41,6 @@ impl<'a> Components<'a> {
         const UNVISITED: u32 = u32::MAX;
         const EXCLUDED: u32 = u32::MAX - 1;
         let graph = self.graph;
-        let goal = self.goal;
         // `open` has the visited states that are not in a component yet, and `position` has the
         // index of each of them in `open`. A component may start at each index in `roots`.
         let mut open = Vec::new();
@@ -69,8 +68,7 @@ impl<'a> Components<'a> {
                 let Some((state, edges)) = path.last_mut() else {
                     break;
                 };
-                let edge = edges.find(|edge| goal.allows(graph.tags[*edge]));
-                next = edge.map(|edge| graph.to[edge]);
+                next = edges.next().map(|edge| graph.to[edge]);
                 if next.is_some() {
                     continue;
                 }
@@ -98,7 +96,7 @@ impl<'a> Components<'a> {
         for member in members {
             self.of[*member as usize] = number;
         }
-        if !members.iter().any(|state| self.goal.violates(*state)) {
+        if members.iter().all(|state| self.goal[*state as usize]) {
             return self.traps.push(false);
         }
         let edges = members.iter().flat_map(|state| graph.edges(*state));
@@ -122,9 +120,9 @@ impl<'a> Components<'a> {
         always | (ever & self.graph.strong)
     }
 
-    /// Returns whether an edge stays within `component` and may be part of a violating cycle.
+    /// Returns whether an edge stays within `component`.
     pub fn stays(&self, component: u32, edge: usize) -> bool {
         let to = self.of.get(self.graph.to[edge] as usize);
-        to == Some(&component) && self.goal.allows(self.graph.tags[edge])
+        to == Some(&component)
     }
 }

@@ -16,10 +16,6 @@ pub trait Branching: Sync {
     /// The states of the model.
     type State: Eq + Hash + Send + Sync;
 
-    /// Grows the model's caches. The search calls it before each batch, when no other thread uses
-    /// them.
-    fn grow_caches(&mut self) {}
-
     /// Returns all steps of a state in a deterministic order, including steps back to the same
     /// state.
     fn steps(&self, state: &Self::State) -> Vec<Step<Self::State>>;
@@ -47,7 +43,7 @@ const BATCH_STATES: usize = 1 << 13;
 
 /// Builds the graph of all states that are reachable from `first`, within the limits.
 pub fn explore<B: Branching>(
-    model: &mut B,
+    model: &B,
     first: impl IntoIterator<Item = B::State>,
     limits: Limits,
     progress: &Progress,
@@ -85,7 +81,6 @@ pub fn explore<B: Branching>(
         if is_over {
             break;
         }
-        model.grow_caches();
         let batch = &states[graph.states()..states.len().min(graph.states() + BATCH_STATES)];
         let shares = batch.chunks(batch.len().div_ceil(limits.threads.max(1)));
         let expand = |share: &[B::State]| share.iter().map(|state| model.steps(state)).collect();
@@ -100,7 +95,6 @@ pub fn explore<B: Branching>(
             graph.add(steps.into_iter().map(|step| Step {
                 to: number_of(&mut states, step.to),
                 class: step.class,
-                is_progress: step.is_progress,
             }));
         }
         progress.distinct.store(states.len(), Relaxed);

@@ -1,7 +1,7 @@
 //! Constructs a lasso, which represents an infinite run as a path followed by a cycle.
 
+use super::Graph;
 use super::components::Components;
-use super::{Graph, LivenessGoal};
 use std::collections::VecDeque;
 
 /// A fair run that violates a liveness property.
@@ -26,9 +26,10 @@ pub struct Taken {
 }
 
 impl Graph {
-    /// Searches for a fair run from one of the `first` states that violates `goal`. Returns the
-    /// lasso with the shortest path to its cycle.
-    pub fn violation(&self, first: &[u32], goal: LivenessGoal) -> Option<Lasso> {
+    /// Searches for a fair run from one of the `first` states on which `goal` is false infinitely
+    /// often. `goal` has a value for each state. Returns the lasso with the shortest path to its
+    /// cycle.
+    pub fn violation(&self, first: &[u32], goal: &[bool]) -> Option<Lasso> {
         let components = Components::new(self, goal);
         let (first, stem) = match first.iter().find(|state| components.is_trap(**state)) {
             Some(state) => (*state, Vec::new()),
@@ -49,7 +50,7 @@ impl Graph {
         // state, and visit a state that violates the predicate.
         let mut to_take = components.required(&members);
         let mut to_disable = self.enabled(first) & !to_take;
-        let mut has_violated = goal.violates(first);
+        let mut has_violated = !goal[first as usize];
         let stays = |edge| components.stays(within, edge);
         let mut cycle = Vec::new();
         let mut last = first;
@@ -57,7 +58,7 @@ impl Graph {
             let helps = |edge: usize, state: u32| {
                 self.class_at(edge) & to_take != 0
                     || to_disable & !self.enabled(state) != 0
-                    || (!has_violated && goal.violates(state))
+                    || (!has_violated && !goal[state as usize])
             };
             let (_, steps) = self
                 .nearest(&[last], stays, helps)
@@ -65,7 +66,7 @@ impl Graph {
             for taken in steps {
                 to_take &= !self.class_at(self.edges(last).start + taken.number);
                 to_disable &= self.enabled(taken.to);
-                has_violated |= goal.violates(taken.to);
+                has_violated |= !goal[taken.to as usize];
                 last = taken.to;
                 cycle.push(taken);
             }

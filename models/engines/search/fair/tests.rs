@@ -1,6 +1,6 @@
 //! Tests the fair-cycle search on small graphs that expose known mistakes of liveness checkers.
 
-use super::{Class, Graph, Lasso, LivenessGoal, Step, Taken};
+use super::{Class, Graph, Step, Taken};
 use stateright::{Checker as _, Model, Property};
 
 /// Builds a graph from the target and class of each state's edges.
@@ -18,14 +18,13 @@ fn graph(states: &[&[(u32, Option<u8>)]]) -> Graph {
         graph.add(steps.iter().map(|(to, number)| Step {
             to: *to,
             class: number.and_then(class),
-            is_progress: false,
         }));
     }
     graph
 }
 
 /// Returns the states on the path and on the cycle of the violating run from state 0.
-fn against(graph: &Graph, goal: LivenessGoal) -> Option<(Vec<u32>, Vec<u32>)> {
+fn against(graph: &Graph, goal: &[bool]) -> Option<(Vec<u32>, Vec<u32>)> {
     let lasso = graph.violation(&[0], goal);
     let states = |steps: &[Taken]| steps.iter().map(|taken| taken.to).collect();
     lasso.map(|lasso| (states(&lasso.stem), states(&lasso.cycle)))
@@ -41,11 +40,7 @@ const CLIENT: Option<u8> = None;
 fn eventually_always_rejects_an_oscillating_run() {
     let cycle_graph = graph(&[&[(1, SERVER)], &[(0, SERVER)]]);
     let holds = [true, false];
-    assert_eq!(
-        against(&cycle_graph, LivenessGoal::InfinitelyOften(&holds)),
-        None
-    );
-    let found = against(&cycle_graph, LivenessGoal::EventuallyAlways(&holds));
+    let found = against(&cycle_graph, &holds);
     assert_eq!(found, Some((vec![], vec![1, 0])));
 }
 
@@ -53,23 +48,13 @@ fn eventually_always_rejects_an_oscillating_run() {
 fn run_may_stutter_when_no_fair_step_is_enabled() {
     let ends = graph(&[&[(1, SERVER)], &[]]);
     let stuck = Some((vec![1], vec![]));
-    assert_eq!(
-        against(&ends, LivenessGoal::InfinitelyOften(&[true, false])),
-        stuck
-    );
-    assert_eq!(
-        against(&ends, LivenessGoal::EventuallyAlways(&[true, false])),
-        stuck
-    );
+    assert_eq!(against(&ends, &[true, false]), stuck);
     // A run may wait forever for a client, but not for an enabled server.
     let waits = graph(&[&[(1, CLIENT)], &[]]);
-    let found = against(&waits, LivenessGoal::InfinitelyOften(&[false, true]));
+    let found = against(&waits, &[false, true]);
     assert_eq!(found, Some((vec![], vec![])));
     let extend_through = graph(&[&[(1, SERVER)], &[]]);
-    let found = against(
-        &extend_through,
-        LivenessGoal::InfinitelyOften(&[false, true]),
-    );
+    let found = against(&extend_through, &[false, true]);
     assert_eq!(found, None);
 }
 
@@ -77,16 +62,10 @@ fn run_may_stutter_when_no_fair_step_is_enabled() {
 fn stuttering_is_not_a_fair_step() {
     // The server is always enabled, and stuttering must not count as its step.
     let extend_through = graph(&[&[(1, SERVER)], &[(1, SERVER)]]);
-    assert_eq!(
-        against(
-            &extend_through,
-            LivenessGoal::InfinitelyOften(&[false, true])
-        ),
-        None
-    );
+    assert_eq!(against(&extend_through, &[false, true]), None);
     // A self-loop, however, is a real step.
     let cycle_graph = graph(&[&[(0, SERVER), (1, SERVER)], &[]]);
-    let found = against(&cycle_graph, LivenessGoal::InfinitelyOften(&[false, true]));
+    let found = against(&cycle_graph, &[false, true]);
     assert_eq!(found, Some((vec![], vec![0])));
 }
 
@@ -95,10 +74,10 @@ fn cycle_that_starves_a_link_is_unfair() {
     // In both states of the cycle the link could deliver.
     let waits = graph(&[&[(1, SERVER), (2, LINK)], &[(0, SERVER), (2, LINK)], &[]]);
     let holds = [false, false, true];
-    assert_eq!(against(&waits, LivenessGoal::InfinitelyOften(&holds)), None);
+    assert_eq!(against(&waits, &holds), None);
     // Here the link is enabled only intermittently, so weak fairness does not force it.
     let at_times = graph(&[&[(1, SERVER), (2, LINK)], &[(0, SERVER)], &[]]);
-    let found = against(&at_times, LivenessGoal::InfinitelyOften(&holds));
+    let found = against(&at_times, &holds);
     assert_eq!(found, Some((vec![], vec![1, 0])));
 }
 
@@ -106,10 +85,7 @@ fn cycle_that_starves_a_link_is_unfair() {
 fn a_timer_fires_in_the_end_though_it_is_not_due_all_the_time() {
     let at_times = graph(&[&[(1, SERVER), (2, TIMER)], &[(0, SERVER)], &[]]);
     let holds = [false, false, true];
-    assert_eq!(
-        against(&at_times, LivenessGoal::InfinitelyOften(&holds)),
-        None
-    );
+    assert_eq!(against(&at_times, &holds), None);
     // The states 1 and 3 form a cycle in which the timer is never enabled.
     let without = graph(&[
         &[(1, SERVER), (2, TIMER)],
@@ -118,11 +94,11 @@ fn a_timer_fires_in_the_end_though_it_is_not_due_all_the_time() {
         &[(1, SERVER)],
     ]);
     let holds = [false, false, true, false];
-    let found = against(&without, LivenessGoal::InfinitelyOften(&holds));
+    let found = against(&without, &holds);
     assert_eq!(found, Some((vec![1], vec![3, 1])));
     // Here the timer fires and leads back into the cycle.
     let taken = graph(&[&[(1, SERVER), (0, TIMER)], &[(0, SERVER)]]);
-    let found = against(&taken, LivenessGoal::InfinitelyOften(&[false; 2]));
+    let found = against(&taken, &[false; 2]);
     assert_eq!(found, Some((vec![], vec![1, 0, 0])));
 }
 
@@ -136,7 +112,7 @@ fn cycle_through_a_visited_state_is_found() {
         &[],
     ]);
     let holds = [false, false, false, true];
-    let found = against(&joins, LivenessGoal::InfinitelyOften(&holds));
+    let found = against(&joins, &holds);
     assert_eq!(found, Some((vec![1], vec![2, 1])));
 }
 
@@ -153,29 +129,13 @@ fn cycle_takes_every_required_class() {
     let end = all(4);
     let clover = graph(&[leaves[0], leaves[1], leaves[2], leaves[3], &end]);
     let holds = [false, false, false, false, true];
-    let (stem, cycle) =
-        against(&clover, LivenessGoal::InfinitelyOften(&holds)).expect("it is fair");
+    let (stem, cycle) = against(&clover, &holds).expect("it is fair");
     assert_eq!((stem, cycle.len()), (vec![], 6), "each leaf once");
 }
 
 #[test]
-fn progress_satisfies_the_goal_and_unexplored_states_are_not_dead_ends() {
-    let step = |to, is_progress| Step {
-        to,
-        class: Class::new(0),
-        is_progress,
-    };
-    let mut ahead = Graph::default();
-    ahead.add([step(1, false)]);
-    ahead.add([step(0, true)]);
-    let never = [false; 3];
-    let lasso = ahead.violation(&[0], LivenessGoal::InfinitelyOften(&never));
-    assert_eq!(lasso, None);
-    let lasso = ahead.violation(&[0], LivenessGoal::EventuallyAlways(&never));
-    assert!(lasso.is_some(), "progress does not satisfy this property");
-    let mut cut_off = Graph::default();
-    cut_off.add([step(1, false)]);
-    let lasso: Option<Lasso> = cut_off.violation(&[0], LivenessGoal::EventuallyAlways(&never));
+fn unexplored_states_are_not_dead_ends() {
+    let lasso = against(&graph(&[&[(1, SERVER)]]), &[false; 2]);
     assert_eq!(lasso, None, "state 1 is unexplored, not a dead end");
 }
 
@@ -216,7 +176,7 @@ impl Edges {
         states[1].clear();
         let states: Vec<_> = states.iter().map(Vec::as_slice).collect();
         let is_there: Vec<_> = (0..states.len()).map(|state| state == 1).collect();
-        against(&graph(&states), LivenessGoal::InfinitelyOften(&is_there))
+        against(&graph(&states), &is_there)
     }
 }
 

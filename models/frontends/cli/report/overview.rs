@@ -150,13 +150,6 @@ impl Overview<'_> {
         let Program { name, outline, .. } = program::current();
         print_heading("Also checked");
         print_item(outline.also_checked);
-        if let Some(claim) = self
-            .runs
-            .iter()
-            .find_map(|run| run.unbounded_claim.as_ref())
-        {
-            print_item(&format!("In an abstract model, {claim}."));
-        }
         if let Some(progress) = progress {
             print_item(&format!("Progress: {}.", progress.reasons().join("; ")));
         }

@@ -376,7 +376,6 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "production",
         "fresh",
         "repair",
-        "unbounded",
     ]
     .into_iter();
     assert_eq!(names("models"), models.chain(others).collect::<Vec<_>>());

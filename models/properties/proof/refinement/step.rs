@@ -94,16 +94,11 @@ impl<'a, P: Payload> Step<'a, P> {
             claims::of_state(id, after, self.disk, &votes, claim);
         })?;
         self.check_buffers()?;
-        // Only the normalization of the unbounded model leads to an outdated promise. It does so
-        // after the epoch has begun, so the reports from such a state are irrelevant.
-        let is_normalized = self.before.is_some_and(has_outdated_promise);
-        ensure(id, is_normalized || !has_outdated_promise(after), || {
+        ensure(id, !has_outdated_promise(after), || {
             "promises an epoch below its accepted epoch".to_owned()
         })?;
         for (to, message) in self.sent {
-            if !is_normalized || !matches!(message, Message::AckEpoch(_)) {
-                self.send(run, *to, message)?;
-            }
+            self.send(run, *to, message)?;
         }
         self.check_disk_rules()
     }

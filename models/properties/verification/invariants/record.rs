@@ -29,12 +29,6 @@ pub struct Record<T> {
     /// Whether a leader has omitted a message that a follower needs; see
     /// [`super::leaves_behind`].
     pub left_behind: bool,
-    /// Whether a server has taken another step than a server with the same canonical form. Only the
-    /// unbounded model checks this.
-    pub steps_differ: bool,
-    /// Whether a server has been in a state in which an obsolete message has an effect. Only the
-    /// unbounded model checks this.
-    pub obsolete_handled: bool,
     /// The first step that the abstract specification does not allow.
     pub unrefined: Unrefined,
     /// The transactions that each server committed while it ran standalone.
@@ -58,8 +52,6 @@ impl<T> Default for Record<T> {
             commit_decreased: false,
             served_too_early: false,
             left_behind: false,
-            steps_differ: false,
-            obsolete_handled: false,
             unrefined: Unrefined::default(),
             alone: Vec::new(),
             lower_vote_won: false,

@@ -1,283 +1,285 @@
-//! The fault-free suffix: its transitions and its fairness classes.
+//! The fault-free suffix of a run: its states, its transitions and their fairness classes.
 //!
-//! Every transition runs the production handlers. Fairness applies only to messages that their
-//! sender retransmits, and a server that receives no useful messages eventually times out.
+//! Every transition runs the production handlers. Only the messages that their sender retransmits
+//! arrive. They follow from the states of the servers, so a state of the suffix has no network.
 //!
 //! Spec: `spec/verification/liveness.md`.
 
-use super::graph::{Event, Live, LiveState, Nodes, Stage, Target, Transition};
-use crate::bounded::model::Action;
-use crate::bounded::state::{Envelope, World, Writes};
-use search::fair::{Class, Step};
+use crate::bounded::model::{Action, Environment};
+use crate::bounded::state::{Budget, CachedProcess, Envelope, Inbox, Process, World, Writes};
+use search::fair::{Branching, Class, Step};
 use search::intern::Interned;
-use smallvec::SmallVec;
-use types::ServerId;
+use search::memo::Memo;
 use types::quorum::ServerSet;
+use types::{Round, ServerId};
+use verification::invariants::Record;
 use verification::runtime::Input;
-use zab::{Message, Role, State, Timer};
+use zab::{Election, Follower, Leader, Message, Role, State, Storage, Timer};
 
-/// The enabled actions of a state, each with its fairness class if it has one.
-pub type Enabled = SmallVec<[(Action, Option<Class>); 16]>;
+/// The number of epochs that a suffix may add, apart from those that its writes need. A run that
+/// proposes more ends there as a violation, which keeps the graph finite.
+const MAX_NEW_EPOCHS: u32 = 6;
 
-/// Returns whether no fair step is enabled.
-pub fn is_quiescent(enabled: &Enabled) -> bool {
-    enabled.iter().all(|(_, class)| class.is_none())
+/// Generates the graph of the fault-free runs of one model.
+pub struct Suffix<'a> {
+    pub model: &'a Environment,
+    /// An empty record. The liveness properties do not read the past.
+    record: Interned<Record<u8>>,
+    /// A server that never starts again, so that its disk does not matter.
+    stopped: Interned<CachedProcess>,
+    max_epoch: u32,
+    /// The servers with another round, by the number of the original and the count of the round.
+    renumbered: Memo<Interned<CachedProcess>>,
 }
 
-impl Live<'_> {
-    /// Returns all transitions of the fault-free suffix, in a deterministic order.
-    pub fn suffix(&self, target: Target, nodes: &Nodes) -> Vec<Transition> {
-        let Target { leader, faulty } = target;
-        let environment = &self.model.environment;
-        let network = Network::of(self, nodes, faulty);
-        let world = &network.world;
-        let mut enabled = network.deliveries(&[]);
-        for server in world.ids() {
-            if let Some(Role::Looking(_)) = world.role(server) {
-                enabled.push(network.fair(Action::Elect { server, leader }));
-            }
-            if !world.server(server).unsaved.is_empty() {
-                enabled.push(network.fair(Action::Flush(server)));
-            }
-            if world.state(server).and_then(State::next_zxid).is_some()
-                && self.model.bounds.can_write(&world.server(server))
-            {
-                enabled.push((Action::Write(server), None));
-            }
-        }
-        // Timeouts are longer than the delay of any other fair step.
-        enabled.extend(network.timeouts(is_quiescent(&enabled)));
-        if let Some(faulty) = faulty {
-            let mut steps = Vec::new();
-            environment.actions_of_servers(world, &mut steps);
-            steps.retain(|step| {
-                matches!(
-                    step,
-                    Action::Restart(_) | Action::Timeout(_) | Action::Crash { .. }
-                ) && step.server() == faulty
-            });
-            enabled.extend(steps.into_iter().map(|fault| (fault, None)));
-        }
-        let transition = |(action, class)| {
-            let taken = environment.step_of(world, action)?;
-            let (nodes, is_progress) = self.canonical(&self.with(nodes, taken.server, taken.after));
-            let stage = Stage::Suffix(target);
-            let to = LiveState { stage, nodes };
-            Some((
-                Event::Step(action),
-                Step {
-                    to,
-                    class,
-                    is_progress,
-                },
-            ))
-        };
-        enabled.into_iter().filter_map(transition).collect()
+impl Branching for Suffix<'_> {
+    type State = World;
+
+    fn steps(&self, world: &World) -> Vec<Step<World>> {
+        let transitions = self.transitions(world).into_iter();
+        transitions.map(|(_, step)| step).collect()
     }
 }
 
-/// A state with the messages that are in flight in it.
-pub struct Network<'a> {
-    live: &'a Live<'a>,
-    pub world: World,
-    faulty: Option<ServerId>,
-    /// The messages that the servers keep sending while their states do not change: heartbeats, and
-    /// the responses that these cause.
-    repeated: SmallVec<[Interned<Envelope>; 12]>,
-}
+impl<'a> Suffix<'a> {
+    /// Creates the generator for the runs whose faults end in one of the states `ends`.
+    pub fn new(model: &'a Environment, ends: &[World]) -> Self {
+        let latest = ends.iter().map(latest_epoch).max().unwrap_or_default();
+        Self {
+            model,
+            record: model.intern_record(Record::default()),
+            stopped: model.intern_process(Process::down(Storage::default())),
+            max_epoch: latest + MAX_NEW_EPOCHS + u32::from(model.bounds.writes),
+            renumbered: Memo::default(),
+        }
+    }
 
-impl<'a> Network<'a> {
-    pub fn of(live: &'a Live<'a>, nodes: &Nodes, faulty: Option<ServerId>) -> Self {
-        let environment = &live.model.environment;
-        let world = live.world(nodes);
-        let heartbeat = |id| environment.step_of(&world, Action::Heartbeat(id));
-        let mut steps: SmallVec<[_; 12]> = world.ids().filter_map(heartbeat).collect();
-        let mut repeated = SmallVec::new();
-        let mut next = 0;
-        while let Some(&step) = steps.get(next) {
-            next += 1;
+    /// Returns the first states of the suffix if the faults end in `end`. Either all servers keep
+    /// running, or one that the others do not need for a quorum stops permanently.
+    pub fn starts(&self, end: &World) -> Vec<World> {
+        let is_spare = |spare: &ServerId| {
+            let others = end.ids().filter(|id| id != spare).collect();
+            self.model.zab.config.membership.is_quorum(&others)
+        };
+        let start = |stops: Option<ServerId>| {
+            let server = |id| {
+                if Some(id) == stops {
+                    self.stopped
+                } else {
+                    end.server(id)
+                }
+            };
+            self.state(&Vec::from_iter(end.ids().map(server)), end.budget.writes)
+        };
+        let spare = end.ids().filter(is_spare).map(Some);
+        [None].into_iter().chain(spare).map(start).collect()
+    }
+
+    /// Returns all transitions from a state, in a deterministic order.
+    pub fn transitions(&self, world: &World) -> Vec<(Action, Step<World>)> {
+        let mut all = Vec::new();
+        if self.has_too_many_epochs(world) {
+            return all;
+        }
+        // A state has only the order of its rounds. A server's next round can equal that of another
+        // server or lie in a gap before it, so the steps are taken both without and with gaps.
+        let servers: Vec<_> = world.ids().map(|id| world.server(id)).collect();
+        let spread = self.with_rounds(&servers, world.budget.writes, |round| 2 * round.count - 1);
+        let spread = (spread != *world).then_some(&spread);
+        for world in [world].into_iter().chain(spread) {
+            for action in self.enabled(world) {
+                let Some(taken) = self.model.step_of(world, action) else {
+                    continue;
+                };
+                let server = |id| {
+                    if id == taken.server {
+                        taken.after
+                    } else {
+                        world.server(id)
+                    }
+                };
+                let writes = world.budget.writes - u8::from(matches!(action, Action::Write(_)));
+                let step = Step {
+                    to: self.state(&Vec::from_iter(world.ids().map(server)), writes),
+                    class: class(action),
+                };
+                if all.iter().all(|(_, known)| *known != step) {
+                    all.push((action, step));
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns whether a run ends in this state because of [`MAX_NEW_EPOCHS`].
+    pub fn has_too_many_epochs(&self, world: &World) -> bool {
+        latest_epoch(world) > self.max_epoch
+    }
+
+    /// Returns the enabled actions.
+    fn enabled(&self, world: &World) -> Vec<Action> {
+        let changes_server = |action: &Action| {
+            let step = self.model.step_of(world, *action);
+            step.is_some_and(|step| step.after != world.server(step.server))
+        };
+        let repeated = self.repeated_messages(world);
+        let mut enabled: Vec<_> = repeated.iter().copied().map(Action::Deliver).collect();
+        enabled.extend(world.ids().map(Action::Heartbeat));
+        let saving = world
+            .ids()
+            .filter(|id| !world.server(*id).unsaved.is_empty());
+        enabled.extend(saving.map(Action::Flush));
+        enabled.retain(changes_server);
+        // The wait for a better vote is longer than any of those steps takes, and all other
+        // timeouts are longer still.
+        if enabled.is_empty() {
+            enabled.extend(world.ids().map(Action::Finalize).filter(changes_server));
+        }
+        if enabled.is_empty() {
+            let waiting = world
+                .ids()
+                .filter(|id| self.times_out(world, *id, &repeated));
+            enabled.extend(waiting.map(Action::Timeout));
+        }
+        if world.budget.writes > 0 {
+            let accepts = |id: &ServerId| world.state(*id).and_then(State::next_zxid).is_some();
+            enabled.extend(world.ids().filter(accepts).map(Action::Write));
+        }
+        enabled
+    }
+
+    /// Returns the messages that the servers keep sending while their states do not change: those
+    /// of the heartbeats, and the responses that these cause.
+    fn repeated_messages(&self, world: &World) -> Vec<Interned<Envelope>> {
+        let mut actions: Vec<_> = world.ids().map(Action::Heartbeat).collect();
+        let mut repeated = Vec::new();
+        while let Some(action) = actions.pop() {
+            let step = self.model.step_of(world, action);
+            let Some(step) = step.filter(|step| step.after == world.server(step.server)) else {
+                continue;
+            };
             let effects = step.remote_effects.iter();
             for envelope in effects.flat_map(|remote| &remote.effect.get().sent) {
                 if !repeated.contains(envelope) {
                     repeated.push(*envelope);
-                    let process = world.server(envelope.dst);
-                    let response = environment.delivery(process, *envelope);
-                    steps.extend(response.filter(|response| response.after == process));
+                    actions.push(Action::Deliver(*envelope));
                 }
             }
         }
-        Self {
-            live,
-            world,
-            faulty,
-            repeated,
-        }
-    }
-
-    /// Returns the deliveries that change their recipient, of the repeated and the `extra`
-    /// messages.
-    pub fn deliveries(&self, extra: &[Interned<Envelope>]) -> Enabled {
-        let all = self.repeated.iter().chain(extra).copied();
-        all.filter(|envelope| self.changes(*envelope))
-            .map(|envelope| self.fair(Action::Deliver(envelope)))
-            .collect()
-    }
-
-    /// Returns the timeouts of the healthy servers that [may time out](Self::may_time_out).
-    pub fn timeouts(&self, is_quiescent: bool) -> impl Iterator<Item = (Action, Option<Class>)> {
-        let is_due =
-            move |id: &ServerId| self.is_healthy(*id) && self.may_time_out(*id, is_quiescent);
-        self.world
-            .ids()
-            .filter(is_due)
-            .map(|id| self.fair(Action::Timeout(id)))
-    }
-
-    /// Returns an action with its fairness class. There is one class per sender, recipient and
-    /// message type, and one per server and kind of local step. A faulty server has no guarantees.
-    pub fn fair(&self, action: Action) -> (Action, Option<Class>) {
-        let server = action.server();
-        let size = self.live.model.environment.size();
-        let local = |kind| {
-            Class::new(size * (size - 1) * MESSAGE_KINDS + (3 * (server.0 - 1)) as u8 + kind)
-        };
-        let class = match action {
-            Action::Deliver(envelope) if self.is_healthy(envelope.src) => {
-                let Envelope { src, dst, message } = envelope.get();
-                let link = (src.0 - 1) * u64::from(size - 1) + dst.0 - 1 - u64::from(dst > src);
-                Class::new(
-                    (link * u64::from(MESSAGE_KINDS) + u64::from(message_kind(message))) as u8,
-                )
-            }
-            Action::Elect { .. } => local(0),
-            Action::Flush(_) => local(1),
-            // A timer keeps running while other servers start and abandon attempts, so it is
-            // strongly fair. No model has both the oracle and the wait for a better vote.
-            Action::Finalize(_) => local(0).map(Class::strong),
-            Action::Timeout(_) => local(2).map(Class::strong),
-            _ => None,
-        };
-        (action, class.filter(|_| self.is_healthy(server)))
-    }
-
-    fn is_healthy(&self, id: ServerId) -> bool {
-        Some(id) != self.faulty
-    }
-
-    /// Returns whether a message changes the state of its recipient.
-    fn changes(&self, envelope: Interned<Envelope>) -> bool {
-        let process = self.world.server(envelope.dst);
-        let step = self.live.model.environment.delivery(process, envelope);
-        step.is_some_and(|step| step.after != process)
-    }
-
-    /// Returns whether a repeated message from `src` changes the state of `dst`.
-    fn affects(&self, src: ServerId, dst: ServerId) -> bool {
-        let mut repeated = self.repeated.iter();
         repeated
-            .any(|envelope| (envelope.src, envelope.dst) == (src, dst) && self.changes(*envelope))
     }
 
-    /// Returns whether a server may time out. `is_quiescent` means that no other fair step is
-    /// enabled.
-    ///
-    /// * A follower may time out if its leader sends nothing that resets its timer and none of its
-    ///   own messages changes the leader. If it does not serve yet, `is_quiescent` is also
-    ///   sufficient.
-    /// * A leader that is not established may time out if it cannot make progress, or if
-    ///   `is_quiescent` is set.
-    /// * An established leader may time out only if `is_quiescent` is set and it has no contact
-    ///   with a quorum.
-    fn may_time_out(&self, id: ServerId, is_quiescent: bool) -> bool {
-        let Some(state) = self.world.state(id) else {
-            return false;
+    /// Returns whether a server leaves its role if it only ever receives the `repeated` messages.
+    fn times_out(&self, world: &World, id: ServerId, repeated: &[Interned<Envelope>]) -> bool {
+        let resets_timer = |envelope: &&Interned<Envelope>| {
+            let handled = self
+                .model
+                .handle(id, &world.server(id), &[Input::Deliver(envelope)]);
+            let mut commands = handled.iter().flat_map(|(step, _)| &step.timers);
+            commands.any(|(timer, set)| *timer == Timer::Peer(envelope.src) && set.is_some())
         };
-        match state.role() {
-            Role::Looking(_) => false, // The election ends this role, not a timeout.
-            Role::Following(follower) => {
-                let leader = follower.leader;
-                let is_alone = !self.contacts(id).contains(leader) && !self.affects(id, leader);
-                is_alone || (is_quiescent && !follower.serving)
+        let received = repeated.iter().filter(|envelope| envelope.dst == id);
+        let senders = received.filter(resets_timer).map(|envelope| envelope.src);
+        let contacts: ServerSet = senders.chain([id]).collect();
+        match world.role(id) {
+            None | Some(Role::Looking(_)) => false,
+            Some(Role::Following(own)) => !own.serving || !contacts.contains(own.leader),
+            Some(Role::Leading(own)) => {
+                !own.established() || !self.model.zab.config.membership.is_quorum(&contacts)
             }
-            Role::Leading(leader) if leader.established() => {
-                let voters = self.live.model.environment.zab.voter_config(state);
-                is_quiescent && !voters.is_quorum(&self.contacts(id).union(&ServerSet::of(id)))
-            }
-            Role::Leading(_) => is_quiescent || !self.can_progress(id),
         }
     }
 
-    /// Returns whether a healthy server has a pending save, or whether it and the leader can still
-    /// change each other's state, now or after that server starts to follow the leader.
-    fn can_progress(&self, leader: ServerId) -> bool {
-        let Self { live, world, .. } = self;
-        world.ids().filter(|id| self.is_healthy(*id)).any(|server| {
-            let interact =
-                |network: &Self| network.affects(leader, server) || network.affects(server, leader);
-            let after_following = || {
-                let step = live
-                    .model
-                    .environment
-                    .step_of(world, Action::Elect { server, leader })?;
-                Some(Self::of(
-                    live,
-                    &live.with(&world.nodes, server, step.after),
-                    self.faulty,
-                ))
-            };
-            !world.server(server).unsaved.is_empty()
-                || interact(self)
-                || (server != leader && after_following().is_some_and(|next| interact(&next)))
+    /// Returns the state with these servers and remaining writes. The first round of an epoch stays
+    /// 1, and later ones become 2, 3 and 4 in their order, so that endless elections form a cycle.
+    fn state(&self, servers: &[Interned<CachedProcess>], writes: u8) -> World {
+        let rounds = servers.iter().filter_map(|it| it.role().map(Role::round));
+        let mut later: Vec<_> = rounds.filter(|round| round.count > 1).collect();
+        later.sort_unstable();
+        later.dedup();
+        self.with_rounds(servers, writes, |round| {
+            let is_earlier = |other: &&Round| other.epoch == round.epoch && **other < round;
+            round.count.min(2) + later.iter().filter(is_earlier).count() as u32
         })
     }
 
-    /// Returns the healthy peers whose repeated messages reset their peer timer at server `id`.
-    fn contacts(&self, id: ServerId) -> ServerSet {
-        let environment = &self.live.model.environment;
-        let process = self.world.server(id);
-        let resets_timer = |envelope: &&Interned<Envelope>| {
-            let key = u64::from(process.number()) << 32 | u64::from(envelope.number());
-            *self.live.contacts.get(key, || {
-                let Envelope { src, .. } = envelope.get();
-                let handled = environment.handle(id, &process, &[Input::Deliver(envelope)]);
-                let mut commands = handled.iter().flat_map(|(step, _)| &step.timers);
-                let resets =
-                    commands.any(|(timer, set)| *timer == Timer::Peer(*src) && set.is_some());
-                if resets { &true } else { &false }
-            })
+    /// Builds a state in which `count` gives the count of each server's election round.
+    fn with_rounds(
+        &self,
+        servers: &[Interned<CachedProcess>],
+        writes: u8,
+        count: impl Fn(Round) -> u32,
+    ) -> World {
+        let node = |(id, server): (u64, &Interned<CachedProcess>)| {
+            let server = match server.role().map(Role::round) {
+                Some(round) if count(round) != round.count => self.renumber(*server, count(round)),
+                Some(_) | None => *server,
+            };
+            self.model.intern_node(ServerId(id), server, Inbox::new())
         };
-        let received = self
-            .repeated
-            .iter()
-            .filter(|envelope| envelope.dst == id && self.is_healthy(envelope.src));
-        received
-            .filter(resets_timer)
-            .map(|envelope| envelope.src)
-            .collect()
+        let budget = Budget {
+            writes,
+            ..Budget::default()
+        };
+        World::new((1..).zip(servers).map(node).collect(), self.record, budget)
+    }
+
+    fn renumber(&self, server: Interned<CachedProcess>, count: u32) -> Interned<CachedProcess> {
+        self.renumbered
+            .get((server.number().into(), count.into()), || {
+                let mut process = server.process.clone();
+                if let Some(state) = &mut process.state {
+                    let (Role::Looking(Election { round, .. })
+                    | Role::Following(Follower { round, .. })
+                    | Role::Leading(Leader { round, .. })) = &mut state.role;
+                    round.count = count;
+                }
+                self.model.intern_process(process)
+            })
     }
 }
 
-/// The number of message types that have their own fairness class.
-const MESSAGE_KINDS: u8 = 9;
+fn latest_epoch(world: &World) -> u32 {
+    let epochs = world.ids().map(|id| world.server(id).disk.accepted_epoch.0);
+    epochs.max().unwrap_or_default()
+}
+
+/// Returns the fairness class of an action, or `None` if it need not happen. Each of three servers
+/// has a class for each kind of local step, and one for each sender and type of message.
+fn class(action: Action) -> Option<Class> {
+    const LOCAL_KINDS: u8 = 4;
+    let index = |id: ServerId| id.0 as u8 - 1;
+    let of_server = |kind| Class::new(3 * kind + index(action.server()));
+    match action {
+        Action::Heartbeat(_) => of_server(0),
+        Action::Flush(_) => of_server(1),
+        // A timer keeps running while other servers start and abandon their attempts.
+        Action::Finalize(_) => of_server(2).map(Class::strong),
+        Action::Timeout(_) => of_server(3).map(Class::strong),
+        Action::Deliver(envelope) => {
+            of_server(LOCAL_KINDS + 3 * message_kind(&envelope.message) + index(envelope.src))
+        }
+        _ => None,
+    }
+}
 
 fn message_kind(message: &Message<Writes>) -> u8 {
     match message {
-        Message::FollowerInfo(_) => 0,
-        Message::NewEpoch(_) => 1,
-        Message::AckEpoch(_) => 2,
-        Message::Sync(_) => 3,
-        Message::NewLeader(_) => 4,
-        Message::Propose(_) => 5,
-        Message::Ack(_) => 6,
-        Message::Commit(_) => 7,
-        // This check has no diverged histories, observers or flow control, so only votes use this
-        // class.
+        Message::Notification(_) => 0,
+        Message::FollowerInfo(_) => 1,
+        Message::NewEpoch(_) => 2,
+        Message::AckEpoch(_) => 3,
+        Message::Sync(_) => 4,
+        Message::NewLeader(_) => 5,
+        Message::Propose(_) => 6,
+        Message::Ack(_) => 7,
+        Message::Commit(_) => 8,
+        Message::Fetch(_) => 9,
+        // The model has no diverged histories, notices, observers or corruption.
         Message::Reject(_)
         | Message::Notice(_)
-        | Message::Notification(_)
         | Message::Inform(_)
         | Message::RepairRequest(_)
-        | Message::RepairResponse(_)
-        | Message::Fetch(_) => 8,
+        | Message::RepairResponse(_) => 10,
     }
 }
