@@ -22,7 +22,7 @@ impl OsError {
 
     #[cfg(unix)]
     fn codes(self) -> &'static [i32] {
-        use nix::libc::{EBADMSG, EILSEQ, EIO, EMFILE, ENFILE};
+        use libc::{EBADMSG, EILSEQ, EIO, EMFILE, ENFILE};
         match self {
             Self::Device => &[EIO],
             Self::Corrupt => &[EBADMSG, EILSEQ],

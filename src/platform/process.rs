@@ -79,13 +79,13 @@ pub fn restart_with_huge_pages() {
 /// Asks Linux to give this process no transparent huge pages.
 pub fn disable_huge_pages() {
     #[cfg(target_os = "linux")]
-    let _ = nix::sys::prctl::set_thp_disable(true);
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
 }
 
 /// Returns the effective id of the user, or `None` on Windows.
 pub fn user_id() -> Option<u32> {
     #[cfg(unix)]
-    return Some(nix::unistd::geteuid().as_raw());
+    return Some(rustix::process::geteuid().as_raw());
     #[cfg(not(unix))]
     None
 }

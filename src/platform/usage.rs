@@ -1,8 +1,6 @@
 //! The resources that this process uses. A value that the system does not report is `None`.
 
 use crate::system::read_proc;
-#[cfg(unix)]
-use nix::sys::resource::{UsageWho, getrusage};
 use std::fs;
 use std::time::Duration;
 
@@ -13,10 +11,8 @@ const CLOCK_TICK: Duration = Duration::from_millis(10);
 pub fn cpu_time() -> Option<Duration> {
     #[cfg(unix)]
     {
-        use nix::sys::time::TimeValLike;
-        let usage = getrusage(UsageWho::RUSAGE_SELF).ok()?;
-        let micros = (usage.user_time() + usage.system_time()).num_microseconds();
-        Some(Duration::from_micros(micros.try_into().ok()?))
+        use rustix::time::{ClockId, clock_gettime};
+        clock_gettime(ClockId::ProcessCPUTime).try_into().ok()
     }
     #[cfg(not(unix))]
     inspect(None, |it| Duration::from_millis(it.accumulated_cpu_time()))
@@ -36,8 +32,11 @@ pub fn memory_bytes() -> Option<(u64, u64)> {
 
 /// Returns the peak of the resident memory in bytes. It is unknown on Windows.
 pub fn peak_memory_bytes() -> Option<u64> {
-    #[cfg(unix)]
+    #[cfg(target_os = "linux")]
+    return crate::memory::bytes_in(&read_proc("self/status")?, "VmHWM:");
+    #[cfg(all(unix, not(target_os = "linux")))]
     {
+        use nix::sys::resource::{UsageWho, getrusage};
         let usage = getrusage(UsageWho::RUSAGE_SELF).ok()?;
         let unit = if cfg!(target_vendor = "apple") {
             1
