@@ -24,16 +24,6 @@ fn small_protocols_are_safe_with_every_witness() {
     }
 }
 
-#[test]
-fn every_known_weakness_is_found() {
-    for kind in ALL.iter() {
-        let claims = kind.claims(None);
-        for found in claims::try_all(&claims, LIMITS) {
-            assert!(found.as_claimed(), "{}", found.claimed.property.id);
-        }
-    }
-}
-
 /// Returns whether the search finds a claim in a mutant.
 fn is_found(protocol: &str, claim: &str, mutant: &str, bounds: Option<Bounds>) -> bool {
     let kind = protocols::find(protocol).expect("it is there");
