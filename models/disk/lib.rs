@@ -32,7 +32,7 @@ pub use definition::entry;
 /// The name of the model on the command line.
 pub const NAME: &str = "disk";
 
-/// The configurations that `check-server run disk` and `check --all` search.
+/// The configurations that `check-server run disk` and `check-server --all` search.
 pub const BOUNDS: &[Bounds] = &[
     Bounds::new(Start::Empty, 2, 1, 2),
     Bounds::new(Start::Empty, 1, 0, 2).disk_error(),

@@ -19,7 +19,7 @@ pub fn entries() -> [Entry; 2] {
 #[group(id = "service")]
 #[command(next_help_heading = "Service and replica models")]
 pub struct Options {
-    /// Scenario to explore (see `check list`). Each budget is 0 unless you set it
+    /// Scenario to explore (see `check-server list`). Each budget is 0 unless you set it
     #[arg(long, value_name = "NAME")]
     pub scenario: Option<String>,
     /// Maximum number of operations that each client performs

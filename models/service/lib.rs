@@ -3,7 +3,7 @@
 //!
 //! The service runs on one of two replication layers. The [`oracle`] provides only the guarantees
 //! that the protocol models verify, which keeps the state space small. A [`replica`] has the real
-//! Zab with its elections. `check` calls the two forms `service` and `replica`.
+//! Zab with its elections. `check-server` calls the two forms `service` and `replica`.
 //!
 //! | module | contents |
 //! | --- | --- |

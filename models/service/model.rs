@@ -230,7 +230,7 @@ impl Expand for Model {
     }
 }
 
-// This instantiates the generic search here, because the `check` program is not optimized.
+// This instantiates the generic search here, because `check-server` is not optimized.
 impl From<Model> for Box<dyn Exploration> {
     #[inline(never)]
     fn from(model: Model) -> Self {
