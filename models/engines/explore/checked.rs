@@ -74,11 +74,6 @@ pub trait Checked:
         None
     }
 
-    /// Returns a note that the report prints below the state counts of a run.
-    fn remark(&self) -> Option<String> {
-        None
-    }
-
     /// Returns text that is printed after the last state of a counterexample to `property`.
     fn epilogue(&self, _last: &Self::State, _property: &str) -> String {
         String::new()

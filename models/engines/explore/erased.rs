@@ -168,7 +168,6 @@ trait Erased: Send + Sync {
     fn is_same(&self, one: &AnyState, other: &AnyState) -> bool;
     fn disable_caches(&mut self);
     fn coverage(&self) -> Option<&Coverage>;
-    fn remark(&self) -> Option<String>;
     fn epilogue(&self, last: &AnyState, property: &str) -> String;
 }
 
@@ -280,10 +279,6 @@ impl<M: Checked + Send> Erased for WithProperties<M> {
 
     fn coverage(&self) -> Option<&Coverage> {
         self.model.coverage()
-    }
-
-    fn remark(&self) -> Option<String> {
-        self.model.remark()
     }
 
     fn epilogue(&self, last: &AnyState, property: &str) -> String {
@@ -400,10 +395,6 @@ impl Checked for AnyModel {
 
     fn coverage(&self) -> Option<&Coverage> {
         self.model.coverage()
-    }
-
-    fn remark(&self) -> Option<String> {
-        self.model.remark()
     }
 
     fn epilogue(&self, last: &AnyState, property: &str) -> String {

@@ -29,8 +29,6 @@ pub struct Run {
     pub counterexample: Option<TraceReport>,
     /// The kinds of input that the search exercised, if the model counts them.
     pub coverage: Option<Coverage>,
-    /// See [`Checked::remark`].
-    pub remark: Option<String>,
 }
 
 impl Run {
@@ -45,7 +43,6 @@ impl Run {
             outcome,
             counterexample: None,
             coverage: model.coverage().map(Coverage::snapshot),
-            remark: model.remark(),
         };
         run.counterexample = run
             .violation()

@@ -91,8 +91,8 @@ pub fn end_label(end: End) -> &'static str {
     }
 }
 
-/// Returns the notes below the table of searches: errors, unfinished searches, the models' remarks,
-/// and the probability of a hash collision.
+/// Returns the notes below the table of searches: errors, unfinished searches, the differences from
+/// a server, and the probability of a hash collision.
 pub fn remarks(runs: &[Run]) -> String {
     let mut notes = Vec::new();
     for run in runs {
@@ -108,7 +108,6 @@ pub fn remarks(runs: &[Run]) -> String {
                 "{name} {bounds}: {frontier} states were still to be explored"
             ));
         }
-        notes.extend(run.remark.clone().filter(|it| !notes.contains(it)));
     }
     let probability = collision_probability(runs);
     notes.push(format!(

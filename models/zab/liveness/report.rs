@@ -14,6 +14,7 @@ use explore::display::table::{
     StreamingTable, align_right, grouped, number_column, seconds, table_of, text_column,
 };
 use search::engine::Limits;
+use search::panics::NO_PANIC;
 use verification::Mutant;
 
 pub use super::fair_runs::MODEL as FAIR_MODEL;
@@ -122,7 +123,9 @@ fn conclude(outcomes: &[Outcome], planned: usize) -> Conclusion {
         .filter(|outcome| outcome.is_complete)
         .count();
     let (verdict, reason) = match failure {
-        Some(_) if is_mutant => (Verdict::Passed, "the mutant was caught".to_owned()),
+        Some(failure) if is_mutant && !failure.starts_with(NO_PANIC) => {
+            (Verdict::Passed, "the mutant was caught".to_owned())
+        }
         Some(failure) => (Verdict::Failed, failure),
         None if complete < planned => (
             Verdict::Incomplete,

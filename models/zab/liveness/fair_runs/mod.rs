@@ -24,6 +24,7 @@ use explore::run;
 use explore::trace::{self, Trace};
 use search::engine::{self, End, Limits, Path, Progress};
 use search::fair::{self, Explored, Lasso};
+use search::panics::NO_PANIC;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, PoisonError};
@@ -93,7 +94,11 @@ pub fn check(bounds: Bounds, mutant: Option<(&'static str, Mutant)>, limits: Lim
     let suffix = Suffix::new(&model, &ends);
     let explored = search_suffix(&suffix, &ends, limits);
     let counterexample = PROPERTIES.iter().find_map(|property| {
-        let holds = |world| property.lagging(world).is_none() && !suffix.has_too_many_epochs(world);
+        let holds = |world| {
+            property.lagging(world).is_none()
+                && !suffix.has_too_many_epochs(world)
+                && suffix.panic_in(world).is_none()
+        };
         let goal: Vec<_> = explored.states.iter().map(holds).collect();
         let lasso = explored.graph.violation(&explored.first, &goal)?;
         let first = &explored.states[lasso.first as usize];
@@ -106,6 +111,9 @@ pub fn check(bounds: Bounds, mutant: Option<(&'static str, Mutant)>, limits: Lim
     // The prefix has no invariants, so its search can only discover a panic.
     let panic = prefix.discoveries.first();
     let panic = panic.map(|found| run::counterexample(&model, &prefix, found));
+    let link = panic
+        .as_ref()
+        .map(|it| format!("\n{}\n", it.instructions()));
     let panic = panic.map(|report| (report.trace, report.diagram));
     let (trace, diagram) = panic.or(counterexample).unzip();
     let property = trace.as_ref().and_then(|trace| trace.invariant.as_ref());
@@ -120,7 +128,7 @@ pub fn check(bounds: Bounds, mutant: Option<(&'static str, Mutant)>, limits: Lim
         elapsed: started.elapsed(),
         failure: violation.or_else(|| model.missing_timer.get().cloned()),
         trace: trace.map_or_else(String::new, |trace| {
-            trace.text(&trace.title(), Palette::of_stdout())
+            trace.text(&trace.title(), Palette::of_stdout()) + &link.unwrap_or_default()
         }),
         diagram,
     }
@@ -259,14 +267,19 @@ fn describe(
         None => ending,
     };
 
+    let (id, explanation) = match suffix.panic_in(world) {
+        Some(panic) => (NO_PANIC, format!("in the next step, {panic}")),
+        None => (property.id, explanation),
+    };
+
     actions.push(None);
     let run: Vec<_> = worlds.into_iter().zip(actions).collect();
     let mut diagram = suffix.model.diagram(&run);
     for (row, step) in diagram.rows[1..].iter_mut().zip(&trace.steps) {
         row.text.clone_from(&step.description);
     }
-    diagram.violation = Some(format!("{}: {explanation}", property.id));
-    trace.invariant = Some(property.id.to_owned());
+    diagram.violation = Some(format!("{id}: {explanation}"));
+    trace.invariant = Some(id.to_owned());
     trace.explanation = Some(explanation);
     (trace, diagram.draw())
 }

@@ -10,6 +10,7 @@ use crate::bounded::state::{Budget, CachedProcess, Envelope, Inbox, Process, Wor
 use search::fair::{Branching, Class, Step};
 use search::intern::Interned;
 use search::memo::Memo;
+use search::panics::{Panic, catch};
 use types::quorum::ServerSet;
 use types::{Round, ServerId};
 use verification::invariants::Record;
@@ -28,6 +29,8 @@ pub struct Suffix<'a> {
     /// A server that never starts again, so that its disk does not matter.
     stopped: Interned<CachedProcess>,
     max_epoch: u32,
+    /// The panics, by the fingerprint of the state whose steps have caused them.
+    panics: Memo<&'static Panic>,
     /// The servers with another round, by the number of the original and the count of the round.
     renumbered: Memo<Interned<CachedProcess>>,
 }
@@ -36,8 +39,12 @@ impl Branching for Suffix<'_> {
     type State = World;
 
     fn steps(&self, world: &World) -> Vec<Step<World>> {
-        let transitions = self.transitions(world).into_iter();
-        transitions.map(|(_, step)| step).collect()
+        let transitions = catch(|| self.transitions(world)).unwrap_or_else(|panic| {
+            self.panics
+                .insert((world.fingerprint, 0), Box::leak(Box::new(panic)));
+            Vec::new()
+        });
+        transitions.into_iter().map(|(_, step)| step).collect()
     }
 }
 
@@ -50,6 +57,7 @@ impl<'a> Suffix<'a> {
             record: model.intern_record(Record::default()),
             stopped: model.intern_process(Process::down(Storage::default())),
             max_epoch: latest + MAX_NEW_EPOCHS + u32::from(model.bounds.writes),
+            panics: Memo::default(),
             renumbered: Memo::default(),
         }
     }
@@ -109,6 +117,11 @@ impl<'a> Suffix<'a> {
             }
         }
         all
+    }
+
+    /// Returns the panic of a step from an explored state. A run ends there as a violation.
+    pub fn panic_in(&self, world: &World) -> Option<&Panic> {
+        self.panics.find((world.fingerprint, 0))
     }
 
     /// Returns whether a run ends in this state because of [`MAX_NEW_EPOCHS`].
