@@ -8,17 +8,7 @@
 //! Spec: `spec/server/server.md`.
 
 use std::collections::BTreeMap;
-use std::fmt;
-
-/// A password that is omitted from debug output.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Password(pub String);
-
-impl fmt::Debug for Password {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Password(..)")
-    }
-}
+pub use tls::Password;
 
 /// A syntax error in a JAAS file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -40,9 +40,9 @@ pub use peers::{Certificates, Credentials, Peers};
 pub use properties::escape_path;
 pub use rewrite::{ConfigFile, replace_file};
 pub use sasl::Mechanism;
-pub use security::{ClientAuth, Security, Tls, TlsProtocols};
-pub use stores::{Store, Trust};
+pub use security::Security;
 pub use throttling::{ConnectionThrottle, Throttling, Weights};
+pub use tls::{ClientAuth, Store, Tls, TlsProtocols, Trust};
 
 pub use types::storage::{Compression, Purge, Retention};
 

@@ -8,10 +8,9 @@
 use crate::error::ConfigError;
 use crate::parser::Parser;
 use crate::peers::{KEY_STORE, TRUST_STORE};
-use crate::security::{ClientAuth, Tls, TlsProtocols};
-use crate::stores::Trust;
 use crate::values::{PROMETHEUS, is_same_host};
 use std::time::Duration;
+use tls::{ClientAuth, Tls, TlsProtocols, Trust};
 
 const HTTP_PORT: &str = "metricsProvider.httpPort";
 const HTTPS_PORT: &str = "metricsProvider.httpsPort";

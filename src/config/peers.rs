@@ -7,10 +7,10 @@
 
 use crate::error::ConfigError;
 use crate::parser::{Parser, items};
-use crate::stores::{Store, Trust};
 use members::Members;
 use std::path::PathBuf;
 use std::time::Duration;
+use tls::{Store, Trust};
 
 /// The settings for traffic between servers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

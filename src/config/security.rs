@@ -9,10 +9,9 @@ use crate::error::{ConfigError, Origin};
 use crate::keys::AUTH_PROVIDER;
 use crate::parser::Parser;
 use crate::sasl::Mechanism;
-use crate::stores::{Store, Trust};
 use crate::values;
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use tls::{ClientAuth, Tls, TlsProtocols};
 
 /// The authentication and TLS settings for clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,47 +47,6 @@ pub struct Security {
     pub port_unification: bool,
     /// The TLS settings, if a client port accepts TLS or a reconfiguration can add such a port.
     pub tls: Option<Tls>,
-}
-
-/// The TLS settings of the client ports or the AdminServer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tls {
-    /// The private key and the certificate chain.
-    pub key_store: Store,
-    /// The files for verifying clients.
-    pub trust: Option<Trust>,
-    /// Whether clients must present a certificate.
-    pub client_auth: ClientAuth,
-    /// The enabled protocol versions and cipher suites.
-    pub offered: TlsProtocols,
-}
-
-impl Tls {
-    /// Returns the paths of all files.
-    pub fn files(&self) -> Vec<PathBuf> {
-        let trust = self.trust.iter().flat_map(Trust::files);
-        trust.chain(self.key_store.files()).collect()
-    }
-}
-
-/// The enabled TLS versions and cipher suites, by their Java names.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TlsProtocols {
-    /// The protocol versions, such as `TLSv1.3`. An empty list enables all supported versions.
-    pub versions: Vec<String>,
-    /// The cipher suites. An empty list enables all supported suites.
-    pub suites: Vec<String>,
-}
-
-/// The policy for client certificates (`ssl.clientAuth`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientAuth {
-    /// The server does not request a certificate.
-    None,
-    /// A certificate is optional. If a client presents one, it must be trusted.
-    Want,
-    /// Every client must present a trusted certificate.
-    Need,
 }
 
 const SUPER_DIGEST: &str = "DigestAuthenticationProvider.superDigest";

@@ -6,57 +6,9 @@
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 use crate::error::ConfigError;
-use crate::jaas::Password;
 use crate::parser::Parser;
 use std::path::PathBuf;
-
-/// A file with private keys, certificates or revocation lists.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Store {
-    /// The configuration key or flag that specifies the file. Used in errors.
-    pub option: String,
-    /// The path of the file.
-    pub path: PathBuf,
-    /// The password of the file and of its private keys. It may be empty.
-    pub password: Password,
-    /// A file with the password. It takes precedence over [`Self::password`].
-    pub password_path: Option<PathBuf>,
-}
-
-impl Store {
-    /// Refers to a file without a password, which the key or flag `option` specifies.
-    pub fn new(option: &str, path: impl Into<PathBuf>) -> Self {
-        Self {
-            option: option.to_owned(),
-            path: path.into(),
-            password: Password(String::new()),
-            password_path: None,
-        }
-    }
-
-    /// Returns the paths of the store and of its password file.
-    pub fn files(&self) -> Vec<PathBuf> {
-        let files = [&self.path].into_iter().chain(&self.password_path);
-        files.cloned().collect()
-    }
-}
-
-/// The files that determine which certificates are trusted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trust {
-    /// The trust store.
-    pub store: Store,
-    /// The certificate revocation lists. With `None`, revocation is not checked.
-    pub revocation_lists: Option<Store>,
-}
-
-impl Trust {
-    /// Returns the paths of all files.
-    pub fn files(&self) -> Vec<PathBuf> {
-        let stores = [&self.store].into_iter().chain(&self.revocation_lists);
-        stores.flat_map(Store::files).collect()
-    }
-}
+use tls::{Password, Store, Trust};
 
 impl Parser {
     /// Returns the key store that the keys with this prefix configure, if any.

@@ -4,17 +4,14 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-mod disk_monitor;
-mod distribution;
 mod process;
 mod protocol;
 mod sizes;
 
-pub use disk_monitor::DiskMonitor;
-pub use distribution::{Aggregate, Distribution};
 pub use process::{max_files, open_files};
 pub use protocol::{Advance, ProtocolMetrics, ProtocolTracker, between};
 pub use sizes::Sizes;
+pub use storage::metrics::{Aggregate, DiskMonitor, Distribution};
 
 use serde_json::{Map, Value as Json};
 use std::collections::BTreeMap;

@@ -33,11 +33,9 @@ mod epochs;
 mod error;
 mod examined_dir;
 #[cfg(any(test, feature = "simulation"))]
-#[path = "tests/fault_model.rs"]
 mod fault_model;
 mod fetched;
 #[cfg(any(test, feature = "simulation"))]
-#[path = "tests/file_system.rs"]
 mod file_system;
 mod files;
 pub mod format;
@@ -49,9 +47,9 @@ mod lineage;
 mod log_reader;
 mod manifest;
 #[cfg(any(test, feature = "simulation"))]
-#[path = "tests/memory.rs"]
 mod memory;
 mod metadata;
+pub mod metrics;
 mod migration;
 pub mod new_ensemble;
 mod other_processes;

@@ -8,6 +8,7 @@
 use crate::data_dir::DataDir;
 use crate::error::StorageError;
 use crate::format::Codec;
+use crate::metrics::Distribution;
 use crate::purge::{free_space, purge_all};
 use crate::retention::Start;
 use crate::save::Save;
@@ -16,7 +17,6 @@ use crate::snapshots::{OnPurged, SnapshotWriter, Status};
 use crate::space::SpaceMonitor;
 use crate::store::Store;
 use crate::worker::Worker;
-use metrics::Distribution;
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicU64, Ordering};

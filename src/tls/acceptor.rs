@@ -6,7 +6,7 @@ use super::certificate::ClientVerifier;
 use super::error::TlsError;
 use super::expiry::Expiry;
 use super::store;
-use config::{ClientAuth, Tls, TlsProtocols};
+use crate::settings::{ClientAuth, Tls, TlsProtocols};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoClientAuth, ResolvesServerCert};

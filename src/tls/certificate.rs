@@ -11,8 +11,8 @@ use super::error::{StoreProblem, TlsError};
 use super::store;
 use super::version1::Version1;
 use crate::expiry::Expiry;
+use crate::settings::{ClientAuth, Trust};
 use crate::x509::parse;
-use config::{ClientAuth, Trust};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
 use rustls::crypto::CryptoProvider;
@@ -240,7 +240,7 @@ fn escape(text: &str) -> String {
 mod tests {
     use super::super::acceptor::acceptor;
     use super::*;
-    use config::{Store, Tls};
+    use crate::settings::{Store, Tls};
     use proptest::prelude::*;
     use rustls::crypto::ring;
     use rustls::pki_types::PrivateKeyDer;

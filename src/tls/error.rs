@@ -1,7 +1,7 @@
 //! The errors of loading TLS credentials. Each message names the file, the cause and the next step.
 
 use super::limits::{MAX_ITERATIONS, MAX_KEYS};
-use config::Store;
+use crate::settings::Store;
 use rustls::pki_types::pem;
 use rustls::server::VerifierBuilderError;
 use std::io;

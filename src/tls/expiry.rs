@@ -2,8 +2,8 @@
 //!
 //! Spec: `spec/server/server.md`, "Alarms".
 
+use crate::settings::Store;
 use crate::x509::parse;
-use config::Store;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::prelude::{CertificateRevocationList, FromDer};
 

@@ -9,16 +9,17 @@ mod expiry;
 mod limits;
 mod peers;
 mod reload;
+mod settings;
 pub mod store;
 mod version1;
 mod x509;
 
 pub use certificate::{subject, verify_host};
-pub use config::Store;
 pub use error::{StoreProblem, TlsError};
 pub use expiry::Expiry;
 pub use peers::PeerVerifier;
 pub use reload::{ReloadingAcceptor, reload_on_change};
+pub use settings::{ClientAuth, Password, Store, Tls, TlsProtocols, Trust};
 
 /// The first byte of a TLS handshake. No HTTP request, four-letter command or connect request
 /// starts with it, so one port can accept both TLS and plaintext.

@@ -8,7 +8,7 @@ use super::certificate::{ClientVerifier, verify_host};
 use super::error::{StoreProblem, TlsError};
 use super::expiry::Expiry;
 use super::version1::Version1;
-use config::{ClientAuth, Trust};
+use crate::settings::{ClientAuth, Trust};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{self, WebPkiSupportedAlgorithms, ring};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};

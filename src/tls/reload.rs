@@ -7,7 +7,7 @@
 use super::acceptor::{Acceptor, acceptor};
 use super::error::TlsError;
 use super::expiry::Expiry;
-use config::Tls;
+use crate::settings::Tls;
 use parking_lot::Mutex;
 use std::{fmt::Display, path::PathBuf, sync::Arc, time::Duration};
 use tokio::task::{spawn_blocking, spawn_local};

@@ -3,7 +3,6 @@
 use crate::network::{Envelope, Link};
 use crate::setup::{File, Setup};
 use explore::display::svg::{LaneRole, LaneState};
-use metrics::DiskMonitor;
 use migration::Gateway;
 use migration::requests::Translator;
 use service::clock::Time;
@@ -12,6 +11,7 @@ use service::{ClientInput, PeerMsg, Replica, ZooKeeper};
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::time::Duration;
+use storage::metrics::DiskMonitor;
 use types::quorum::ServerSet;
 use types::rng::Rng;
 use types::small::VecMap;

@@ -19,7 +19,7 @@ pub use key::Key;
 
 use super::error::{StoreProblem, TlsError};
 use crate::limits::MAX_FILE_BYTES;
-use config::Store;
+use crate::settings::Store;
 use decoding::non_empty;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;

@@ -3,7 +3,6 @@
 use super::{Event, World, millis};
 use crate::machine::{Process, ProcessEvent, Status};
 use explore::display::svg::Mark;
-use metrics::DiskMonitor;
 use promises::Violation;
 use promises::progress::reports_serving;
 use service::clock::Time;
@@ -13,6 +12,7 @@ use stateright::actor::{Command, Out};
 use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::time::Duration;
+use storage::metrics::DiskMonitor;
 use types::small::VecMap;
 use verification::refinement::{self, Monitor};
 use zab::{History, StepOutcome};

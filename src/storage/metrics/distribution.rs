@@ -70,7 +70,7 @@ impl Distribution {
     }
 
     /// Records `count` equal samples. `count` must not be 0.
-    pub(crate) fn add_many(&mut self, value: u64, count: u64) {
+    pub fn add_many(&mut self, value: u64, count: u64) {
         self.all.add_many(value, count);
         let count = count.min(WINDOW_SAMPLES as u64) as usize;
         self.recent
