@@ -17,8 +17,8 @@ RUN deploy/static.sh /out && mkdir /empty
 FROM rust:1-slim AS build-check
 WORKDIR /source
 COPY . .
-RUN cargo install --locked --root /out --path models/frontends/cli --features distributed
-RUN cargo install --locked --root /out --path models/server --features distributed
+RUN cargo install --locked --root /out --path models/check --features distributed
+RUN cargo install --locked --root /out --path models/check-server --features distributed
 
 FROM debian:stable-slim AS check
 COPY --from=build-check /out/bin/check /out/bin/check-server /usr/local/bin/

@@ -4,10 +4,10 @@
 //! cannot check that the statements in the specification are true. The tests of `check` compare the
 //! invariants and the mutants with its registry.
 
+use keepright_test_support::root;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use support::root;
 use toml::Value;
 
 const INVARIANTS: &str = "spec/invariants.toml";
@@ -47,7 +47,7 @@ fn read_all(directory: &str, extension: &str) -> String {
 
 /// Returns the paths of all Rust sources, including tests.
 fn sources() -> Vec<String> {
-    let directories = ["src", "models", "tests"];
+    let directories = ["src", "crates", "models", "tests"];
     directories
         .iter()
         .flat_map(|directory| files(directory, "rs"))
@@ -144,7 +144,7 @@ fn deviation_references_match_the_list() {
 
 #[test]
 fn every_snake_case_name_in_the_spec_exists_in_the_source() {
-    let source = read_all("src", "rs") + &read_all("models", "rs");
+    let source = read_all("src", "rs") + &read_all("crates", "rs") + &read_all("models", "rs");
     let chapters = read_all("spec", "md");
     let deviations = tables(DEVIATIONS, "deviation");
     let mutants = tables(INVARIANTS, "mutant");
@@ -183,7 +183,7 @@ fn every_snake_case_name_in_the_spec_exists_in_the_source() {
 fn every_protocol_handler_is_in_the_spec() {
     let dispatchers = ["on_msg", "on_start", "on_timeout", "on_peer_message"];
     let chapters = read_all("spec", "md");
-    let source = read_all("src/zab", "rs");
+    let source = read_all("src", "rs");
     let missing: Vec<_> = words(&source)
         .into_iter()
         .filter(|name| name.starts_with("on_") && !dispatchers.contains(name))
@@ -196,7 +196,7 @@ fn every_protocol_handler_is_in_the_spec() {
 fn every_path_in_the_spec_and_every_spec_path_in_the_source_exists() {
     let is_path = |word: &&str| {
         let directories = [
-            "src/", "models/", "tests/", "spec/", "docs/", "benches/", "deploy/",
+            "src/", "crates/", "models/", "tests/", "spec/", "docs/", "benches/", "deploy/",
         ];
         directories
             .iter()

@@ -10,6 +10,7 @@ from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+SOURCES = ["src", "crates/*/src", "models/*/src"]
 MAX_CYCLE_FILES = 3
 PLATFORM_CALL = r'\b(?:std::os|nix|rustix|libc|unix|windows(?:_sys)?)::\w*|\btarget_os\b|"/(?:proc|sys)/'
 KEYWORDS = set(
@@ -21,11 +22,11 @@ KEYWORDS = set(
 def read_modules():
     """Returns the text without tests of each module, whose key is (crate directory, names...)."""
     modules = {}
-    for file in sorted([*ROOT.glob("src/**/*.rs"), *ROOT.glob("models/**/*.rs")]):
-        if re.search(r"/(tests|target)/|/(tests|testing)\.rs", str(file.relative_to(ROOT))):
+    for file in sorted(it for folder in SOURCES for it in ROOT.glob(f"{folder}/**/*.rs")):
+        if re.search(r"/(tests|testing|simulation)/|/(tests|testing)\.rs", str(file.relative_to(ROOT))):
             continue
         crate = next(folder for folder in file.parents if (folder / "Cargo.toml").exists())
-        names = file.relative_to(crate).with_suffix("").parts
+        names = file.relative_to(crate / "src").with_suffix("").parts
         key = (str(crate.relative_to(ROOT)), *(it for it in names if it not in ("lib", "mod")))
         text = re.split(r"\n#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", file.read_text())[0]
         modules[key] = re.sub(r"#\[cfg\(test\)\]\n.*mod \w+;", "", text)
@@ -106,9 +107,9 @@ def main():
         if len(cycle) > MAX_CYCLE_FILES
     ]
     problems += [
-        f"{'/'.join(key)} uses {call}; move that code to src/platform"
+        f"{'/'.join(key)} uses {call}; move that code to crates/platform"
         for key, text in modules.items()
-        if not key[0].startswith("src/platform")
+        if not "/".join(key).startswith(("crates/platform", "crates/server/platform"))
         for call in re.findall(PLATFORM_CALL, text)
     ]
     sys.exit("\n".join(problems) or 0)

@@ -37,9 +37,9 @@ EXPLORER_SECONDS = 300
 # The number of seeds in which random runs must find a bug.
 SEEDS = 3000
 # Every crate that contains a fix depends on this crate.
-SWITCH_FILE = "src/types/lib.rs"
+SWITCH_FILE = "crates/types/src/lib.rs"
 SWITCH = """
-extern crate self as types;
+extern crate self as keepright_types;
 /// Returns whether KEEPRIGHT_WITHOUT, a list that is separated by commas, contains this fix.
 pub fn is_disabled(fix: &str) -> bool {
     std::env::var("KEEPRIGHT_WITHOUT").is_ok_and(|list| list.split(',').any(|name| name == fix))
@@ -68,8 +68,8 @@ def problems(fixes, faults):
             yield f"the text of the fix {name} occurs {count} times in {fix['file']}"
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no bug uses the fix {name}"
-    scenarios = (ROOT / "tests/simulation/scenarios/mod.rs").read_text()
-    kinds = (ROOT / "models/properties/promises/faults.rs").read_text()
+    scenarios = (ROOT / "models/simulation/src/scenarios/mod.rs").read_text()
+    kinds = (ROOT / "models/server/src/promises/faults.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
@@ -95,7 +95,7 @@ def weave(fixes):
     """Returns the contents of the modified files, with each fix behind the switch."""
     woven = {SWITCH_FILE: (ROOT / SWITCH_FILE).read_text() + SWITCH}
     for name, fix in fixes.items():
-        flag = f'static OFF: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| types::is_disabled("{name}"));'
+        flag = f'static OFF: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| keepright_types::is_disabled("{name}"));'
         switch = f"(if {{ {flag} *OFF }} {{ {fix['instead']} }} else {{ "
         text = woven.get(fix["file"]) or (ROOT / fix["file"]).read_text()
         woven[fix["file"]], count = pattern(fix).subn(lambda found: found[1] + switch + found[2] + " })" + found[3], text)

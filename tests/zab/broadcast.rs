@@ -1,9 +1,9 @@
 //! Tests of broadcast. Spec: `spec/protocol/broadcast.md`.
 
 use crate::cluster::{Cluster, Faults, config, s, z};
+use keepright_types::{Epoch, Zxid};
+use keepright_zab::{Config, Ignored, Message, Msg, Role, StepOutcome, Timer};
 use std::time::Duration;
-use types::{Epoch, Zxid};
-use zab::{Config, Ignored, Message, Msg, Role, StepOutcome, Timer};
 
 #[test]
 fn standalone_server_serves() {
@@ -158,7 +158,7 @@ fn commits_are_in_zxid_order() {
     for id in 1..=3 {
         let mut last = Zxid::ZERO;
         for message in cluster.sent_between(s(3), s(id)) {
-            if let Message::Commit(zab::Commit { zxid, .. }) = message {
+            if let Message::Commit(keepright_zab::Commit { zxid, .. }) = message {
                 assert!(*zxid >= last, "commits are sent in order");
                 last = *zxid;
             }
@@ -273,7 +273,7 @@ fn proposal_after_a_gap_is_ignored_until_the_gap_is_filled() {
 }
 
 /// Returns a leader's messages to one follower for the transactions 1 to 5, in batches of two.
-fn five_writes_in_batches() -> (Cluster, Vec<verification::Envelope>) {
+fn five_writes_in_batches() -> (Cluster, Vec<keepright_properties::Envelope>) {
     let mut cluster = Cluster::established(
         Config {
             max_batch_bytes: 2,
@@ -333,8 +333,13 @@ fn batch_ends_with_the_last_zxid_of_the_epoch() {
 #[test]
 fn invalid_batches_cannot_be_decoded() {
     let is_valid = |zxids: &[Zxid]| {
-        let entries = Vec::from_iter(zxids.iter().map(|&zxid| zab::Entry { zxid, txn: 7_u32 }));
-        postcard::from_bytes::<zab::Batch<u32>>(&postcard::to_stdvec(&entries).unwrap()).is_ok()
+        let entries = Vec::from_iter(
+            zxids
+                .iter()
+                .map(|&zxid| keepright_zab::Entry { zxid, txn: 7_u32 }),
+        );
+        postcard::from_bytes::<keepright_zab::Batch<u32>>(&postcard::to_stdvec(&entries).unwrap())
+            .is_ok()
     };
     assert!(is_valid(&[z(1, 1), z(1, 2)]));
     for zxids in [

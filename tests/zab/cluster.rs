@@ -20,15 +20,15 @@ pub use environment::Faults;
 
 use crate::seeds::Random;
 use environment::Environment;
+use keepright_properties::invariants::{self, Invariant, Record};
+use keepright_properties::runtime::{Input, Runtime, Step};
+use keepright_properties::{Envelope, Process, Writes, transaction};
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::small::VecMap;
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_zab::{Config, Message, Msg, Out, Snapshot, State, StepOutcome, Storage, Timer, Zab};
 use std::borrow::Cow;
 use std::time::Duration;
-use types::quorum::{Membership, ServerSet};
-use types::small::VecMap;
-use types::{Epoch, ServerId, Zxid};
-use verification::invariants::{self, Invariant, Record};
-use verification::runtime::{Input, Runtime, Step};
-use verification::{Envelope, Process, Writes, transaction};
-use zab::{Config, Message, Msg, Out, Snapshot, State, StepOutcome, Storage, Timer, Zab};
 
 /// An ensemble and its environment.
 pub struct Cluster {
@@ -129,7 +129,7 @@ pub fn config(voters: u64, observers: u64) -> Config {
         establish_timeout: Duration::from_millis(2000),
         finalize_wait: Duration::from_millis(200),
         ..Config::new(Membership::majority(voters).with_observers(observers))
-            .without(zab::Feature::ALL)
+            .without(keepright_zab::Feature::ALL)
     }
 }
 

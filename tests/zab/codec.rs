@@ -5,18 +5,18 @@
 
 use crate::seeds::{Random, with_seeds};
 use crate::walk::Walk;
-use proptest::prelude::*;
-use stateright::actor::Command;
-use std::borrow::Cow;
-use types::{Epoch, EpochId, Round, ServerId, Zxid};
-use verification::runtime::Input;
-use verification::{Envelope, Writes};
-use zab::lineage::Reason;
-use zab::{
+use keepright_properties::runtime::Input;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::{Epoch, EpochId, Round, ServerId, Zxid};
+use keepright_zab::lineage::Reason;
+use keepright_zab::{
     Difference, Elections, Entry, Message, Msg, Notification, Out, PeerState, Snapshot, State,
     Timer, Vote,
 };
-use zab::{DiskState, Divergence, EpochRecord, Lineage};
+use keepright_zab::{DiskState, Divergence, EpochRecord, Lineage};
+use proptest::prelude::*;
+use stateright::actor::Command;
+use std::borrow::Cow;
 
 /// Generates messages whose fields are well-formed but need not be consistent.
 struct Forger<'a> {
@@ -105,7 +105,7 @@ impl Forger<'_> {
                 last_zxid: self.zxid(),
                 change: self.zxid(),
                 has_membership: self.random.chance(50),
-                penalty: zab::Penalty::NONE,
+                penalty: keepright_zab::Penalty::NONE,
             }),
             1 => PeerState::Asking,
             2 => PeerState::Following(self.sid()),
@@ -161,15 +161,15 @@ impl Forger<'_> {
     fn message(&mut self) -> Message<Writes> {
         match self.random.below(11) {
             0 => Message::Notification(self.notification()),
-            1 => Message::FollowerInfo(zab::FollowerInfo::new(self.epoch())),
-            2 => Message::NewEpoch(zab::NewEpoch {
+            1 => Message::FollowerInfo(keepright_zab::FollowerInfo::new(self.epoch())),
+            2 => Message::NewEpoch(keepright_zab::NewEpoch {
                 epoch: self.epoch(),
                 id: self.name(),
                 lineage: self.lineage(),
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
             }),
-            3 => Message::AckEpoch(zab::AckEpoch {
+            3 => Message::AckEpoch(keepright_zab::AckEpoch {
                 epoch: self.epoch(),
                 lineage: self.lineage(),
                 disk_state: self.disk_state(),
@@ -178,43 +178,43 @@ impl Forger<'_> {
                 last_zxid: self.zxid(),
                 promise: self.random.chance(80),
                 newer: self.random.chance(50).then(|| Box::new(self.difference())),
-                disk_id: zab::DiskId::NONE,
+                disk_id: keepright_zab::DiskId::NONE,
             }),
-            4 => Message::Sync(zab::SyncStep {
+            4 => Message::Sync(keepright_zab::SyncStep {
                 epoch: self.epoch(),
                 lineage: self.lineage(),
                 step: self.difference(),
             }),
-            5 => Message::NewLeader(zab::NewLeader {
+            5 => Message::NewLeader(keepright_zab::NewLeader {
                 epoch: self.epoch(),
                 lineage: self.lineage(),
                 counts: self.random.chance(50),
                 last_zxid: self.zxid(),
             }),
-            6 => Message::Propose(zab::Proposal {
+            6 => Message::Propose(keepright_zab::Proposal {
                 epoch: self.epoch(),
                 after: self.zxid(),
                 batch: self.entry().into(),
                 disks: None,
             }),
-            7 => Message::Ack(zab::Ack {
+            7 => Message::Ack(keepright_zab::Ack {
                 epoch: self.epoch(),
                 zxid: self.zxid(),
                 recovering: false,
-                disk_id: zab::DiskId::NONE,
+                disk_id: keepright_zab::DiskId::NONE,
             }),
-            9 => Message::Reject(zab::Rejection {
+            9 => Message::Reject(keepright_zab::Rejection {
                 epoch: self.epoch(),
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
                 divergence: self.divergence(),
             }),
-            8 => Message::Commit(zab::Commit {
+            8 => Message::Commit(keepright_zab::Commit {
                 epoch: self.epoch(),
                 zxid: self.zxid(),
                 counts: self.random.chance(50),
             }),
-            _ => Message::Inform(zab::Proposal {
+            _ => Message::Inform(keepright_zab::Proposal {
                 epoch: self.epoch(),
                 after: self.zxid(),
                 batch: self.entry().into(),
@@ -256,7 +256,7 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
             2 => Input::Local(Msg::Propose(vec![1])),
             3 => Input::Local(Msg::Snapshot(Snapshot {
                 zxid: state.committed(),
-                state: types::persistent::Vector::new(),
+                state: keepright_types::persistent::Vector::new(),
             })),
             4 => Input::Local(Msg::Elected(random.pick(&ids).expect("the server exists"))),
             5 => {

@@ -3,9 +3,9 @@
 //! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, config, s, voters};
+use keepright_types::quorum::ServerSet;
+use keepright_zab::{Config, DiskHealth, DiskState, Msg, PeerSummary, Storage};
 use std::time::Duration;
-use types::quorum::ServerSet;
-use zab::{Config, DiskHealth, DiskState, Msg, PeerSummary, Storage};
 
 /// Returns a serving ensemble of `count` voters that has committed one write.
 fn serving(count: u64) -> Cluster {

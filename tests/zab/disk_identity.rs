@@ -4,9 +4,9 @@
 
 use crate::cluster::{Cluster, Faults, config, s};
 use crate::seeds::with_seeds;
-use types::ServerId;
-use verification::{Envelope, Writes};
-use zab::{DiskState, Message, Notice, Storage};
+use keepright_properties::{Envelope, Writes};
+use keepright_types::ServerId;
+use keepright_zab::{DiskState, Message, Notice, Storage};
 
 fn empty_disk() -> Storage<Writes> {
     Storage {

@@ -1,14 +1,14 @@
 //! Tests of the election. Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s, z};
-use stateright::actor::{Actor, Id, Out};
-use std::borrow::Cow;
-use types::{Epoch, Round, ServerId, Zxid};
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::{Envelope, Writes};
+use keepright_types::{Epoch, Round, ServerId, Zxid};
+use keepright_zab::{
     Config, Elections, Entry, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome,
     Timer, Vote, Zab,
 };
+use stateright::actor::{Actor, Id, Out};
+use std::borrow::Cow;
 
 /// Writes a history to the disk of a stopped server, as if earlier leaders had proposed it.
 fn write_disk(cluster: &mut Cluster, id: u64, current_epoch: u32, zxids: &[Zxid]) {
@@ -74,7 +74,7 @@ fn votes_are_ordered_by_current_epoch_then_zxid_then_server_id() {
         last_zxid: zxid,
         change: Zxid::ZERO,
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     };
     let ascending = [
         vote(1, z(1, 1), 1),
@@ -228,7 +228,7 @@ fn vote_for_a_non_member_without_a_newer_history_only_advances_the_round() {
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
             has_membership: false,
-            penalty: zab::Penalty::NONE,
+            penalty: keepright_zab::Penalty::NONE,
         };
         let effects = cluster.deliver(&Envelope {
             src: s(2),
@@ -243,7 +243,7 @@ fn vote_for_a_non_member_without_a_newer_history_only_advances_the_round() {
             outsider == 0,
             "the first vote is from a later round"
         );
-        let zab::Role::Looking(election) = cluster.state(s(1)).role() else {
+        let keepright_zab::Role::Looking(election) = cluster.state(s(1)).role() else {
             panic!("the vote for {outsider} has ended the election");
         };
         assert_eq!((election.round, election.vote.leader), (round(7), s(1)));
@@ -328,7 +328,7 @@ fn vote_for(leader: u64) -> PeerState {
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     })
 }
 
@@ -386,7 +386,7 @@ fn server_waits_if_the_candidate_has_a_different_membership() {
             last_zxid: Zxid::ZERO,
             change,
             has_membership: false,
-            penalty: zab::Penalty::NONE,
+            penalty: keepright_zab::Penalty::NONE,
         });
         notify(&mut cluster, 3, 1, 1, vote);
         notify(&mut cluster, 2, 1, 1, vote);
@@ -464,7 +464,7 @@ fn observer_supports_a_candidate_that_considers_it_a_voter() {
         last_zxid: z(1, 1),
         change: Zxid::ZERO,
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     });
     let effects = notify(&mut cluster, 3, 4, 2, vote);
     assert!(effects.changed);
@@ -595,7 +595,7 @@ fn restarted_supporter_does_not_violate_highest_vote_wins() {
         last_zxid: z(1, 1),
         change: Zxid::ZERO,
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     });
     for (src, dst) in [(2, 3), (3, 2)] {
         let round = Round::first(Epoch(1));

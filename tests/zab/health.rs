@@ -2,10 +2,10 @@
 //! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s};
-use types::quorum::ServerSet;
-use types::{Epoch, Round, Zxid};
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, Round, Zxid};
+use keepright_zab::{
     DiskHealth, ElectionReason, Ignored, Message, Msg, Notice, Notification, PeerState, Role,
     StepOutcome, Timer, Vote,
 };
@@ -364,7 +364,7 @@ fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
             last_zxid: Zxid::ZERO,
             change: Zxid::ZERO,
             has_membership,
-            penalty: zab::Penalty::NONE,
+            penalty: keepright_zab::Penalty::NONE,
         };
         let round = Round::first(Epoch(5));
         let peer_state = PeerState::Looking(vote);
@@ -381,7 +381,7 @@ fn overdue_leader_gives_way_to_a_voter_whose_addition_it_has_missed() {
 #[test]
 fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() {
     let mut config = config(3, 0);
-    config.flow_control = Some(zab::FlowControl::default());
+    config.flow_control = Some(keepright_zab::FlowControl::default());
     let mut cluster = Cluster::established(config, 1);
     let round = Round::first(Epoch(1));
     let established = false;
@@ -404,9 +404,9 @@ fn established_leader_gives_way_to_a_rival_only_if_its_followers_have_stalled() 
 fn former_followers_end_the_epoch_of_a_replaced_leader() {
     let mut cluster = established();
     let commit = |epoch| {
-        let zxid = types::Zxid::ZERO;
+        let zxid = keepright_types::Zxid::ZERO;
         let counts = true;
-        Message::Commit(zab::Commit {
+        Message::Commit(keepright_zab::Commit {
             epoch,
             zxid,
             counts,

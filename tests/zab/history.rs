@@ -1,16 +1,18 @@
 //! Tests of `History`, mostly against a naive model. Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{voters, z};
+use keepright_properties::Writes;
+use keepright_properties::prelude::*;
+use keepright_properties::transaction::ACTIVATE;
+use keepright_types::persistent::Vector;
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
+use keepright_zab::{
+    Change, Difference, Entry, EpochRecord, History, Lineage, Payload, Snapshot, Storage,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use types::persistent::Vector;
-use types::quorum::{Membership, ServerSet};
-use types::{Epoch, EpochId, ServerId, Zxid};
-use verification::Writes;
-use verification::prelude::*;
-use verification::transaction::ACTIVATE;
-use zab::{Change, Difference, Entry, EpochRecord, History, Lineage, Payload, Snapshot, Storage};
 
 #[test]
 fn lookup_finds_only_existing_counters() {
@@ -109,7 +111,7 @@ fn retained_transactions_are_limited_to_32_mib() {
             txn: *mb,
         });
         let latest: Vec<_> = entries.collect();
-        zab::retained::<Weights>(latest.iter(), most, zab::Config::RETAIN_BYTES)
+        keepright_zab::retained::<Weights>(latest.iter(), most, keepright_zab::Config::RETAIN_BYTES)
     };
     assert_eq!(kept(&[16, 15, 1, 1, 0], 9), 3);
     assert_eq!(kept(&[16, 15, 1, 1, 0], 2), 2);

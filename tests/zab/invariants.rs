@@ -4,11 +4,11 @@
 //! violates only together with other conditions.
 
 use crate::cluster::{Cluster, config, s, z};
-use types::persistent::Vector;
-use types::{Epoch, ServerId};
-use verification::Writes;
-use verification::invariants::{self, Ensemble, Record};
-use zab::{Entry, History, Snapshot, Storage, Zab};
+use keepright_properties::Writes;
+use keepright_properties::invariants::{self, Ensemble, Record};
+use keepright_types::persistent::Vector;
+use keepright_types::{Epoch, ServerId};
+use keepright_zab::{Entry, History, Snapshot, Storage, Zab};
 
 /// Evaluates the invariant with this id.
 fn holds(id: &str, ensemble: &Ensemble<'_, Writes>) -> bool {

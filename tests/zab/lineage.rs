@@ -3,10 +3,10 @@
 //! Spec: `spec/extensions/lineage.md`.
 
 use crate::cluster::{Cluster, config, s, voters, z};
-use types::quorum::ServerSet;
-use types::{Epoch, EpochId, ServerId, Zxid};
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
+use keepright_zab::{
     Config, Difference, DiskState, Elections, Entry, EpochRecord, Lineage, Message, Msg, Storage,
 };
 
@@ -241,7 +241,7 @@ fn promoted_observer_keeps_its_earlier_promise() {
     let early = cluster.sent.iter().filter(|(_, envelope)| {
         let gives = voters(&[1, 2, 3, 4]);
         let has_vote = has(&cluster, 4).contains(&gives);
-        let of_old = matches!(envelope.message, Message::Ack(zab::Ack { epoch, zxid, .. })
+        let of_old = matches!(envelope.message, Message::Ack(keepright_zab::Ack { epoch, zxid, .. })
             if epoch < Epoch(9) && zxid >= z(1, 3));
         has_vote && envelope.src == s(4) && of_old
     });
@@ -266,7 +266,7 @@ fn leader(id: u64, voters: u64, disk: Storage<Writes>, of: &[(u64, Epoch)]) -> C
         cluster.deliver_from(
             *from,
             id,
-            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
+            Message::FollowerInfo(keepright_zab::FollowerInfo::new(accepted_epoch)),
         );
     }
     cluster.flush(s(id), 1);
@@ -289,7 +289,7 @@ fn promise(begun_by: u64, voters: &[u64], number: u8) -> Message<Writes> {
         zxid: z(1, 1),
         txn: number,
     };
-    Message::AckEpoch(zab::AckEpoch {
+    Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(2),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
@@ -301,13 +301,13 @@ fn promise(begun_by: u64, voters: &[u64], number: u8) -> Message<Writes> {
             after: Zxid::ZERO,
             entries: [entry].into_iter().collect(),
         })),
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     })
 }
 
 /// Returns a promise from a server with an empty history.
 fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Writes> {
-    Message::AckEpoch(zab::AckEpoch {
+    Message::AckEpoch(keepright_zab::AckEpoch {
         epoch,
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
@@ -316,7 +316,7 @@ fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Messa
         disk_state,
         incarnation,
         newer: None,
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     })
 }
 
@@ -356,7 +356,7 @@ fn rejected_server_is_readmitted_when_its_history_changes() {
         let asks = cluster.deliver_from(
             1,
             3,
-            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
+            Message::FollowerInfo(keepright_zab::FollowerInfo::new(accepted_epoch)),
         );
         let is_response = |sent: &Envelope| matches!(sent.message, Message::NewEpoch(_));
         assert!(
@@ -381,7 +381,7 @@ fn duplicate_promise_still_counts_but_a_new_incarnation_does_not() {
             .sent
             .iter()
             .find_map(|envelope| match envelope.message {
-                Message::NewLeader(zab::NewLeader { counts, .. }) => Some(counts),
+                Message::NewLeader(keepright_zab::NewLeader { counts, .. }) => Some(counts),
                 _ => None,
             })
     };

@@ -1,9 +1,9 @@
 //! Tests of link awareness. Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s};
-use types::{Epoch, Round, ServerId};
-use verification::Envelope;
-use zab::{
+use keepright_properties::Envelope;
+use keepright_types::{Epoch, Round, ServerId};
+use keepright_zab::{
     ElectionReason, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome, Timer, Vote,
 };
 

@@ -6,11 +6,7 @@
 //! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`,
 //! `spec/extensions/reconfiguration.md`, `spec/extensions/lineage.md`.
 
-// The tests use hash sets only for lookups, and read seeds from the environment.
-#![allow(clippy::disallowed_types, clippy::disallowed_methods)]
-
-// A package's own tests do not get the short name that the workspace defines.
-extern crate keepright_zab as zab;
+#![allow(clippy::disallowed_macros)] // The test harness captures the output.
 
 mod broadcast;
 mod cluster;

@@ -7,19 +7,19 @@
 use crate::cluster::{Cluster, Event, config, z};
 use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
-use stateright::actor::Command;
-use std::borrow::Cow;
-use types::quorum::ServerSet;
-use types::small::VecSet;
-use types::{Epoch, Round, ServerId};
-use verification::Mutant;
-use verification::obsolete::{FaultModel, Peer, Sender};
-use verification::prelude::*;
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::Mutant;
+use keepright_properties::obsolete::{FaultModel, Peer, Sender};
+use keepright_properties::prelude::*;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::ServerSet;
+use keepright_types::small::VecSet;
+use keepright_types::{Epoch, Round, ServerId};
+use keepright_zab::{
     Config, DurableMark, Elections, Leader, Message, Msg, Notification, PeerState, Role, State,
     Storage,
 };
+use stateright::actor::Command;
+use std::borrow::Cow;
 
 fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Writes> {
     Peer {
@@ -394,11 +394,11 @@ fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
             follows: true,
         };
         learner.durable.last_zxid = durable;
-        let ack = Message::Ack(zab::Ack {
+        let ack = Message::Ack(keepright_zab::Ack {
             epoch: Epoch(1),
             zxid: acknowledged,
             recovering: false,
-            disk_id: zab::DiskId::NONE,
+            disk_id: keepright_zab::DiskId::NONE,
         });
         let zab = &cluster.zab;
         let found = zab.is_obsolete(learner, &peer(leader), &ack, FaultModel::default());

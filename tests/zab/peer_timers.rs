@@ -7,10 +7,10 @@
 
 use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::ServerId;
+use keepright_zab::{Elections, Message, Role, Timer};
 use stateright::actor::Command;
-use types::ServerId;
-use verification::{Envelope, Writes};
-use zab::{Elections, Message, Role, Timer};
 
 /// The effect of a message on a copy of its recipient.
 struct Outcome {

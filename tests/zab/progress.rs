@@ -3,11 +3,13 @@
 //! In these tests each transaction has a size of one byte. Spec: `spec/protocol/broadcast.md`.
 
 use crate::cluster::{Cluster, Effects, config, s, z};
-use types::quorum::ServerSet;
-use types::{Epoch, ServerId};
-use verification::refinement;
-use verification::{Envelope, Writes};
-use zab::{Config, Fetch, FlowControl, Ignored, Message, Msg, Role, State, StepOutcome, Timer};
+use keepright_properties::refinement;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId};
+use keepright_zab::{
+    Config, Fetch, FlowControl, Ignored, Message, Msg, Role, State, StepOutcome, Timer,
+};
 
 const LEADER: ServerId = ServerId(3);
 
@@ -102,10 +104,10 @@ fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
     let mut cluster = ensemble();
     let zxid = z(1, 1);
     let txn = 7;
-    let message = Message::Propose(zab::Proposal {
+    let message = Message::Propose(keepright_zab::Proposal {
         epoch: Epoch(1),
         after: z(1, 2),
-        batch: zab::Entry { zxid, txn }.into(),
+        batch: keepright_zab::Entry { zxid, txn }.into(),
         disks: None,
     });
     let src = LEADER;
@@ -120,7 +122,7 @@ fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
 /// Returns a message from the leader with the transactions after `after` and up to `last`. It is a
 /// Propose for a follower, and an Inform for the observer.
 fn batch(dst: ServerId, after: u8, last: u8) -> Envelope {
-    let entries = (after + 1..=last).map(|txn| zab::Entry {
+    let entries = (after + 1..=last).map(|txn| keepright_zab::Entry {
         zxid: z(1, txn.into()),
         txn,
     });
@@ -129,10 +131,10 @@ fn batch(dst: ServerId, after: u8, last: u8) -> Envelope {
     } else {
         Message::Propose
     };
-    let message = kind(zab::Proposal {
+    let message = kind(keepright_zab::Proposal {
         epoch: Epoch(1),
         after: z(1, after.into()),
-        batch: zab::Batch::new(entries.collect()).expect("the zxids ascend"),
+        batch: keepright_zab::Batch::new(entries.collect()).expect("the zxids ascend"),
         disks: None,
     });
     Envelope {
@@ -153,7 +155,7 @@ fn with_lagging(learner: ServerId) -> Cluster {
 }
 
 fn commit(dst: ServerId, counter: u32) -> Envelope {
-    let message = Message::Commit(zab::Commit {
+    let message = Message::Commit(keepright_zab::Commit {
         epoch: Epoch(1),
         zxid: z(1, counter),
         counts: true,

@@ -8,10 +8,10 @@ use crate::cluster::{
     witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
+use keepright_types::ServerId;
+use keepright_types::small::VecMap;
+use keepright_zab::{Config, Msg};
 use std::time::Duration;
-use types::ServerId;
-use types::small::VecMap;
-use zab::{Config, Msg};
 
 /// The time after the last fault within which all servers must follow one leader and have delivered
 /// the same transactions. It allows for a few failed attempts, each of which costs a `peer_timeout`
@@ -31,7 +31,7 @@ fn random_config(random: &mut Random) -> Config {
 /// Enables flow control, with limits that a few transactions exceed.
 fn enable_flow_control(config: &mut Config) {
     (config.learner_log_bytes, config.retain_bytes) = (3, 3);
-    config.flow_control = Some(zab::FlowControl {
+    config.flow_control = Some(keepright_zab::FlowControl {
         stall_timeout: Duration::from_millis(300),
         probe_delay: Duration::from_millis(50),
         fetch_tick: Duration::from_millis(50),

@@ -12,16 +12,16 @@ mod learner;
 mod looking;
 
 use crate::cluster::{Cluster, s, z};
-use std::fmt::Write as _;
-use std::path::Path;
-use types::quorum::ServerSet;
-use types::small::VecMap;
-use types::{Epoch, EpochId, ServerId, Zxid};
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::ServerSet;
+use keepright_types::small::VecMap;
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
+use keepright_zab::{
     Entry, EpochRecord, Lineage, Message, Notification, PeerState, Role, Stage, State, Timer,
     display,
 };
+use std::fmt::Write as _;
+use std::path::Path;
 
 /// A sender, a message, and a remark on any detail that the message's text form omits.
 type Row = (u64, Message<Writes>, &'static str);
@@ -58,7 +58,7 @@ fn check_all(file: &str, situations: &[Situation]) {
         }
         found.push('\n');
     }
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/zab/reactions");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/zab/reactions");
     crate::transcripts::compare(&folder.join(file), &found);
 }
 
@@ -98,7 +98,7 @@ fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) 
 /// Returns the details that a message's text form omits: its lineage, or the round of `Asking`.
 fn more(message: &Message<Writes>) -> String {
     match message {
-        Message::NewEpoch(zab::NewEpoch {
+        Message::NewEpoch(keepright_zab::NewEpoch {
             lineage, id: name, ..
         }) => {
             format!(
@@ -111,9 +111,9 @@ fn more(message: &Message<Writes>) -> String {
             round,
             peer_state: PeerState::Asking,
         }) => format!(" [round {round}]"),
-        Message::AckEpoch(zab::AckEpoch { lineage, .. })
-        | Message::Sync(zab::SyncStep { lineage, .. })
-        | Message::NewLeader(zab::NewLeader { lineage, .. }) => {
+        Message::AckEpoch(keepright_zab::AckEpoch { lineage, .. })
+        | Message::Sync(keepright_zab::SyncStep { lineage, .. })
+        | Message::NewLeader(keepright_zab::NewLeader { lineage, .. }) => {
             let epochs = lineage
                 .records()
                 .iter()

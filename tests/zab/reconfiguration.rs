@@ -5,14 +5,16 @@
 
 use crate::cluster::{Cluster, Faults, config, s, voters, z};
 use crate::seeds::{Random, with_seeds};
+use keepright_properties::invariants;
+use keepright_properties::transaction::ACTIVATE;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_zab::PeerState;
+use keepright_zab::{
+    Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer,
+};
 use std::time::Duration;
-use types::quorum::ServerSet;
-use types::{Epoch, ServerId, Zxid};
-use verification::invariants;
-use verification::transaction::ACTIVATE;
-use verification::{Envelope, Writes};
-use zab::PeerState;
-use zab::{Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer};
 
 /// Returns a serving ensemble with the voters 1 to `count`, and non-members up to the id `all`.
 fn serving(count: u64, all: u64) -> Cluster {
@@ -230,9 +232,9 @@ fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
     reconfigure(&mut cluster, &[1, 2]);
     cluster.crash(s(2), 0);
     cluster.until("1 is looking", |cluster| {
-        matches!(cluster.state(s(1)).role, zab::Role::Looking(_))
+        matches!(cluster.state(s(1)).role, keepright_zab::Role::Looking(_))
     });
-    let round = types::Round::first(Epoch(8));
+    let round = keepright_types::Round::first(Epoch(8));
     cluster.input(s(1), Msg::Links([s(2), s(3)].into_iter().collect()));
     let mut abandons = |from: u64, message| {
         let src = s(from);
@@ -240,7 +242,8 @@ fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
         let timers = cluster.deliver(&Envelope { src, dst, message }).timers;
         (timers.iter()).any(|(timer, delay)| *timer == Timer::Abandon && delay.is_some())
     };
-    let notification = |peer_state| Message::Notification(zab::Notification { round, peer_state });
+    let notification =
+        |peer_state| Message::Notification(keepright_zab::Notification { round, peer_state });
     let leading = PeerState::Leading { has_quorum: false };
     let asking = PeerState::Asking;
     assert!(!abandons(3, notification(leading)));
@@ -248,7 +251,7 @@ fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
         !abandons(2, notification(asking)),
         "the leader's history is unknown"
     );
-    let proposal = zab::NewEpoch {
+    let proposal = keepright_zab::NewEpoch {
         epoch: Epoch(9),
         id: stale.storage.epoch_id(s(3)),
         current_epoch: stale.summary().current_epoch,
@@ -299,14 +302,14 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         cluster.deliver_from(
             1,
             2,
-            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
+            Message::FollowerInfo(keepright_zab::FollowerInfo::new(accepted_epoch)),
         );
         cluster.flush(s(2), 1);
         let newer = Difference::Diff {
             after: Zxid::ZERO,
             entries: [later].into_iter().collect(),
         };
-        let non_member_report = Message::AckEpoch(zab::AckEpoch {
+        let non_member_report = Message::AckEpoch(keepright_zab::AckEpoch {
             epoch: Epoch(2),
             lineage: Lineage::default(),
             disk_state: DiskState::Intact,
@@ -315,10 +318,10 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
             last_zxid: z(1, 1),
             promise,
             newer: Some(Box::new(newer)),
-            disk_id: zab::DiskId::NONE,
+            disk_id: keepright_zab::DiskId::NONE,
         });
         cluster.deliver_from(3, 2, non_member_report);
-        let of_voter = Message::AckEpoch(zab::AckEpoch {
+        let of_voter = Message::AckEpoch(keepright_zab::AckEpoch {
             epoch: Epoch(2),
             lineage: Lineage::default(),
             disk_state: DiskState::Intact,
@@ -327,7 +330,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
             last_zxid: Zxid::ZERO,
             promise: true,
             newer: None,
-            disk_id: zab::DiskId::NONE,
+            disk_id: keepright_zab::DiskId::NONE,
         });
         cluster.deliver_from(1, 2, of_voter);
         let leads = cluster.state(s(2)).summary();

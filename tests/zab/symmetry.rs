@@ -8,13 +8,13 @@
 use crate::cluster::Event;
 use crate::seeds::{Random, with_seeds};
 use crate::walk::Walk;
+use keepright_properties::prelude::*;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::ServerId;
+use keepright_types::small::VecMap;
+use keepright_zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
-use types::ServerId;
-use types::small::VecMap;
-use verification::prelude::*;
-use verification::{Envelope, Writes};
-use zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
 
 /// Returns a random permutation of the voters.
 fn names(walk: &Walk, random: &mut Random) -> VecMap<ServerId, ServerId> {
@@ -142,8 +142,8 @@ fn renaming_there_and_back_changes_nothing() {
 
 #[test]
 fn server_ids_inside_a_message_are_renamed() {
-    use types::{Epoch, Round};
-    use zab::{Notification, PeerState, Vote};
+    use keepright_types::{Epoch, Round};
+    use keepright_zab::{Notification, PeerState, Vote};
     let notification = |peer_state| -> Message<Writes> {
         Message::Notification(Notification {
             round: Round::first(Epoch(0)),
@@ -156,7 +156,7 @@ fn server_ids_inside_a_message_are_renamed() {
         last_zxid: crate::cluster::z(1, 1),
         change: crate::cluster::z(0, 0),
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     };
     let names = |id: ServerId| ServerId(id.0 + 1);
     let a = ServerId(1);

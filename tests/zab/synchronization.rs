@@ -2,11 +2,11 @@
 //! `spec/protocol/synchronization.md`.
 
 use crate::cluster::{Cluster, Effects, Faults, config, s, z};
-use types::persistent::Vector;
-use types::{Epoch, EpochId, Zxid};
-use verification::{Envelope, Writes};
-use zab::{Config, Difference, Elections, Entry, Message, Msg, Snapshot, Storage, Timer};
-use zab::{DiskState, Lineage};
+use keepright_properties::{Envelope, Writes};
+use keepright_types::persistent::Vector;
+use keepright_types::{Epoch, EpochId, Zxid};
+use keepright_zab::{Config, Difference, Elections, Entry, Message, Msg, Snapshot, Storage, Timer};
+use keepright_zab::{DiskState, Lineage};
 
 /// Returns an ensemble with server 3 as its leader, in which all servers have delivered `count`
 /// transactions.
@@ -30,7 +30,7 @@ fn steps(cluster: &Cluster, to: u64) -> Vec<Difference<Writes>> {
         .sent
         .iter()
         .filter_map(|(_, envelope)| match &envelope.message {
-            Message::Sync(zab::SyncStep { step, .. }) if envelope.dst == s(to) => {
+            Message::Sync(keepright_zab::SyncStep { step, .. }) if envelope.dst == s(to) => {
                 Some(step.clone())
             }
             _ => None,
@@ -232,7 +232,7 @@ fn from_leader(cluster: &mut Cluster, message: Message<Writes>) -> Effects {
 }
 
 fn new_epoch() -> Message<Writes> {
-    Message::NewEpoch(zab::NewEpoch {
+    Message::NewEpoch(keepright_zab::NewEpoch {
         epoch: Epoch(2),
         id: EpochId::NONE,
         lineage: Lineage::default(),
@@ -242,7 +242,7 @@ fn new_epoch() -> Message<Writes> {
 }
 
 fn sync() -> Message<Writes> {
-    Message::Sync(zab::SyncStep {
+    Message::Sync(keepright_zab::SyncStep {
         epoch: Epoch(2),
         lineage: Lineage::default(),
         step: Difference::Diff {
@@ -256,7 +256,7 @@ fn sync() -> Message<Writes> {
 }
 
 fn new_leader() -> Message<Writes> {
-    Message::NewLeader(zab::NewLeader {
+    Message::NewLeader(keepright_zab::NewLeader {
         epoch: Epoch(2),
         lineage: Lineage::default(),
         counts: true,
@@ -278,7 +278,7 @@ fn leader_proposes_an_epoch_above_all_accepted_epochs() {
         cluster.deliver(&Envelope {
             src: s(from),
             dst: s(5),
-            message: Message::FollowerInfo(zab::FollowerInfo::new(Epoch(accepted))),
+            message: Message::FollowerInfo(keepright_zab::FollowerInfo::new(Epoch(accepted))),
         });
     }
     assert_eq!(cluster.state(s(5)).epoch(), Some(Epoch(8)));
@@ -301,7 +301,7 @@ fn leader_repeats_its_epoch_to_a_late_learner() {
     cluster.deliver(&Envelope {
         src: s(1),
         dst: leader,
-        message: Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
+        message: Message::FollowerInfo(keepright_zab::FollowerInfo::new(accepted_epoch)),
     });
     assert_eq!(to_it(ticks(&mut cluster)), 1);
 }
@@ -324,7 +324,7 @@ fn learner_with_a_newer_history_sends_the_difference() {
         disk.history.append(z(1, 1), 7);
         cluster.start(s(1));
         cluster.input(s(1), Msg::Elected(s(2)));
-        let new_epoch = Message::NewEpoch(zab::NewEpoch {
+        let new_epoch = Message::NewEpoch(keepright_zab::NewEpoch {
             epoch: Epoch(3),
             id: EpochId::NONE,
             lineage: Lineage::default(),
@@ -335,7 +335,7 @@ fn learner_with_a_newer_history_sends_the_difference() {
         let sent = cluster.flush(s(1), 1).sent;
         let [
             Envelope {
-                message: Message::AckEpoch(zab::AckEpoch { newer, .. }),
+                message: Message::AckEpoch(keepright_zab::AckEpoch { newer, .. }),
                 ..
             },
         ] = &sent[..]
@@ -364,7 +364,7 @@ fn accepted_epoch_is_durable_before_ack_epoch() {
     assert!(matches!(
         effects.sent[..],
         [Envelope {
-            message: Message::AckEpoch(zab::AckEpoch {
+            message: Message::AckEpoch(keepright_zab::AckEpoch {
                 epoch: Epoch(2),
                 promise: true,
                 ..
@@ -392,11 +392,11 @@ fn history_then_current_epoch_are_durable_before_ack() {
     assert!(history.sent.is_empty() && epoch.sent.is_empty());
     assert_eq!(cluster.flush(s(1), 1).sent, [], "the epoch is not durable");
     let effects = cluster.flush(s(1), 1);
-    let ack = Message::Ack(zab::Ack {
+    let ack = Message::Ack(keepright_zab::Ack {
         epoch: Epoch(2),
         zxid: z(1, 1),
         recovering: false,
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     });
     assert_eq!(effects.sent.len(), 1);
     assert_eq!(effects.sent[0].message, ack);
@@ -470,7 +470,7 @@ fn proposing(last: u64) -> Cluster {
         deliver_from(
             &mut cluster,
             id,
-            Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
+            Message::FollowerInfo(keepright_zab::FollowerInfo::new(accepted_epoch)),
         );
     }
     cluster.flush(s(5), 1);
@@ -487,7 +487,7 @@ fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Writes>) -> E
 }
 
 fn ack_epoch(epoch: u32, promise: bool) -> Message<Writes> {
-    Message::AckEpoch(zab::AckEpoch {
+    Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(epoch),
         lineage: Lineage::default(),
         disk_state: DiskState::Intact,
@@ -496,7 +496,7 @@ fn ack_epoch(epoch: u32, promise: bool) -> Message<Writes> {
         last_zxid: Zxid::ZERO,
         promise,
         newer: None,
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     })
 }
 
@@ -566,7 +566,7 @@ fn leader_keeps_its_epoch_if_a_later_one_would_not_help() {
     deliver_from(
         &mut cluster,
         6,
-        Message::FollowerInfo(zab::FollowerInfo::new(accepted_epoch)),
+        Message::FollowerInfo(keepright_zab::FollowerInfo::new(accepted_epoch)),
     );
     deliver_from(&mut cluster, 6, ack_epoch(1, false));
     cluster.fire(s(5), Timer::Peer(s(2)));
@@ -588,7 +588,7 @@ fn establish_timer_is_cancelled_once() {
     cluster.flush(s(1), 3);
     let leaders_disk = cluster.disk_mut(s(2));
     leaders_disk.history.append(z(1, 1), 7);
-    let commit = Message::Commit(zab::Commit {
+    let commit = Message::Commit(keepright_zab::Commit {
         epoch: Epoch(2),
         zxid: z(1, 1),
         counts: true,
@@ -648,7 +648,7 @@ fn delayed_snapshot_removes_nothing() {
     let mut cluster = follower();
     let entry = |zxid: Zxid| Entry { zxid, txn: 7 };
     cluster.record.proposed.push(entry(z(2, 1)));
-    let snap = Message::Sync(zab::SyncStep {
+    let snap = Message::Sync(keepright_zab::SyncStep {
         epoch: Epoch(2),
         lineage: Lineage::default(),
         step: Difference::Snap {
@@ -659,7 +659,7 @@ fn delayed_snapshot_removes_nothing() {
     from_leader(&mut cluster, new_epoch());
     assert!(from_leader(&mut cluster, snap.clone()).changed);
     from_leader(&mut cluster, new_leader());
-    let proposal = Message::Propose(zab::Proposal {
+    let proposal = Message::Propose(keepright_zab::Proposal {
         epoch: Epoch(2),
         after: z(1, 1),
         batch: entry(z(2, 1)).into(),

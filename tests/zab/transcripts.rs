@@ -3,12 +3,12 @@
 //! `tests/transcripts/README.md` describes the commands and how to regenerate the files.
 
 use crate::cluster::{Cluster, Effects, Event, config, s, voters};
+use keepright_properties::invariants;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::{ServerId, Zxid};
+use keepright_zab::{Config, Msg, State, StepOutcome, Timer, display};
 use std::fmt::Write as _;
 use std::path::Path;
-use types::{ServerId, Zxid};
-use verification::invariants;
-use verification::{Envelope, Writes};
-use zab::{Config, Msg, State, StepOutcome, Timer, display};
 
 /// Runs commands on a cluster, and describes their effects as text.
 struct Transcript {
@@ -309,7 +309,7 @@ fn perform(text: &str) -> String {
 
 #[test]
 fn actors_match_the_transcripts() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/transcripts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts");
     let entries = std::fs::read_dir(&folder).expect("the folder of transcripts");
     let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|ending| ending == "txt"));

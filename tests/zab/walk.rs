@@ -10,11 +10,11 @@ use crate::cluster::{
     Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, voters, witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
-use types::ServerId;
-use verification::Mutant;
-use verification::obsolete::FaultModel;
-use verification::{Envelope, Writes};
-use zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, Timer};
+use keepright_properties::Mutant;
+use keepright_properties::obsolete::FaultModel;
+use keepright_properties::{Envelope, Writes};
+use keepright_types::ServerId;
+use keepright_zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, Timer};
 
 /// A random choice of events for a cluster.
 pub struct Walk {

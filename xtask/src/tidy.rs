@@ -74,7 +74,7 @@ fn features(sh: &Shell, _: &Options) -> Result<()> {
 }
 
 fn is_of_server(line: &str) -> bool {
-    let names = ["service", "storage", "znode", "jute", "journal", "metrics"];
+    let names = ["service", "storage", "wire", "server"];
     names
         .iter()
         .any(|name| line.starts_with(&format!("keepright-{name} ")))

@@ -1,26 +1,11 @@
-//! The program `check-server`: the models of the service, the replica and the disk, the simulator,
-//! and the replay of journals.
+//! The models of everything around Zab, which `check-server` runs.
 //!
-//! It is separate from `check`, so that checking Zab does not need a build of the server. The
-//! commands that both programs have are in [`keepright_check`].
+//! * [`service`] and [`disk`] are searched exhaustively.
+//! * [`simulate`] runs whole replicas under random faults, and checks the [`promises`].
+//! * [`mixed`] has an actor that stands for ZooKeeper during a migration.
 
-mod commands;
-mod help;
-mod suite;
-
-use keepright_check::Program;
-
-/// The checker of the service and the storage.
-pub static CHECK_SERVER: Program = Program {
-    name: "check-server",
-    models: || {
-        let mut all = Vec::from_iter(service_models::entries());
-        all.push(disk::entry());
-        all
-    },
-    default_searches: suite::DEFAULT_SEARCHES,
-    outline: suite::OUTLINE,
-    extend: commands::extend,
-    run: commands::run,
-    model_of: commands::model_of,
-};
+pub mod disk;
+pub mod mixed;
+pub mod promises;
+pub mod service;
+pub mod simulate;

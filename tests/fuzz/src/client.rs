@@ -1,13 +1,15 @@
 //! Fuzz targets for client input: message framing and requests.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target};
-use jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
-use port::frames::Frames;
+use keepright_server::port::connection::frames::Frames;
+use keepright_wire::jute;
+use keepright_wire::jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
+use keepright_wire::znode;
+use keepright_wire::znode::acl;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker};
 use tokio::io::{AsyncRead, ReadBuf};
-use znode::acl;
 
 /// Decodes a connect request or a request, without its length prefix. A decoded value must survive
 /// encoding and decoding.
@@ -16,7 +18,7 @@ pub const REQUESTS: Target = Target {
     seeds: || {
         let connect = ConnectRequest {
             protocol_version: 0,
-            last_zxid_seen: types::Zxid(5),
+            last_zxid_seen: keepright_types::Zxid(5),
             timeout_ms: 4000,
             session: znode::SessionId(7),
             password: vec![1; 16].into(),

@@ -2,18 +2,18 @@
 //!
 //! Their states are the starting point for fuzzed messages, and their inputs are the seeds.
 
-use jute::{ConnectRequest, CreateMode, Request};
-use service::replica::{State, Timer};
-use service::{ClientInput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_service::replica::{State, Timer};
+use keepright_service::{ClientInput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_types::ServerId;
+use keepright_types::quorum::Membership;
+use keepright_wire::jute::{ConnectRequest, CreateMode, Request};
+use keepright_wire::znode::{SessionId, acl};
+use keepright_zab::{Storage, Zab};
 use stateright::actor::{Command, Out};
 use std::collections::VecDeque;
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 use std::time::Duration;
-use types::ServerId;
-use types::quorum::Membership;
-use zab::{Storage, Zab};
-use znode::{SessionId, acl};
 
 /// A server with all the inputs that it has received.
 #[derive(Clone)]
@@ -26,8 +26,10 @@ pub struct Server {
 impl Server {
     fn new(sid: ServerId) -> Self {
         let members = [1, 2, 3].map(ServerId).into_iter().collect();
-        let zab =
-            Zab::new(zab::Config::new(Membership::majority(members)).without(zab::Feature::ALL));
+        let zab = Zab::new(
+            keepright_zab::Config::new(Membership::majority(members))
+                .without(keepright_zab::Feature::ALL),
+        );
         let config = Config::new(sid, sid.0, Duration::from_secs(2));
         Self {
             replica: Replica::new(zab, config),
@@ -91,7 +93,10 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
     }
     for round in 0.. {
         assert!(round < 100, "no leader was elected");
-        for timer in [zab::Timer::Heartbeat, zab::Timer::Finalize] {
+        for timer in [
+            keepright_zab::Timer::Heartbeat,
+            keepright_zab::Timer::Finalize,
+        ] {
             for sid in 1..=3 {
                 deliver(&mut servers, sid, Input::Timeout(Timer::Zab(timer)));
             }
@@ -104,7 +109,7 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
         let connection = (u64::from(sid)) << 32;
         let connect = ConnectRequest {
             protocol_version: 0,
-            last_zxid_seen: types::Zxid::ZERO,
+            last_zxid_seen: keepright_types::Zxid::ZERO,
             timeout_ms: 10_000,
             session: SessionId(0),
             password: Vec::new().into(),

@@ -1,16 +1,18 @@
 //! Fuzz targets for data files: log records, snapshots and whole data directories.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, peers, pieces};
-use service::{PeerMsg, ZooKeeper};
+use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_storage::inspect::fsck;
+use keepright_storage::{Compression, DataDir, Layout, LogWriter, Purge, ZooKeeperCodec};
+use keepright_types::{Epoch, Zxid};
+use keepright_wire::jute;
+use keepright_wire::znode;
+use keepright_wire::znode::{Tree, Txn, TxnBody};
+use keepright_zab::{Entry, Message, Snapshot};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use storage::inspect::fsck;
-use storage::{Compression, DataDir, Layout, LogWriter, Purge, ZooKeeperCodec};
 use tempfile::TempDir;
-use types::{Epoch, Zxid};
-use zab::{Entry, Message, Snapshot};
-use znode::{Tree, Txn, TxnBody};
 
 /// Decodes a log record. A decoded transaction must survive encoding and decoding.
 pub const TRANSACTIONS: Target = Target {
@@ -44,7 +46,9 @@ fn has_empty_paths(txn: &Txn) -> bool {
 /// Returns one transaction of each kind.
 fn txns() -> Vec<Entry<Arc<Txn>>> {
     let proposed = peers::known().filter_map(|message| match message {
-        PeerMsg::Zab(Message::Propose(zab::Proposal { batch, .. })) => batch.first().cloned(),
+        PeerMsg::Zab(Message::Propose(keepright_zab::Proposal { batch, .. })) => {
+            batch.first().cloned()
+        }
         _ => None,
     });
     proposed.collect()

@@ -2,7 +2,8 @@
 
 use super::ensemble::SERVERS;
 use super::{BASE_BYTES, Target};
-use journal::{ChainDigests, Frame, MAGIC};
+use keepright_service::journal;
+use keepright_service::journal::{ChainDigests, Frame, MAGIC};
 use stateright::actor::Out;
 
 /// Reads a journal after repairing its checksums. Each decoded input must survive encoding and

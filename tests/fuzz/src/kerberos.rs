@@ -1,8 +1,8 @@
 //! Fuzz targets for Kerberos: the tokens of a client, and the files and rules of an operator.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
-use ::kerberos::testing::{SERVICE, Ticket, keytab, principal, settings};
-use ::kerberos::{Acceptor, Exchange, Keytab, Rules, Step, TicketCache};
+use keepright_security::kerberos::testing::{SERVICE, Ticket, keytab, principal, settings};
+use keepright_security::kerberos::{Acceptor, Exchange, Keytab, Rules, Step, TicketCache};
 use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

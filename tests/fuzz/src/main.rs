@@ -19,9 +19,11 @@ libfuzzer_sys::fuzz_target!(
 );
 
 #[cfg(fuzzing)]
-static TARGET: std::sync::LazyLock<targets::Target> = std::sync::LazyLock::new(|| {
+static TARGET: std::sync::LazyLock<keepright_fuzz::Target> = std::sync::LazyLock::new(|| {
     let name = std::env::var("FUZZ_TARGET").expect("FUZZ_TARGET is set");
-    let target = targets::ALL.into_iter().find(|target| target.name == name);
+    let target = keepright_fuzz::ALL
+        .into_iter()
+        .find(|target| target.name == name);
     target.expect("FUZZ_TARGET names a target")
 });
 

@@ -2,16 +2,19 @@
 
 use super::ensemble::SERVERS;
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
-use peer::encoding::{Decoder, encode};
-use peer::identity::Identity;
-use peer::transport::{Datagrams, HEARTBEAT_INTERVAL, Settings, Socket, Transport};
-use service::replica::Timer;
-use service::{Input, PeerMsg};
+use keepright_server::config;
+use keepright_server::peer::encoding::{Decoder, encode};
+use keepright_server::peer::identity::Identity;
+use keepright_server::peer::transport::{
+    Datagrams, HEARTBEAT_INTERVAL, Settings, Socket, Transport,
+};
+use keepright_service::replica::Timer;
+use keepright_service::{Input, PeerMsg};
+use keepright_types::{ServerId, Zxid};
+use keepright_wire::znode::Tree;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Instant;
-use types::{ServerId, Zxid};
-use znode::Tree;
 
 const OWN: ServerId = ServerId(1);
 const PEER: ServerId = ServerId(2);
@@ -92,7 +95,7 @@ fn dialer(now: Instant) -> Transport {
 pub const STREAMS: Target = Target {
     name: "streams",
     seeds: || {
-        // The first byte of a frame is its kind. See `Frame` in `src/peer/encoding.rs`.
+        // The first byte of a frame is its kind. See `Frame` in `crates/server/src/peer/encoding.rs`.
         let tree = Tree::default();
         let nodes = tree.walk().map(|(path, node)| {
             postcard::to_stdvec(&(3u8, path, (node.data, node.acl, node.numbers)))
@@ -125,7 +128,7 @@ pub const STREAMS: Target = Target {
 
 /// Returns the golden encoding of each kind of message.
 fn golden() -> impl Iterator<Item = Vec<u8>> {
-    let lines = include_str!("../../../src/peer/tests/golden.txt").lines();
+    let lines = include_str!("../../../crates/server/src/peer/tests/golden.txt").lines();
     let messages = lines.filter(|line| !line.starts_with('#') && !line.starts_with("transport "));
     let hex = messages.filter_map(|line| line.rsplit_once(": "));
     hex.map(|(_, hex)| {
@@ -180,7 +183,7 @@ pub const MESSAGES: Target = Target {
             let again = postcard::to_stdvec(&message).expect("in memory");
             assert_eq!(postcard::from_bytes(&again).as_ref(), Ok(&message));
             server.step(Input::Peer(ServerId(u64::from(*from)), message));
-            server.step(Input::Timeout(Timer::Zab(zab::Timer::Heartbeat)));
+            server.step(Input::Timeout(Timer::Zab(keepright_zab::Timer::Heartbeat)));
             server.step(Input::Timeout(Timer::Session));
         }
     },

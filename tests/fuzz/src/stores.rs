@@ -4,6 +4,7 @@
 //! mutations reach the parsers without a repair of the checksums.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target};
+use keepright_security::tls;
 use std::path::Path;
 
 /// Parses a JKS store.

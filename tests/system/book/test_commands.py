@@ -40,7 +40,7 @@ SKIPPED = {
     r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
     r"^keepright end-session\b": "needs the id of a session; see servers/test_tenants.py",
-    r"^keepright history .*--follow": "never ends; see tests/server/history.rs",
+    r"^keepright history .*--follow": "never ends; see crates/cli/tests/server/history.rs",
     r"^docker\b": "needs Docker; see deploy/test_release.py",
     r"^kubectl\b": "needs a cluster",
 }

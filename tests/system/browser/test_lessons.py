@@ -10,7 +10,7 @@ import pytest
 from harness import ROOT, process
 from harness.ensemble import free_ports
 
-LESSONS = tomllib.loads((ROOT / "models/zab/playground/lessons.toml").read_text())["lesson"]
+LESSONS = tomllib.loads((ROOT / "models/zab/src/playground/lessons.toml").read_text())["lesson"]
 IS_IDLE = """document.getElementById('play').textContent != 'Pause'
     && document.body.ariaBusy == 'false' && !document.getAnimations().length"""
 

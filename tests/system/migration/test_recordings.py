@@ -18,7 +18,7 @@ from mixed import Mixed
 from harness import ROOT
 from harness.ensemble import free_ports
 
-DIRECTORY = ROOT / "models/mixed/tests"
+DIRECTORY = ROOT / "models/server/src/mixed/tests"
 # `start` names the expected leader first. `write` opens a session, which is one transaction. `lose`
 # does the same while the proxies drop all packets.
 SCRIPT = """\

@@ -1,4 +1,4 @@
-"""Starts Apache ZooKeeper with each configuration in src/config/tests/as_zookeeper.txt, and
+"""Starts Apache ZooKeeper with each configuration in crates/server/src/config/tests/as_zookeeper.txt, and
 compares the result with that file."""
 
 import json
@@ -14,7 +14,7 @@ import pytest
 from harness import ROOT
 from harness.ensemble import free_ports, zookeeper_command
 
-LIST = ROOT / "src/config/tests/as_zookeeper.txt"
+LIST = ROOT / "crates/server/src/config/tests/as_zookeeper.txt"
 USUAL = {
     "tickTime": "2000",
     "initLimit": "10",

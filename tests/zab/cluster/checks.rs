@@ -1,9 +1,9 @@
 //! The checks that follow each step of a cluster, and the witnesses that show their relevance.
 
 use super::{Cluster, Effects, Event};
-use verification::invariants::{self, Ensemble};
-use verification::{Writes, refinement};
-use zab::State;
+use keepright_properties::invariants::{self, Ensemble};
+use keepright_properties::{Writes, refinement};
+use keepright_zab::State;
 
 /// The witnesses that require a reconfiguration. Only `reconfiguration.rs` and the walks reach
 /// them.

@@ -3,12 +3,12 @@
 //! One queue holds the messages in flight, the pending saves and the running timers.
 
 use super::{Cluster, Effects, Event};
+use keepright_properties::Envelope;
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
+use keepright_types::small::VecMap;
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
-use types::ServerId;
-use types::quorum::ServerSet;
-use types::small::VecMap;
-use verification::Envelope;
 
 /// The behaviour of the network and the disks. Durations are in microseconds.
 #[derive(Clone, Copy, Debug)]

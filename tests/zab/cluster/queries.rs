@@ -1,11 +1,11 @@
 //! Questions about the state of a cluster.
 
 use super::Cluster;
+use keepright_properties::runtime::Input;
+use keepright_properties::{Envelope, Process, Writes, invariants};
+use keepright_types::ServerId;
+use keepright_zab::{DurableMark, Message, Out, State};
 use std::borrow::Cow;
-use types::ServerId;
-use verification::runtime::Input;
-use verification::{Envelope, Process, Writes, invariants};
-use zab::{DurableMark, Message, Out, State};
 
 impl Cluster {
     pub fn ids(&self) -> Vec<ServerId> {

@@ -2,9 +2,9 @@
 
 use super::{Situation, check_all, entry, epoch_record, foreign, ours, write_disk};
 use crate::cluster::{Cluster, config, s, voters, z};
-use types::{Epoch, Round, Zxid};
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::{Envelope, Writes};
+use keepright_types::{Epoch, Round, Zxid};
+use keepright_zab::{
     Config, Difference, DiskState, Divergence, EpochRecord, Lineage, Message, Msg, Notification,
     PeerState, Timer, lineage,
 };
@@ -77,15 +77,15 @@ fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Writes>) {
 }
 
 fn follower_info(accepted: u32) -> Message<Writes> {
-    Message::FollowerInfo(zab::FollowerInfo::new(Epoch(accepted)))
+    Message::FollowerInfo(keepright_zab::FollowerInfo::new(Epoch(accepted)))
 }
 
 fn ack(epoch: u32, zxid: Zxid) -> Message<Writes> {
-    Message::Ack(zab::Ack {
+    Message::Ack(keepright_zab::Ack {
         epoch: Epoch(epoch),
         zxid,
         recovering: false,
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     })
 }
 
@@ -96,7 +96,7 @@ fn ack_epoch(
     lineage: Lineage,
     newer: Option<Difference<Writes>>,
 ) -> Message<Writes> {
-    Message::AckEpoch(zab::AckEpoch {
+    Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),
         last_zxid: last,
@@ -105,7 +105,7 @@ fn ack_epoch(
         disk_state: DiskState::Intact,
         incarnation: 0,
         newer: newer.map(Box::new),
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     })
 }
 
@@ -130,7 +130,7 @@ fn diverged_message() -> Message<Writes> {
 
 /// Returns the report of a learner with a wiped disk.
 fn wiped_report(incarnation: u64) -> Message<Writes> {
-    Message::AckEpoch(zab::AckEpoch {
+    Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(5),
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
@@ -139,7 +139,7 @@ fn wiped_report(incarnation: u64) -> Message<Writes> {
         disk_state: DiskState::Wiped,
         incarnation,
         newer: None,
-        disk_id: zab::DiskId::NONE,
+        disk_id: keepright_zab::DiskId::NONE,
     })
 }
 
@@ -158,7 +158,7 @@ fn extended_report(next: &[(u32, u32)], later: EpochRecord) -> Message<Writes> {
 }
 
 fn rejection(epoch: u32) -> Message<Writes> {
-    Message::Reject(zab::Rejection {
+    Message::Reject(keepright_zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),

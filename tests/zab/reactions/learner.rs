@@ -2,9 +2,9 @@
 
 use super::{Situation, check_all, entry, epoch_record, foreign, name, ours, write_disk};
 use crate::cluster::{Cluster, config, s, z};
-use types::{Epoch, Round, Zxid};
-use verification::{Envelope, Writes};
-use zab::{
+use keepright_properties::{Envelope, Writes};
+use keepright_types::{Epoch, Round, Zxid};
+use keepright_zab::{
     Difference, Divergence, EpochRecord, Lineage, Message, Notification, PeerState, Snapshot,
     lineage,
 };
@@ -62,7 +62,7 @@ fn deliver_from(cluster: &mut Cluster, message: Message<Writes>) {
 }
 
 fn new_epoch(epoch: u32) -> Message<Writes> {
-    Message::NewEpoch(zab::NewEpoch {
+    Message::NewEpoch(keepright_zab::NewEpoch {
         epoch: Epoch(epoch),
         id: name(9),
         current_epoch: Epoch(1),
@@ -81,7 +81,7 @@ fn begun() -> Lineage {
 
 fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Writes> {
     let entries = next.iter().map(|(epoch, counter)| entry(*epoch, *counter));
-    Message::Sync(zab::SyncStep {
+    Message::Sync(keepright_zab::SyncStep {
         epoch: Epoch(epoch),
         step: Difference::Diff {
             after,
@@ -93,7 +93,7 @@ fn diff(epoch: u32, after: Zxid, next: &[(u32, u32)]) -> Message<Writes> {
 
 fn snap(epoch: u32, zxid: Zxid) -> Message<Writes> {
     let state = Default::default();
-    Message::Sync(zab::SyncStep {
+    Message::Sync(keepright_zab::SyncStep {
         epoch: Epoch(epoch),
         step: Difference::Snap {
             snapshot: Snapshot { zxid, state }.into(),
@@ -104,7 +104,7 @@ fn snap(epoch: u32, zxid: Zxid) -> Message<Writes> {
 }
 
 fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Writes> {
-    Message::NewLeader(zab::NewLeader {
+    Message::NewLeader(keepright_zab::NewLeader {
         epoch: Epoch(epoch),
         last_zxid,
         lineage: begun(),
@@ -113,7 +113,7 @@ fn new_leader(epoch: u32, last_zxid: Zxid, counts: bool) -> Message<Writes> {
 }
 
 fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Writes> {
-    Message::Inform(zab::Proposal {
+    Message::Inform(keepright_zab::Proposal {
         epoch: Epoch(epoch),
         after,
         batch: entry(of, counter).into(),
@@ -122,7 +122,7 @@ fn inform(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Writes> {
 }
 
 fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Writes> {
-    Message::Propose(zab::Proposal {
+    Message::Propose(keepright_zab::Proposal {
         epoch: Epoch(epoch),
         after,
         batch: entry(of, counter).into(),
@@ -131,7 +131,7 @@ fn propose(epoch: u32, after: Zxid, of: u32, counter: u32) -> Message<Writes> {
 }
 
 fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Writes> {
-    Message::Commit(zab::Commit {
+    Message::Commit(keepright_zab::Commit {
         epoch: Epoch(epoch),
         zxid,
         counts,
@@ -139,7 +139,7 @@ fn commit(epoch: u32, zxid: Zxid, counts: bool) -> Message<Writes> {
 }
 
 fn rejection(epoch: u32) -> Message<Writes> {
-    Message::Reject(zab::Rejection {
+    Message::Reject(keepright_zab::Rejection {
         epoch: Epoch(epoch),
         current_epoch: Epoch(2),
         last_zxid: z(2, 1),
@@ -175,7 +175,7 @@ fn standalone_writer() -> Cluster {
 /// Returns the proposal of a leader whose history continues the first transaction with three
 /// voters.
 fn ensemble_new_epoch() -> Message<Writes> {
-    Message::NewEpoch(zab::NewEpoch {
+    Message::NewEpoch(keepright_zab::NewEpoch {
         epoch: Epoch(5),
         id: name(9),
         current_epoch: Epoch(2),
@@ -186,7 +186,7 @@ fn ensemble_new_epoch() -> Message<Writes> {
 
 /// Returns a TRUNC from that leader, which would remove a standalone write of server 1.
 fn ensemble_trunc() -> Message<Writes> {
-    Message::Sync(zab::SyncStep {
+    Message::Sync(keepright_zab::SyncStep {
         epoch: Epoch(5),
         step: Difference::Trunc {
             from: z(1, 2),
@@ -197,7 +197,7 @@ fn ensemble_trunc() -> Message<Writes> {
 }
 
 fn ensemble_new_leader() -> Message<Writes> {
-    Message::NewLeader(zab::NewLeader {
+    Message::NewLeader(keepright_zab::NewLeader {
         epoch: Epoch(5),
         last_zxid: z(1, 2),
         lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
@@ -208,29 +208,31 @@ fn ensemble_new_leader() -> Message<Writes> {
 /// Returns the same message with the lineage of a diverged history.
 fn diverged_message(message: Message<Writes>) -> Message<Writes> {
     match message {
-        Message::Sync(zab::SyncStep { epoch, step, .. }) => Message::Sync(zab::SyncStep {
-            epoch,
-            step,
-            lineage: foreign(),
-        }),
-        Message::NewLeader(zab::NewLeader {
+        Message::Sync(keepright_zab::SyncStep { epoch, step, .. }) => {
+            Message::Sync(keepright_zab::SyncStep {
+                epoch,
+                step,
+                lineage: foreign(),
+            })
+        }
+        Message::NewLeader(keepright_zab::NewLeader {
             epoch,
             last_zxid,
             counts,
             ..
-        }) => Message::NewLeader(zab::NewLeader {
+        }) => Message::NewLeader(keepright_zab::NewLeader {
             epoch,
             last_zxid,
             counts,
             lineage: foreign(),
         }),
-        Message::NewEpoch(zab::NewEpoch {
+        Message::NewEpoch(keepright_zab::NewEpoch {
             epoch,
             id: name,
             current_epoch,
             last_zxid,
             ..
-        }) => Message::NewEpoch(zab::NewEpoch {
+        }) => Message::NewEpoch(keepright_zab::NewEpoch {
             epoch,
             id: name,
             current_epoch,
@@ -394,7 +396,7 @@ fn learner_reactions_match_the_recorded_ones() {
             server: 1,
             make: || {
                 let mut cluster = standalone_writer();
-                let proposed = Message::NewEpoch(zab::NewEpoch {
+                let proposed = Message::NewEpoch(keepright_zab::NewEpoch {
                     epoch: Epoch(5),
                     id: name(9),
                     current_epoch: Epoch(1),

@@ -2,9 +2,9 @@
 
 use super::{Situation, check_all, write_disk};
 use crate::cluster::{Cluster, config, s, z};
-use types::{Epoch, Round, Zxid};
-use verification::{Envelope, Writes};
-use zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
+use keepright_properties::{Envelope, Writes};
+use keepright_types::{Epoch, Round, Zxid};
+use keepright_zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
 
 /// Returns server 1 of five, which votes for server 3 in round 2.5. Server 6 is an observer.
 fn voting() -> Cluster {
@@ -29,7 +29,7 @@ fn notification_of(count: u32, peer_state: PeerState) -> Message<Writes> {
 
 /// Returns a rejection from a server whose history has diverged.
 fn rejection() -> Message<Writes> {
-    Message::Reject(zab::Rejection {
+    Message::Reject(keepright_zab::Rejection {
         epoch: Epoch(3),
         current_epoch: Epoch(1),
         last_zxid: z(1, 3),
@@ -50,7 +50,7 @@ fn vote(count: u32, leader: u64, last_zxid: Zxid) -> Message<Writes> {
         last_zxid,
         change: Zxid::ZERO,
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     };
     notification_of(count, PeerState::Looking(vote))
 }
@@ -67,7 +67,7 @@ fn nothing(leader: u64) -> Vote {
         last_zxid: Zxid::ZERO,
         change: Zxid::ZERO,
         has_membership: false,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
     }
 }
 
@@ -77,7 +77,7 @@ fn vote_by_members(count: u32, leader: u64) -> Message<Writes> {
         current_epoch: Epoch(1),
         last_zxid: z(1, 9),
         has_membership: true,
-        penalty: zab::Penalty::NONE,
+        penalty: keepright_zab::Penalty::NONE,
         ..nothing(leader)
     };
     notification_of(count, PeerState::Looking(vote))

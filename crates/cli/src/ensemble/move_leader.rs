@@ -1,0 +1,165 @@
+//! `keepright move-leader`: transfers leadership to another server.
+
+use crate::options::auth_file;
+use crate::options::kerberos_options::KerberosOptions;
+use crate::options::tls_options::TlsOptions;
+use anyhow::{Result, anyhow, bail};
+use keepright_client::status::{self, QueryOptions};
+use keepright_client::{ConnectString, RequestError, Session};
+use keepright_platform::outln;
+use keepright_types::ServerId;
+use keepright_wire::jute::Request;
+use keepright_wire::znode::ErrorCode;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+pub const HELP: &str = "\
+One address is enough, as for `keepright status`. The leader steps down, and the ensemble elects the
+server with the given ID, or any server that is caught up. As in every election, requests pause, but
+connections stay open. The command reports how long the pause lasted.
+
+The command requires the same permission as reconfig: you must be the superuser or have WRITE
+permission on /zookeeper/config.
+
+The leader rejects the request if there is no quorum, or if no other voter is caught up.
+
+Exit codes:
+  0  the leadership was transferred
+  1  the leadership was not transferred
+
+Examples:
+  keepright move-leader one.example.org --auth super.txt       to any server that is caught up
+  keepright move-leader one,two,three 2 --auth super.txt       to server 2";
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    hosts: ConnectString,
+    /// The id of the server that should become the leader.
+    id: Option<u64>,
+    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
+    /// input.
+    #[arg(long, value_name = "FILE")]
+    auth: Option<PathBuf>,
+    /// How long to wait for the new leader.
+    #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+    timeout: u16,
+    #[command(flatten)]
+    tls: TlsOptions,
+    #[command(flatten)]
+    kerberos: KerberosOptions,
+}
+
+/// Requests the transfer, waits for the new leader, and prints the outcome.
+pub fn run(options: &Options) -> Result<()> {
+    let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
+    let connector = options.tls.connector()?;
+    let connector = connector.with_kerberos(options.kerberos.initiator()?);
+    let query = QueryOptions {
+        timeout: Duration::from_secs(3),
+        connector: connector.clone(),
+    };
+    let discover = || status::discover(&options.hosts.servers, &query);
+    let before = discover()?;
+    let old = status::leader(&before.servers).ok_or_else(|| anyhow!("{}", before.summary))?;
+    let old_name = old.name();
+    if let Some(version) = &old.version
+        && !version.starts_with("keepright")
+    {
+        bail!(
+            "{old_name} runs {version}, which cannot transfer leadership; stop it to force an election"
+        );
+    }
+    if old.id.is_some() && old.id == options.id {
+        outln!("{old_name} is already the leader");
+        return Ok(());
+    }
+    let to = options.id.map(ServerId);
+    let serving = before.servers.iter().filter(|server| server.role.serves());
+    let serving: Vec<_> = serving
+        .filter_map(|server| server.address.clone())
+        .collect();
+    let seconds = options.timeout;
+    let timeout = Duration::from_secs(seconds.into());
+    let session = Session::open(&serving, connector, timeout, Box::new(drop))?;
+    if let Some(Err(error)) = auth.map(|auth| session.call(auth)) {
+        return Err(explain(error, options.id));
+    }
+    match session.call(Request::MoveLeader { to }) {
+        // The leader may have stepped down even if its reply was lost.
+        Ok(_) | Err(RequestError::ConnectionLoss) => {}
+        Err(error) => return Err(explain(error, options.id)),
+    }
+    let start = Instant::now();
+    let check_timeout = || {
+        if start.elapsed() > timeout {
+            bail!("no new leader was elected within {seconds} s; run `keepright status`");
+        }
+        Ok(())
+    };
+    // A sync needs an established leader and changes nothing, so it shows when writes resume.
+    while session.call(Request::Sync { path: None }).is_err() {
+        check_timeout()?;
+    }
+    let pause = start.elapsed().as_secs_f64();
+    session.close();
+    let (new_id, new_name) = loop {
+        let servers = discover()?.servers;
+        match status::leader(&servers) {
+            Some(leader) if leader.epoch > old.epoch => break (leader.id, leader.name()),
+            // Without client ports in the member list, the new leader cannot be queried.
+            None if servers.iter().any(|it| it.address.is_none())
+                && (servers.iter()).any(|it| it.role.serves() && it.epoch > old.epoch) =>
+            {
+                break (None, "a server whose client address is unknown".to_owned());
+            }
+            _ => check_timeout()?,
+        }
+    };
+    match options.id {
+        Some(id) if new_id.is_some_and(|new| new != id) => {
+            bail!("{new_name} was elected instead of server {id}; try again")
+        }
+        Some(id) if new_id.is_none() => bail!(
+            "{old_name} has stepped down, but it is unknown whether server {id} leads; pass the \
+             client addresses of all servers"
+        ),
+        None if new_name == old_name => bail!("{old_name} was elected again; try again"),
+        _ => {
+            outln!("leadership moved from {old_name} to {new_name}; writes paused for {pause:.2} s")
+        }
+    }
+    Ok(())
+}
+
+/// Explains why the transfer to the server `target` failed.
+fn explain(error: RequestError, target: Option<u64>) -> anyhow::Error {
+    let RequestError::Rejected(code) = error else {
+        return error.into();
+    };
+    match (code, target) {
+        (ErrorCode::NoAuth, _) => anyhow!(
+            "permission denied; authenticate with --auth or --tls-cert as the superuser, or as a \
+     user who may reconfigure the ensemble"
+        ),
+        (ErrorCode::NewConfigNoQuorum, Some(id)) => {
+            anyhow!("server {id} is not caught up with the leader; run `keepright status`")
+        }
+        (ErrorCode::NewConfigNoQuorum, None) => {
+            anyhow!("no other voter is caught up with the leader; run `keepright status`")
+        }
+        (ErrorCode::BadArguments, Some(id)) => {
+            anyhow!("server {id} is not one of the other voters")
+        }
+        (ErrorCode::ReconfigInProgress, _) => {
+            anyhow!("a reconfiguration is in progress; try again")
+        }
+        (ErrorCode::ReconfigDisabled, _) => anyhow!(
+            "the leader cannot be moved during a migration; run `keepright migrate finalize` first"
+        ),
+        (ErrorCode::BadArguments | ErrorCode::Unimplemented, _) => {
+            anyhow!("there is no other server that could become the leader")
+        }
+        _ => error.into(),
+    }
+}

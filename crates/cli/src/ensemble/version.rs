@@ -1,0 +1,181 @@
+//! `keepright upgrade` and `keepright migrate finalize`: show and raise the ensemble version.
+
+use crate::ensemble::status::{self, cell, format_table};
+use crate::options::auth_file;
+use crate::options::shared_options::ConnectionOptions;
+use anyhow::{Result, anyhow, bail, ensure};
+use keepright_client::status::migration::Step;
+use keepright_client::status::versions::Versions;
+use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
+use keepright_client::{ConnectString, RequestError, Session};
+use keepright_platform::outln;
+use keepright_types::version::EnsembleVersion;
+use keepright_wire::jute::Request;
+use keepright_wire::znode::ErrorCode;
+use std::path::PathBuf;
+
+pub const FINALIZE_HELP: &str = "\
+This command cannot be undone, but it is safe to repeat. It raises the ensemble version with one
+transaction, and clients stay connected. The leader rejects it unless all voters and observers are
+up to date and support the new version.
+
+The command requires the same permission as reconfig: you must be the superuser or have WRITE
+permission on /zookeeper/config.
+
+Exit codes:
+  0  the ensemble has the new version
+  1  the version was not raised, or the outcome is unknown";
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Show the ensemble version, and the latest version that each server supports.
+    Status(status::Options),
+    /// Raise the ensemble version after all servers are upgraded. This rules out a downgrade.
+    #[command(after_help = FINALIZE_HELP)]
+    Finalize(Options),
+}
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    hosts: ConnectString,
+    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
+    /// input.
+    #[arg(long, value_name = "FILE")]
+    auth: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionOptions,
+}
+
+/// Prints the versions of each server.
+pub fn status(options: &status::Options) -> Result<()> {
+    let (ensemble, query) = options.discover()?;
+    let versions = crate::runtime()?.block_on(Versions::query(&ensemble.servers, &query));
+    let all = ensemble.servers.iter().zip(&versions);
+    if options.json {
+        let all = all.map(|(server, it)| serde_json::json!({ "id": server.id, "versions": it }));
+        outln!("{}", serde_json::to_string_pretty(&Vec::from_iter(all))?);
+    } else {
+        let rows = all.map(|(server, versions)| {
+            [
+                cell(server.id),
+                cell(server.address.as_ref()),
+                cell(server.version.as_ref()),
+                cell(versions.map(|it| it.ensemble)),
+                cell(versions.map(|it| it.latest)),
+            ]
+        });
+        let header = ["SERVER", "ADDRESS", "RUNS", "ENSEMBLE VERSION", "SUPPORTS"];
+        outln!("{}", format_table(header, rows));
+    }
+    ensure!(
+        versions.iter().all(Option::is_some),
+        "not all servers reported their versions; they must be running, and allow the command quor"
+    );
+    Ok(())
+}
+
+/// Raises the ensemble version to the latest one that any server supports.
+pub fn finalize_upgrade(options: &Options) -> Result<()> {
+    let target = Target::find(options)?;
+    ensure!(
+        target.version > EnsembleVersion::ZOOKEEPER,
+        "the ensemble is in a migration; to end it, run `keepright migrate finalize`"
+    );
+    target.raise(options)?;
+    outln!("The ensemble version is {}.", target.latest);
+    Ok(())
+}
+
+/// Raises the ensemble version from ZooKeeper's, unless that has already happened.
+pub fn finalize_migration(options: &Options) -> Result<()> {
+    let target = Target::find(options)?;
+    if target.version == EnsembleVersion::ZOOKEEPER {
+        let status = crate::ensemble::migrate::evaluate(
+            target.ensemble.clone(),
+            &target.query,
+            Step::Finalize,
+        );
+        let obstacles = status?.obstacles;
+        ensure!(
+            obstacles.is_empty(),
+            "cannot finalize: {}",
+            obstacles.join("; ")
+        );
+        target.raise(options)?;
+    }
+    outln!(
+        "The migration is final. Disable ZooKeeper on all hosts. Then remove zookeeperPeers, and \
+         restart the servers one at a time."
+    );
+    Ok(())
+}
+
+/// The ensemble whose version is raised.
+struct Target {
+    ensemble: EnsembleStatus,
+    query: QueryOptions,
+    /// The highest version that a server has applied.
+    version: EnsembleVersion,
+    /// The highest version that a server supports.
+    latest: EnsembleVersion,
+}
+
+impl Target {
+    fn find(options: &Options) -> Result<Self> {
+        let query = options.connection.load()?;
+        let ensemble = discover(&options.hosts.servers, &query)?;
+        ensure!(
+            ensemble.servers.iter().any(|it| it.role.serves()),
+            "{}",
+            ensemble.summary
+        );
+        let versions = crate::runtime()?.block_on(Versions::query(&ensemble.servers, &query));
+        let version = versions.iter().flatten().map(|it| it.ensemble).max();
+        let latest = versions.iter().flatten().map(|it| it.latest).max();
+        let Some((version, latest)) = version.zip(latest) else {
+            bail!("no server reported its versions; run keepright, and allow the command quor");
+        };
+        Ok(Self {
+            ensemble,
+            query,
+            version,
+            latest,
+        })
+    }
+
+    fn raise(&self, options: &Options) -> Result<()> {
+        let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
+        let serving = self.ensemble.servers.iter().filter(|it| it.role.serves());
+        let serving = Vec::from_iter(serving.filter_map(|it| it.address.clone()));
+        let connector = self.query.connector.clone();
+        let session = Session::open(&serving, connector, self.query.timeout, Box::new(drop))?;
+        let mut requests = auth
+            .into_iter()
+            .chain([Request::RaiseVersion { to: self.latest }]);
+        let result = requests.try_for_each(|request| session.call(request).map(drop));
+        session.close();
+        result.map_err(|error| explain(error, self.latest))
+    }
+}
+
+/// Explains why the version was not raised. The leader's log names the servers.
+fn explain(error: RequestError, to: EnsembleVersion) -> anyhow::Error {
+    let RequestError::Rejected(code) = error else {
+        return anyhow!("the outcome is unknown ({error}); repeat the command");
+    };
+    let problem = match code {
+        ErrorCode::NoAuth => {
+            "permission denied; authenticate with --auth or --tls-cert as the superuser, or as a \
+             user who may reconfigure the ensemble"
+        }
+        ErrorCode::BadVersion => "a member does not support it; run `keepright upgrade status`",
+        ErrorCode::NewConfigNoQuorum => "a member is not up to date; run `keepright status`",
+        ErrorCode::DataInconsistency => "the trees of the servers differ; see the leader's log",
+        ErrorCode::QuotaExceeded => "too many sessions are open; see the leader's log",
+        ErrorCode::ReconfigInProgress => "a reconfiguration is in progress; try again",
+        ErrorCode::ReconfigDisabled => "ZooKeeper still leads; replace all servers first",
+        _ => return error.into(),
+    };
+    anyhow!("cannot raise the ensemble version to {to}: {problem}")
+}

@@ -1,0 +1,5 @@
+//! The `keepright` program.
+
+fn main() -> std::process::ExitCode {
+    keepright_cli::main()
+}

@@ -1,0 +1,90 @@
+//! `keepright end-session`: ends the session of another client.
+
+use super::credentials::Credentials;
+use anyhow::{Result, bail};
+use keepright_client::status::{QueryOptions, discover};
+use keepright_client::{ConnectString, RequestError, Session};
+use keepright_platform::{errln, outln};
+use keepright_wire::jute::Request;
+use keepright_wire::znode::{ErrorCode, SessionId};
+use std::time::Duration;
+
+pub const HELP: &str = "\
+The client is disconnected at once, and cannot resume the session. The command then waits for up to
+the session timeout until the session has expired, so that the client cannot still rely on a lock.
+Most applications then open a new session, so set a limit first.
+
+You must be the superuser or have WRITE permission on /zookeeper/config.
+
+Example:
+  keepright end-session one.example.org 0x1a3f09c51e70001 --auth super.txt";
+
+/// The interval at which the request is repeated, because a new leader does not know of it.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    hosts: ConnectString,
+    /// The id of the session, as `keepright top` shows it or in decimal.
+    #[arg(value_parser = parse_session, allow_negative_numbers = true)]
+    session: SessionId,
+    #[command(flatten)]
+    credentials: Credentials,
+}
+
+fn parse_session(text: &str) -> Result<SessionId, &'static str> {
+    let id = match text.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).map(u64::cast_signed),
+        None => text.parse(),
+    };
+    id.map(SessionId)
+        .or(Err("expected an id such as 0x1a3f09c51e70001"))
+}
+
+/// Ends the session, and prints the outcome.
+pub fn run(options: &Options) -> Result<()> {
+    let session = options.session;
+    let login = options.credentials.login()?;
+    let end = |own: &Session| end(own, session);
+    let mut has_ended = login.run(&options.hosts.servers, end)?;
+    if !has_ended {
+        // Only one server knows a local session.
+        let query = QueryOptions {
+            timeout: Duration::from_secs(3),
+            connector: login.connector.clone(),
+        };
+        let servers = discover(&options.hosts.servers, &query)?.servers;
+        let is_candidate = |it: &&keepright_client::status::ServerStatus| {
+            it.role.serves() && it.connections > Some(1)
+        };
+        for server in servers.iter().filter(is_candidate) {
+            has_ended = has_ended || login.run(server.address.as_slice(), end)?;
+        }
+    }
+    if !has_ended {
+        bail!("session {session} is not open; `keepright top` shows the ids of sessions");
+    }
+    outln!("ended session {session}");
+    Ok(())
+}
+
+/// Repeats the request until the session is not open. Returns whether it has been open.
+fn end(own: &Session, session: SessionId) -> Result<bool> {
+    let mut accepted = 0;
+    loop {
+        match own.call(Request::EndSession { session }) {
+            Ok(_) => accepted += 1,
+            Err(RequestError::Rejected(ErrorCode::NoNode)) => return Ok(accepted > 0),
+            Err(RequestError::Rejected(ErrorCode::ReconfigDisabled | ErrorCode::Unimplemented)) => {
+                bail!("ZooKeeper cannot end a session; replace all ZooKeeper servers first")
+            }
+            Err(error @ RequestError::Rejected(_)) => return Err(error.into()),
+            Err(error) => bail!("{error}; the session may still be open, so repeat the command"),
+        }
+        if accepted == 2 {
+            errln!("revoked session {session}; waiting until it expires");
+        }
+        std::thread::sleep(REPEAT_INTERVAL);
+    }
+}

@@ -1,0 +1,174 @@
+//! `keepright limit`: shows and changes the limits of identities and subtrees.
+
+use super::credentials::Credentials;
+use crate::ensemble::status::{cell, format_table};
+use anyhow::{Result, anyhow, bail};
+use keepright_client::{ConnectString, RequestError, Session, requests};
+use keepright_platform::outln;
+use keepright_service::tenants::{LIMITS_PATH, Limits, Resource, Tenant};
+use keepright_wire::jute::{Request, Response};
+use keepright_wire::znode::ErrorCode;
+
+const HELP: &str = "\
+The limits apply at once, and the tenant's other limits stay. All clients of a tenant share its
+limits. A rate delays requests. A request for too many watches or ephemerals fails with QuotaExceeded.
+
+You must be the superuser or have WRITE permission on /zookeeper/config.
+
+Examples:
+  keepright limit set one.example.org /storm --writes 200 --auth super.txt
+  keepright limit set one.example.org ip:10.1.0.0/16 --watches 50000 --auth super.txt";
+
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Show all limits.
+    List {
+        /// One or more servers, as HOST or HOST:PORT, separated by commas.
+        #[arg(default_value_t)]
+        hosts: ConnectString,
+        #[command(flatten)]
+        credentials: Credentials,
+    },
+    /// Set limits for an identity or a subtree.
+    #[command(after_help = HELP)]
+    Set {
+        #[command(flatten)]
+        values: Values,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Remove all limits of an identity or a subtree.
+    Remove(Target),
+}
+
+#[derive(clap::Args)]
+pub struct Target {
+    /// One or more servers, as HOST or HOST:PORT, separated by commas.
+    hosts: ConnectString,
+    /// A path, ip:ADDRESS, ip:ADDRESS/BITS, digest:USER, sasl:USER, x509:SUBJECT or world:anyone.
+    tenant: Tenant,
+    #[command(flatten)]
+    credentials: Credentials,
+}
+
+#[derive(clap::Args)]
+#[group(required = true, multiple = true)]
+pub struct Values {
+    /// The reads and writes per second on each server.
+    #[arg(long, value_name = "N")]
+    requests: Option<u64>,
+    /// The writes per second on each server.
+    #[arg(long, value_name = "N")]
+    writes: Option<u64>,
+    /// The bytes of writes per second on each server.
+    #[arg(long, value_name = "N")]
+    write_bytes: Option<u64>,
+    /// The watches on each server.
+    #[arg(long, value_name = "N")]
+    watches: Option<u64>,
+    /// The ephemeral znodes in the ensemble.
+    #[arg(long, value_name = "N")]
+    ephemerals: Option<u64>,
+}
+
+/// Makes the change, if there is one, and prints all limits.
+pub fn run(command: &Command) -> Result<()> {
+    let limits = match command {
+        Command::List { hosts, credentials } => credentials.login()?.run(&hosts.servers, read)?.0,
+        Command::Set { target, values } => change(target, &|limits| {
+            let values = [
+                values.requests,
+                values.writes,
+                values.write_bytes,
+                values.watches,
+                values.ephemerals,
+            ];
+            let given = Resource::ALL
+                .into_iter()
+                .zip(values)
+                .filter_map(|(it, value)| Some((it, value?)));
+            limits
+                .0
+                .entry(target.tenant.clone())
+                .or_default()
+                .extend(given);
+            Ok(())
+        })?,
+        Command::Remove(target) => {
+            change(target, &|limits| match limits.0.remove(&target.tenant) {
+                Some(_) => Ok(()),
+                None => bail!(
+                    "{} has no limits; run `keepright limit list`",
+                    target.tenant
+                ),
+            })?
+        }
+    };
+    if limits.0.is_empty() {
+        outln!("there are no limits");
+        return Ok(());
+    }
+    let header = [
+        "TENANT",
+        "REQUESTS/S",
+        "WRITES/S",
+        "WRITE BYTES/S",
+        "WATCHES",
+        "EPHEMERALS",
+    ];
+    let rows = limits.0.iter().map(|(tenant, own)| {
+        let [requests, writes, bytes, watches, ephemerals] =
+            Resource::ALL.map(|it| cell(own.get(&it)));
+        [
+            tenant.to_string(),
+            requests,
+            writes,
+            bytes,
+            watches,
+            ephemerals,
+        ]
+    });
+    outln!("{}", format_table(header, rows));
+    Ok(())
+}
+
+/// Returns the limits, and the version of their znode if it exists.
+fn read(session: &Session) -> Result<(Limits, Option<i32>)> {
+    match session.call(requests::get_data(LIMITS_PATH)) {
+        Ok(Response::Data(data, stat)) => {
+            let invalid = |error| anyhow!("{LIMITS_PATH}: {error}; correct or delete this znode");
+            Ok((Limits::parse(&data).map_err(invalid)?, Some(stat.version)))
+        }
+        Ok(_) | Err(RequestError::Rejected(ErrorCode::NoNode)) => Ok((Limits::default(), None)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Edits the limits, and returns the result. Starts again if another operator has changed them.
+fn change(target: &Target, edit: &dyn Fn(&mut Limits) -> Result<()>) -> Result<Limits> {
+    target
+        .credentials
+        .login()?
+        .run(&target.hosts.servers, |session| {
+            loop {
+                let (mut limits, version) = read(session)?;
+                edit(&mut limits)?;
+                let data = limits.to_string().into_bytes();
+                // The leader would report only an error code.
+                Limits::parse(&data)?;
+                let request = match version {
+                    Some(version) => Request::SetData {
+                        path: LIMITS_PATH.to_owned(),
+                        data: data.into(),
+                        version,
+                    },
+                    None => requests::create(LIMITS_PATH, data),
+                };
+                match session.call(request) {
+                    Ok(_) => return Ok(limits),
+                    Err(RequestError::Rejected(ErrorCode::BadVersion | ErrorCode::NodeExists)) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        })
+}

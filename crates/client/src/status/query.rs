@@ -1,0 +1,178 @@
+//! Sends four-letter commands to servers. Every query has a time limit and a size limit.
+
+use super::alarm::Alarm;
+use super::link::Link;
+use super::parse::{Member, parse_epoch, parse_history, parse_server_id, parse_srvr};
+use super::report::{Role, ServerStatus, lag, leader};
+use crate::Connector;
+use crate::wire::{Credentials, read_short_frame, send, with_timeout};
+use futures_util::future::join_all;
+use keepright_types::Zxid;
+use keepright_wire::jute::{Request, encode_request};
+use keepright_wire::members::Endpoint;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+use tokio::io::AsyncReadExt;
+
+/// The size at which a response is truncated.
+const MAX_RESPONSE_BYTES: u64 = 1 << 20;
+
+/// The settings for status queries.
+#[derive(Clone, Default)]
+pub struct QueryOptions {
+    /// How long a server may take to respond.
+    pub timeout: Duration,
+    /// Opens the plaintext or TLS connections.
+    pub connector: Connector,
+}
+
+/// Creates options for plaintext connections with the given timeout.
+impl From<Duration> for QueryOptions {
+    fn from(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            connector: Connector::default(),
+        }
+    }
+}
+
+/// Sends a four-letter command and returns the response.
+pub(super) async fn four_letter_command(
+    address: &Endpoint,
+    command: &str,
+    options: &QueryOptions,
+) -> io::Result<String> {
+    let exchange = async {
+        let mut stream = options.connector.connect(address).await?;
+        send(&mut stream, command.as_bytes()).await?;
+        let mut response = Vec::new();
+        let mut limited = stream.take(MAX_RESPONSE_BYTES);
+        limited.read_to_end(&mut response).await?;
+        Ok(String::from_utf8_lossy(&response).into_owned())
+    };
+    with_timeout(options.timeout, exchange).await
+}
+
+/// Opens and closes a session. This needs no permission, but the leader must commit a transaction,
+/// and the server at `address` must apply it.
+pub(super) async fn try_write(address: &Endpoint, options: &QueryOptions) -> io::Result<()> {
+    let open = async {
+        let mut stream = options.connector.connect(address).await?;
+        Credentials::default()
+            .handshake(&mut stream, Zxid::ZERO)
+            .await?;
+        Ok(stream)
+    };
+    let mut stream = with_timeout(options.timeout, open).await?;
+    let close = async {
+        send(&mut stream, &encode_request(1, &Request::CloseSession)).await?;
+        read_short_frame(&mut stream).await
+    };
+    // A server that requires authentication may reject this request. The session then expires.
+    let _ = with_timeout(options.timeout, close).await;
+    Ok(())
+}
+
+/// Returns the status of the server at `address`.
+pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
+    let mut server = ServerStatus {
+        address: Some(address.clone()),
+        ..ServerStatus::default()
+    };
+    match four_letter_command(address, "srvr", options).await {
+        Ok(response) => {
+            parse_srvr(&mut server, &response);
+            if server.note.is_none() && is_keepright(&server, address, options).await {
+                let quor = four_letter_command(address, "quor", options).await;
+                let quor = quor.unwrap_or_default();
+                server.alarms = quor.lines().filter_map(Alarm::parse).collect();
+                let repairs = quor
+                    .lines()
+                    .find_map(|line| line.strip_prefix("Repaired files: "));
+                server.repairs = repairs.map(str::to_owned);
+                server.epoch = parse_epoch(&quor).or(server.epoch);
+                parse_history(&mut server, &quor);
+                server.links = quor.lines().filter_map(Link::parse).collect();
+            }
+        }
+        Err(error) => {
+            server.role = Role::NoResponse;
+            server.note = Some(match error.kind() {
+                ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+                ErrorKind::TimedOut => {
+                    format!("no response within {} s", options.timeout.as_secs_f32())
+                }
+                _ => error.to_string(),
+            });
+        }
+    }
+    server
+}
+
+/// Returns whether the server is keepright and therefore supports `quor`. ZooKeeper would complain
+/// about the unknown command.
+///
+/// A server without a quorum reports no version. In that state, only keepright responds to `conf`.
+async fn is_keepright(server: &ServerStatus, address: &Endpoint, options: &QueryOptions) -> bool {
+    match &server.version {
+        Some(version) => version.starts_with("keepright"),
+        None => server_id(address, options).await.is_some(),
+    }
+}
+
+/// Returns the id that the server at `address` reports in its response to `conf`.
+async fn server_id(address: &Endpoint, options: &QueryOptions) -> Option<u64> {
+    parse_server_id(&four_letter_command(address, "conf", options).await.ok()?)
+}
+
+/// Queries all members concurrently and returns their status, ordered by server id.
+pub async fn query_all(members: Vec<Member>, options: &QueryOptions) -> Vec<ServerStatus> {
+    let queries = members.iter().map(async |member| {
+        let mut server = ServerStatus::default();
+        if !member.is_guessed || guess_is_plausible(member, &members, options).await {
+            server = query(&member.address, options).await;
+        } else {
+            server.note = Some("its server.N line does not specify a client port".to_owned());
+        }
+        server.id = Some(member.id);
+        server
+    });
+    let mut servers = join_all(queries).await;
+    servers.sort_by_key(|server| server.id);
+    servers
+}
+
+/// Returns false if another member has the guessed address of `member`, or if a different server
+/// responds there.
+async fn guess_is_plausible(member: &Member, all: &[Member], options: &QueryOptions) -> bool {
+    if all
+        .iter()
+        .filter(|one| one.address == member.address)
+        .count()
+        > 1
+    {
+        return false;
+    }
+    let found = server_id(&member.address, options).await;
+    found.is_none_or(|found| found == member.id)
+}
+
+/// Sets the `lag` of each server relative to the leader.
+///
+/// A server that appears to be behind is queried again and compared with the leader's earlier zxid.
+/// Otherwise no follower of a busy ensemble would ever appear caught up.
+pub async fn measure_lag(servers: &mut [ServerStatus], options: &QueryOptions) {
+    let Some(leader_zxid) = leader(servers).and_then(|leader| leader.zxid) else {
+        return;
+    };
+    let queries = servers.iter_mut().map(async |server| {
+        server.lag = server.zxid.map(|zxid| lag(leader_zxid, zxid));
+        if server.lag > Some(0)
+            && let Some(address) = &server.address
+            && let Some(zxid) = query(address, options).await.zxid
+        {
+            server.lag = Some(lag(leader_zxid, zxid));
+        }
+    });
+    join_all(queries).await;
+}

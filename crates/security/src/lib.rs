@@ -1,0 +1,4 @@
+//! TLS and Kerberos, for the server and its tools.
+
+pub mod kerberos;
+pub mod tls;

@@ -1,0 +1,263 @@
+//! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
+//!
+//! They change no znode. They run on the event loop's thread and request its status as four-letter
+//! commands do. Their connections are limited in number and duration, and a failure to bind their
+//! ports does not affect clients.
+//!
+//! Spec: `spec/server/server.md`.
+
+mod backup;
+mod browser;
+mod connections;
+mod history;
+mod html;
+mod pages;
+mod rates;
+mod response;
+mod shed;
+mod status_page;
+mod stream;
+mod superuser;
+mod template;
+
+use crate::config::{HttpAddress, Monitoring};
+use crate::port::{ClientPort, listen};
+use backup::Backups;
+use connections::{Connections, Lease};
+use history::History;
+pub use history::PurgeHistory;
+use http_body_util::Either;
+use hyper::body::Incoming;
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use keepright_security::tls;
+use keepright_security::tls::{ReloadingAcceptor, TlsError};
+use pages::Pages;
+use response::{Response, page, text};
+use status_page::StatusPage;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use stream::AnyResponse;
+use superuser::Requester;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
+
+/// The timeout for reading the request headers.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// One HTTP server.
+struct Site {
+    port: Arc<ClientPort>,
+    pages: Pages,
+    /// The endpoints that read the data directory, which only the AdminServer has.
+    files: Option<(Backups, History)>,
+    /// The TLS acceptor, if TLS is configured.
+    tls: Option<Arc<ReloadingAcceptor>>,
+}
+
+/// The TLS acceptors of the HTTP servers that use TLS.
+#[derive(Clone)]
+pub struct Acceptors {
+    admin: Option<Arc<ReloadingAcceptor>>,
+    metrics: Option<Arc<ReloadingAcceptor>>,
+}
+
+impl Acceptors {
+    /// Loads the key stores.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be used.
+    pub fn load(monitoring: &Monitoring) -> Result<Self, TlsError> {
+        let admin = monitoring.admin.as_ref().and_then(|it| it.tls.as_ref());
+        let metrics = monitoring.metrics.iter().find_map(|it| it.tls.as_ref());
+        Ok(Self {
+            admin: admin.map(ReloadingAcceptor::new).transpose()?,
+            metrics: metrics.map(ReloadingAcceptor::new).transpose()?,
+        })
+    }
+
+    /// Iterates over the acceptors.
+    pub fn iter(&self) -> impl Iterator<Item = &Arc<ReloadingAcceptor>> {
+        self.admin.iter().chain(&self.metrics)
+    }
+}
+
+/// Starts the configured HTTP servers. A server that cannot bind its port is logged and skipped.
+/// Must be called within a `LocalSet`.
+pub async fn open(
+    port: Arc<ClientPort>,
+    monitoring: Monitoring,
+    acceptors: Acceptors,
+    purge: PurgeHistory,
+) {
+    acceptors.iter().for_each(ReloadingAcceptor::watch_files);
+    if let Some(admin) = monitoring.admin {
+        let tls = acceptors.admin;
+        let address = admin.address.clone();
+        let protocol = admin.protocol();
+        let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
+        let port = Arc::clone(&port);
+        let history = History::new(Arc::clone(&port), purge);
+        let files = Some((Backups::new(Arc::clone(&port)), history));
+        let site = Site {
+            port,
+            pages,
+            files,
+            tls,
+        };
+        site.start("AdminServer", protocol, &address).await;
+    }
+    for metrics in monitoring.metrics {
+        let address = metrics.address.clone();
+        let protocol = metrics.protocol();
+        let tls = acceptors.metrics.clone().filter(|_| metrics.tls.is_some());
+        let pages = Pages::Metrics(Box::new(metrics));
+        let port = Arc::clone(&port);
+        let site = Site {
+            port,
+            pages,
+            files: None,
+            tls,
+        };
+        site.start("Prometheus", protocol, &address).await;
+    }
+}
+
+impl Site {
+    /// Binds `address` and accepts connections in the background. `server` and `protocol` describe
+    /// the site in the log.
+    async fn start(self, server: &str, protocol: &str, address: &HttpAddress) {
+        let HttpAddress { port, key, .. } = address;
+        match listen(*port, address.host.as_deref()).await {
+            Ok(listener) => {
+                let port = listener.local_addr().map_or(*port, |bound| bound.port());
+                if self.files.is_some() {
+                    let scheme = if self.tls.is_some() { "https" } else { "http" };
+                    self.port.admin.get_or_init(|| (scheme, port));
+                }
+                tracing::info!(%server, ?protocol, port, "started HTTP server");
+                tokio::task::spawn_local(Rc::new(self).accept(listener));
+            }
+            Err(error) if address.is_explicit => {
+                tracing::warn!(%server, port, %error, %key, "cannot start HTTP server; configure another port");
+            }
+            // The operator did not ask for this port, and another server on this machine probably
+            // has it.
+            Err(error) => {
+                tracing::info!(%server, port, %error, %key, "cannot start HTTP server: the default port is in use");
+            }
+        }
+    }
+
+    async fn accept(self: Rc<Self>, listener: TcpListener) {
+        let mut connections = Connections::default();
+        loop {
+            let stream = match listener.accept().await {
+                Ok((stream, _)) => stream,
+                Err(error) => {
+                    tracing::debug!(%error, "cannot accept an HTTP connection");
+                    sleep(Duration::from_millis(100)).await;
+                    continue;
+                }
+            };
+            let site = Rc::clone(&self);
+            let serve = |lease| async move { site.serve_connection(stream, &lease).await };
+            connections.add(serve).await;
+        }
+    }
+
+    /// Serves one connection, with TLS if it is configured.
+    async fn serve_connection(&self, stream: TcpStream, lease: &Lease) {
+        let Ok(address) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
+            return;
+        };
+        let requester = |uses_tls| Requester { address, uses_tls };
+        let Some(acceptor) = &self.tls else {
+            return self.serve(stream, requester(false), lease).await;
+        };
+        let mut first = [0];
+        match stream.peek(&mut first).await {
+            Ok(1) if first == [tls::HANDSHAKE] => match acceptor.tls().accept(stream).await {
+                Ok(stream) => self.serve(stream, requester(true), lease).await,
+                Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
+            },
+            Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
+                self.port.on_plaintext_admin();
+                self.serve(stream, requester(false), lease).await;
+            }
+            Ok(1) if matches!(&self.pages, Pages::Metrics(metrics) if metrics.allow_plaintext) => {
+                self.serve(stream, requester(false), lease).await;
+            }
+            _ => {}
+        }
+    }
+
+    /// Serves a single HTTP request on an established stream.
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        requester: Requester,
+        lease: &Lease,
+    ) {
+        let service = service_fn(async |request| {
+            Ok::<_, Infallible>(self.route(request, requester, lease).await)
+        });
+        let connection = http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_TIMEOUT)
+            .keep_alive(false)
+            .serve_connection(TokioIo::new(stream), service);
+        if let Err(error) = connection.await {
+            tracing::debug!(%error, "HTTP connection failed");
+        }
+    }
+
+    async fn route(
+        &self,
+        request: Request<Incoming>,
+        requester: Requester,
+        lease: &Lease,
+    ) -> AnyResponse {
+        if let Pages::Admin(admin, _) = &self.pages
+            && shed::is_requested(&request, &admin.commands)
+        {
+            return shed::post(&self.port, request, requester)
+                .await
+                .map(Either::Left);
+        }
+        lease.on_request();
+        match &self.files {
+            Some((_, history)) if request.uri().path().starts_with(history::PREFIX) => {
+                history.respond(&request, requester, lease).await
+            }
+            Some((backups, _))
+                if request.method() == Method::GET && request.uri().path() == backup::PATH =>
+            {
+                backups.get(&request, requester, lease).await
+            }
+            _ => self
+                .respond(request, requester.address)
+                .await
+                .map(Either::Left),
+        }
+    }
+
+    async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response {
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            let problem = "this page is read-only: use GET\n";
+            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
+            let allowed = HeaderValue::from_static("GET, HEAD");
+            response.headers_mut().insert(ALLOW, allowed);
+            return response;
+        }
+        let page = self.pages.get(&self.port, &request, peer).await;
+        page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
+    }
+}

@@ -1,0 +1,110 @@
+//! Routes requests to the pages of the AdminServer and of the Prometheus endpoint.
+//!
+//! Spec: `spec/server/server.md`.
+
+use super::status_page::{self, StatusPage};
+use super::{Response, browser, page, text};
+use crate::config::{AdminServer, MetricsServer};
+use crate::port::ClientPort;
+use hyper::body::Incoming;
+use hyper::{Request, StatusCode};
+use std::net::IpAddr;
+use std::rc::Rc;
+
+/// The content type of Prometheus's text format.
+const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The response of the readiness probe when it fails.
+const NOT_READY: &str = "this server does not serve clients, or its disk is stalled\n";
+
+/// The names of each ZooKeeper command that keepright lacks (D54). Responses use the first name.
+const UNSUPPORTED_COMMANDS: [[&str; 2]; 8] = [
+    ["connection_stat_reset", "crst"],
+    ["initial_configuration", "icfg"],
+    ["observer_connection_stat_reset", "orst"],
+    ["restore", "rest"],
+    ["set_trace_mask", "stmk"],
+    ["snapshot", "snap"],
+    ["stat_reset", "srst"],
+    ["system_properties", "sysp"],
+];
+
+/// The set of pages that a port serves.
+pub(super) enum Pages {
+    Admin(Box<AdminServer>, Rc<StatusPage>),
+    Metrics(Box<MetricsServer>),
+}
+
+impl Pages {
+    /// Returns the response to a request from `peer`, or `None` if the server is shutting down.
+    pub(super) async fn get(
+        &self,
+        port: &ClientPort,
+        request: &Request<Incoming>,
+        peer: IpAddr,
+    ) -> Option<Response> {
+        let path = request.uri().path();
+        let (admin, status) = match self {
+            Self::Admin(admin, status) => (admin, status),
+            Self::Metrics(site) if path == "/metrics" => {
+                let metrics = port.metrics(site.process).await?;
+                return Some(page(StatusCode::OK, EXPOSITION, metrics));
+            }
+            Self::Metrics(_) => return Some(not_found()),
+        };
+        Some(match path {
+            "/" => status_page::html(&status.values(port).await?),
+            "/status.json" => json(format!("{:#}", status.values(port).await?)),
+            "/znodes" => browser::html(),
+            "/znodes.json" | "/sessions.json" => browser::json(port, request, peer).await?,
+            // The liveness probe passes if the event loop responds at all.
+            "/live" => {
+                port.readiness().await?;
+                text(StatusCode::OK, "alive\n")
+            }
+            "/ready" => match port.readiness().await {
+                Some((true, _)) => text(StatusCode::OK, "ready\n"),
+                _ => text(StatusCode::SERVICE_UNAVAILABLE, NOT_READY),
+            },
+            _ => match path.strip_prefix(&admin.commands) {
+                Some("" | "/") => list_of_commands(&admin.commands),
+                Some(name) if name.starts_with('/') => command(port, &name[1..]).await,
+                _ => not_found(),
+            },
+        })
+    }
+}
+
+/// Runs a command. As in ZooKeeper, an unknown name or a missing quorum has status 200, and a
+/// disabled command has 503. With 200, a backup job would store the error as its snapshot.
+async fn command(port: &ClientPort, name: &str) -> Response {
+    let Some([name, _]) = UNSUPPORTED_COMMANDS.iter().find(|it| it.contains(&name)) else {
+        return json(port.command(name).await);
+    };
+    let advice = match *name {
+        "snapshot" => "; use `keepright backup`",
+        "restore" => "; use `keepright restore`",
+        _ => "",
+    };
+    let error = format!("keepright does not support this command{advice}");
+    let body = serde_json::json!({"command": name, "error": error});
+    page(
+        StatusCode::SERVICE_UNAVAILABLE,
+        "application/json",
+        format!("{body:#}"),
+    )
+}
+
+fn list_of_commands(prefix: &str) -> Response {
+    let link = |name| format!("<a href=\"{prefix}/{name}\">{name}</a><br/>\n");
+    let list: String = ClientPort::commands().map(link).collect();
+    page(StatusCode::OK, "text/html; charset=utf-8", list)
+}
+
+fn json(body: String) -> Response {
+    page(StatusCode::OK, "application/json", body)
+}
+
+fn not_found() -> Response {
+    text(StatusCode::NOT_FOUND, "page not found\n")
+}

@@ -1,0 +1,325 @@
+//! Runs a server on a thread of a test process, and injects faults into it.
+//!
+//! The server is the one that [`crate::run`] starts, without signal handlers and systemd. Faults
+//! reach it through the event loop's queue of infrequent events, so they add no work to a request.
+//! Only an [`EmbeddedServer`] has access to that queue. The crate `keepright-testing` builds
+//! ensembles from such servers.
+//!
+//! Spec: `spec/server/server.md`.
+
+pub use crate::process::Sockets;
+pub use crate::recovery::Memory;
+
+use crate::config::{Config, ConfigFile};
+use crate::error::RunError;
+use crate::process::start;
+use crate::recovery::examine;
+use crate::runtime::machine::{Control, Server};
+use keepright_service::Input;
+use keepright_service::replica::Timer;
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::{ServerId, Zxid};
+use keepright_wire::znode::SessionId;
+use keepright_zab::DiskState;
+use std::io;
+use std::ops::ControlFlow::{Break, Continue};
+use std::path::PathBuf;
+use std::sync::mpsc::{Sender, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::task::LocalSet;
+
+/// The place in which a server keeps its data.
+pub enum Data {
+    /// The configured directories. The file is the source of the configuration.
+    Directory(ConfigFile),
+    /// Memory. The server then creates no file.
+    Memory(Memory),
+}
+
+/// The state of an embedded server.
+#[derive(Clone, Debug)]
+pub struct Status {
+    /// The leader under which the server serves clients, if it does.
+    pub leader: Option<ServerId>,
+    /// The servers to which it has links, or `None` before they are known.
+    pub links: Option<ServerSet>,
+    /// The current membership, and the proposed one during a reconfiguration.
+    pub memberships: Vec<Membership>,
+    /// Whether the server has joined the ensemble with all of its data. Until then, the ensemble
+    /// may be unable to elect a leader with its vote.
+    pub is_intact: bool,
+    /// The last transaction in the server's history.
+    pub logged: Zxid,
+    /// The last transaction that its clients can read.
+    pub applied: Zxid,
+}
+
+/// A server on its own thread. Dropping this value kills the server and waits for the thread.
+pub struct EmbeddedServer {
+    events: UnboundedSender<Control>,
+    thread: Option<JoinHandle<Result<(), RunError>>>,
+    /// Exists while the server is paused. A message resumes the server, and dropping it kills it.
+    pause: Option<Sender<()>>,
+}
+
+impl EmbeddedServer {
+    /// Starts a server in the background. If `journal` names a directory, the server records the
+    /// actor's inputs there. If the server cannot start, [`Self::join`] returns the reason.
+    ///
+    /// # Errors
+    /// Fails if the operating system cannot create a thread or a runtime.
+    pub fn spawn(
+        mut config: Config,
+        data: Data,
+        sockets: Sockets,
+        journal: Option<PathBuf>,
+    ) -> io::Result<Self> {
+        // Client threads would continue to serve reads while the server is paused.
+        config.throttling.threads = 0;
+        let (events, receiver) = unbounded_channel();
+        let queue = (events.clone(), receiver);
+        let thread = thread::Builder::new().name(format!("server-{}", config.my_id));
+        let thread = thread.spawn(move || {
+            let _span = tracing::error_span!("server", id = config.my_id.0).entered();
+            let examined = match data {
+                Data::Directory(file) => examine(&mut config, file)?,
+                Data::Memory(memory) => memory.examine(&config),
+            };
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
+            let sockets = Some(sockets);
+            let journal = journal.as_deref();
+            let result = LocalSet::new().block_on(&runtime, async {
+                let mut running = start(config, examined, sockets, journal, None, queue).await?;
+                running.join().await
+            });
+            runtime.shutdown_background();
+            result
+        })?;
+        Ok(Self {
+            events,
+            thread: Some(thread),
+            pause: None,
+        })
+    }
+
+    /// Returns the state of the server, or `None` if it is paused or has ended.
+    pub fn status(&self) -> Option<Status> {
+        self.call(|server| {
+            let replica = server.replica();
+            let state = server.state();
+            let memberships = replica.zab().voter_config(state.zab()).memberships();
+            Status {
+                leader: state.service().leader(replica.config().sid),
+                links: state.zab().links(),
+                memberships: memberships.cloned().collect(),
+                is_intact: state.zab().storage().disk_state == DiskState::Intact,
+                logged: state.zab().storage().history.last_zxid(),
+                applied: state.service().applied(),
+            }
+        })
+    }
+
+    /// Fires the heartbeat timer now, so that a server without a leader repeats its vote.
+    ///
+    /// A server sends its first vote before it has a link, so that vote is always lost. The model
+    /// checker lets every timer fire at any time, so an early heartbeat is safe.
+    pub fn repeat_vote(&self) {
+        self.send(|server| {
+            server.step(Input::Timeout(Timer::Zab(keepright_zab::Timer::Heartbeat)))
+        });
+    }
+
+    /// Loses all traffic on the connections that this server dials to `peers`, and to no other
+    /// server. A paused server applies the change when it resumes.
+    pub fn disconnect(&self, peers: ServerSet) {
+        self.send(move |server| server.io.network.disconnect(peers));
+        self.call(|_| ());
+    }
+
+    /// Moves the server's monotonic clock forward. On the leader, the session ticks of that time
+    /// occur immediately, and the sessions in `active` send a heartbeat before each of them.
+    ///
+    /// `advanced` is the sum of all earlier calls, so that fractions of a tick add up.
+    pub fn advance_clock(&self, advanced: Duration, time: Duration, active: Vec<SessionId>) {
+        self.send(move |server| {
+            let config = server.replica().config();
+            let me = config.sid;
+            let tick = config.session_tick;
+            let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
+            let is_leader = server.state().service().leader(me) == Some(me);
+            // After this number of ticks, every inactive session has expired.
+            let longest =
+                Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
+            let most = count(longest) + 3;
+            let ticks = (count(advanced + time) - count(advanced)).min(most);
+            server.io.clock.advance(time);
+            server.update_clock();
+            // The jump has ended the leases of this server's connections.
+            server.step(Input::Renew(active.clone()));
+            for _ in 0..ticks * u128::from(is_leader) {
+                server.step(Input::Renew(active.clone()));
+                server.step(Input::Timeout(Timer::Session));
+            }
+        });
+    }
+
+    /// Freezes the server, as SIGSTOP would. Its sockets stay open.
+    pub fn pause(&mut self) {
+        if self.is_paused() {
+            return;
+        }
+        let (pause, resumed) = channel::<()>();
+        let (confirm, confirmed) = channel::<()>();
+        let _ = self.events.send(Control::Call(Box::new(move |server| {
+            // The lock also stops the keepalive thread.
+            let _transport = server.link_layer.transport();
+            drop(confirm);
+            resumed.recv().map_or(Break(()), Continue)
+        })));
+        let _ = confirmed.recv();
+        self.pause = Some(pause);
+    }
+
+    /// Lets a paused server continue.
+    pub fn resume(&mut self) {
+        if let Some(pause) = self.pause.take() {
+            let _ = pause.send(());
+        }
+    }
+
+    /// Returns whether the server is paused.
+    pub fn is_paused(&self) -> bool {
+        self.pause.is_some()
+    }
+
+    /// Makes the server end without notifying its peers or clients. Does not wait.
+    pub fn kill(&mut self) {
+        let _ = self.events.send(Control::Call(Box::new(|_| Break(()))));
+        self.pause = None;
+    }
+
+    /// Makes the server end as at SIGTERM. A paused server resumes first. Does not wait.
+    pub fn stop(&mut self) {
+        self.resume();
+        let _ = self.events.send(Control::Stop);
+    }
+
+    /// Waits until the server has released its data. Call [`Self::kill`] or [`Self::stop`] first.
+    ///
+    /// # Errors
+    /// Returns the reason if the server had failed before.
+    pub fn join(&mut self) -> Result<(), RunError> {
+        let panicked = |_| Err(io::Error::other("the server's thread panicked").into());
+        let thread = self.thread.take();
+        thread.map_or(Ok(()), |thread| thread.join().unwrap_or_else(panicked))
+    }
+
+    /// Runs `function` on the server's thread. Returns `None` if the server is paused or has ended.
+    fn call<T: Send + 'static>(
+        &self,
+        function: impl FnOnce(&mut Server) -> T + Send + 'static,
+    ) -> Option<T> {
+        if self.is_paused() {
+            return None;
+        }
+        let (sender, result) = channel();
+        self.send(move |server| drop(sender.send(function(server))));
+        result.recv().ok()
+    }
+
+    /// Queues `function` for the server's thread. It never runs if the server has ended.
+    fn send(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
+        let _ = self.events.send(Control::Call(Box::new(|server| {
+            function(server);
+            Continue(())
+        })));
+    }
+}
+
+impl Drop for EmbeddedServer {
+    fn drop(&mut self) {
+        self.kill();
+        let _ = self.join();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Read, Write};
+    use std::net::{SocketAddr, TcpListener, TcpStream};
+
+    const CLIENTS: u64 = 300;
+
+    fn call(stream: &mut TcpStream, body: &[u8]) -> io::Result<()> {
+        stream.write_all(&[&(body.len() as u32).to_be_bytes(), body].concat())?;
+        let mut length = [0; 4];
+        stream.read_exact(&mut length)?;
+        stream.read_exact(&mut vec![0; u32::from_be_bytes(length) as usize])
+    }
+
+    /// Opens a session that watches a path of its own. Fails until the server serves.
+    fn watcher(address: SocketAddr, number: u64) -> io::Result<TcpStream> {
+        let mut stream = TcpStream::connect(address)?;
+        let handshake = [0, 0, 0, i32::MAX, 0, 0, 16, 0, 0, 0, 0].map(i32::to_be_bytes);
+        call(&mut stream, handshake.as_flattened())?;
+        let exists = [1, 3, 7].map(i32::to_be_bytes);
+        let path = format!("/{number:06}");
+        call(
+            &mut stream,
+            &[exists.as_flattened(), path.as_bytes(), &[1]].concat(),
+        )?;
+        Ok(stream)
+    }
+
+    fn command(address: SocketAddr, word: &str) -> String {
+        let mut stream = TcpStream::connect(address).unwrap();
+        stream.write_all(word.as_bytes()).unwrap();
+        io::read_to_string(stream).unwrap()
+    }
+
+    /// The event loop runs on the test's thread, whose allocations measure its work.
+    #[test]
+    fn event_loop_does_not_format_listings() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
+        let keys = "clientPort=2181\nclientThreads=0\nmaxClientCnxns=0\ntickTime=600000\n\
+                    admin.enableServer=false\n4lw.commands.whitelist=*";
+        std::fs::write(
+            &file,
+            format!("{keys}\ndataDir={}", crate::config::escape_path(dir.path())),
+        )
+        .unwrap();
+        let config = Config::load(&file).unwrap();
+        let client = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = client.local_addr().unwrap();
+        let sockets = Some(Sockets {
+            client,
+            on_client_port: Box::new(drop),
+            peer: None,
+        });
+        let examined = Memory::default().examine(&config);
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap();
+        let tasks = LocalSet::new();
+        let starting = start(config, examined, sockets, None, None, unbounded_channel());
+        let _running = tasks.block_on(&runtime, starting).unwrap();
+        let attempts = (0..100_000).flat_map(move |number| watcher(address, number));
+        let connecting = runtime.spawn_blocking(|| Vec::from_iter(attempts.take(CLIENTS as usize)));
+        let _watchers = tasks.block_on(&runtime, connecting).unwrap();
+        for word in ["wchp", "wchc", "dump", "cons", "stat"] {
+            let response = runtime.spawn_blocking(move || command(address, word));
+            let work = allocation_counter::measure(|| {
+                let text = tasks.block_on(&runtime, response).unwrap();
+                assert!(text.lines().count() as u64 >= CLIENTS, "{word}: {text}");
+            });
+            assert!(work.count_total < CLIENTS, "{word}: {work:?}");
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The errors that prevent the start of a server or stop it.
+//!
+//! Spec: `spec/server/server.md`.
+
+use crate::peer::identity::IdentityError;
+use keepright_security::tls;
+use keepright_storage::StorageError;
+use keepright_wire::members;
+use std::path::PathBuf;
+
+/// The reason why a server failed to start or had to stop.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// The data directory is unusable, or its disk has failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The ensemble version in the data directory rules out this program or configuration.
+    #[error(transparent)]
+    Version(#[from] crate::version::VersionError),
+    /// The UDP sockets for the other servers could not be opened.
+    #[error(transparent)]
+    PeerSocket(#[from] crate::peer::network::OpenError),
+    /// A client port could not be opened.
+    #[error(transparent)]
+    ClientSocket(#[from] crate::port::BindError),
+    /// The key or certificate for the other servers is unusable.
+    #[error(transparent)]
+    PeerCredentials(#[from] IdentityError),
+    /// The key or certificate of the secure client port is unusable.
+    #[error(transparent)]
+    Tls(#[from] tls::TlsError),
+    /// The election port or the quorum port for ZooKeeper servers could not be opened.
+    #[error("cannot listen for ZooKeeper servers on {0}: {1}; stop the server that uses this port")]
+    ZooKeeperPort(members::Endpoint, std::io::Error),
+    /// `zookeeperPeers` is set, but ZooKeeper would not know the ensemble's members.
+    #[error(
+        "zookeeperPeers is set, but keepright has reconfigured this ensemble, and ZooKeeper would \
+         count other quorums; remove the key"
+    )]
+    Reconfigured,
+    /// The journal could not be created in this directory.
+    #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
+    Journal(PathBuf, std::io::Error),
+    /// The data in memory was corrupt. The server has stopped cleanly, and a new process can reload
+    /// the data from its files.
+    #[error("memory is corrupt: {0}; restart the server, and check the memory of this machine")]
+    CorruptMemory(String),
+    /// The operating system could not provide a thread, a signal handler or random bytes.
+    #[error("operating system error: {0}")]
+    System(#[from] std::io::Error),
+    /// The log writer thread ended without reporting an error.
+    #[error("the log writer stopped unexpectedly; please report this bug and include the log")]
+    WriterGone,
+    /// The operating system could not provide a timer.
+    #[error("cannot create a timer: {0}; raise the limit on open files")]
+    Timer(std::io::Error),
+}

@@ -1,0 +1,40 @@
+//! The keepright server: the replica actor on the event loop of [`runtime`].
+//!
+//! This crate connects the actor to sockets, files and clocks. It has two layers:
+//!
+//! * [`runtime`] passes inputs to the actor and carries out the actor's commands. It reaches the
+//!   outside world through the [`runtime::Io`] trait, so the simulator runs the same code.
+//! * [`process`] starts it on a real machine. Its entry point is [`run`]. [`embedded`] runs the
+//!   same server on a thread of a test process.
+//!
+//! Spec: `spec/server/server.md`.
+
+pub mod admin;
+pub mod clock;
+pub mod config;
+pub mod config_check;
+mod diagnosis;
+pub mod embedded;
+mod error;
+mod fsync;
+pub mod journal;
+mod member_files;
+pub mod metrics;
+pub mod peer;
+pub mod platform;
+pub mod port;
+pub mod process;
+mod recovery;
+pub mod runtime;
+mod shutdown;
+mod state_log;
+mod systemd;
+pub mod traces;
+pub mod version;
+mod zookeeper;
+
+pub use error::RunError;
+pub use process::run;
+pub use recovery::on_corruption;
+pub use zookeeper::Action;
+pub use zookeeper::secure::try_handshake;

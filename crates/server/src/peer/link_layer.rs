@@ -1,0 +1,285 @@
+//! The peer link layer, which connects the replica actor to the transport.
+//!
+//! It passes messages on, and reports links, transfers and congestion. It does no I/O, and it acts
+//! like the model checker's network: it may lose, delay and reorder messages. The actor alone
+//! decides what to send and what to repeat.
+//!
+//! Spec: `spec/server/server.md`.
+
+use crate::peer::encoding::{self, Encoder, Encoding, Received};
+use crate::peer::transport::links::{MIN_TIMEOUT_TICKS, Pace};
+use crate::peer::transport::schedule::Role;
+use crate::peer::transport::{Datagrams, Transport};
+use crate::peer::versions;
+use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
+use keepright_types::version::Build;
+use keepright_zab::{Contact, PeerSummary, State, Zab};
+use parking_lot::{Mutex, MutexGuard};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// An incoming message counts as making progress for this time after a part of it has arrived.
+const TRANSFER_WINDOW: Duration = Duration::from_secs(1);
+/// The shortest syncLimit with which a repeated status may wait for half a second.
+const MIN_PEER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A fact that the link layer reports to the actor.
+pub enum Event {
+    /// Another server has contacted this one, and has reported whether it has data.
+    Contact(Contact),
+    /// A new process of this server has connected. This precedes all of its messages.
+    Build(ServerId, Build),
+    /// A heartbeat has carried a new summary of this server.
+    Summary(ServerId, Box<PeerSummary>),
+    /// The servers to which this server now has a working link in both directions.
+    Links(ServerSet),
+    /// A message has arrived from this server.
+    Message(ServerId, PeerMsg),
+}
+
+/// The peer link layer of one server.
+pub struct LinkLayer {
+    /// The number of chunks by which an [`Encoding`] job may run ahead of its stream.
+    pub max_encoded_chunks: usize,
+    /// The transport, which [`crate::peer::network`] keeps running while the event loop is busy.
+    pub(crate) transport: Arc<Mutex<Transport>>,
+    /// Received messages that are not yet processed, each with its sender.
+    arrived: VecDeque<(ServerId, Received)>,
+    /// The time at which a part of a long message last arrived from each peer.
+    progress: BTreeMap<ServerId, Instant>,
+    /// The number of messages that could not be decoded. The caller may reset it.
+    pub undecodable: u64,
+    /// The encoding jobs that no thread has taken yet.
+    to_encode: Vec<Encoding>,
+    encoder: Encoder,
+    /// The tick in which the summary was last updated.
+    described_at: u32,
+    /// Whether the actor's timeouts allow a repeated status to wait.
+    pub(crate) holds_repetitions: bool,
+    /// The time at which the first delayed message is due.
+    delayed_until: Option<Instant>,
+    corruption: Arc<OnceLock<String>>,
+}
+
+impl LinkLayer {
+    /// Creates a link layer on top of `transport`.
+    pub fn new(transport: Transport) -> Self {
+        Self {
+            max_encoded_chunks: 16,
+            transport: Arc::new(Mutex::new(transport)),
+            arrived: VecDeque::new(),
+            progress: BTreeMap::new(),
+            undecodable: 0,
+            to_encode: Vec::new(),
+            encoder: Encoder::new(),
+            described_at: 0,
+            holds_repetitions: false,
+            delayed_until: None,
+            corruption: Arc::default(),
+        }
+    }
+
+    /// Locks and returns the transport. Drop the guard before the next call to this link layer.
+    pub fn transport(&self) -> MutexGuard<'_, Transport> {
+        self.transport.lock()
+    }
+
+    /// Describes the actor's state to the transport. `has_readers` is false if no client could
+    /// notice that this server applies a transaction slightly later.
+    pub fn describe(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>, has_readers: bool) {
+        let mut transport = self.transport.lock();
+        let me = transport.own.from;
+        let role = match state.is_ready() {
+            true if state.is_leading() => Role::Leader,
+            true => Role::Learner,
+            false => Role::NotServing,
+        };
+        transport.set_role(role);
+        let tolerant = transport
+            .partners
+            .iter()
+            .filter(|id| transport.tolerates_delay(*id));
+        transport.spare = zab.spare_followers(me, state, tolerant.collect());
+
+        let tick = transport.own.tick;
+        let has_ticked = std::mem::replace(&mut self.described_at, tick) != tick;
+        let tolerates_delay = role == Role::Learner && !has_readers;
+        // Short connections must not cause a heartbeat each.
+        if has_ticked || !tolerates_delay {
+            transport.set_tolerates_delay(tolerates_delay);
+        }
+        // At the slow pace all peers serve, so none of them needs the very latest summary.
+        if has_ticked || transport.own.pace != Pace::Slow {
+            transport.own.has_data = state.storage().has_data();
+            transport.own.summary = Some(zab.summarize(me, state));
+            self.holds_repetitions = zab.config.peer_timeout >= MIN_PEER_TIMEOUT;
+        }
+    }
+
+    /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
+    /// connection, if the queue is full, or if it is a transaction that is already in transit.
+    pub fn send(&mut self, to: ServerId, message: &PeerMsg) {
+        let mut transport = self.transport.lock();
+        let older = transport
+            .older_version(to)
+            .and_then(|it| versions::to_older(message, it));
+        let message = older.as_ref().unwrap_or(message);
+        let has_transfer = || transport.serving(to).any(|it| it.outgoing.has_transfer());
+        let is_long = encoding::is_long(message);
+        if is_long && has_transfer() {
+            return; // The actor repeats the message if it is still needed.
+        }
+        if !is_long {
+            encoding::verify(message, &self.corruption);
+        }
+        let may_hold = self.holds_repetitions && transport.own.pace == Pace::Slow;
+        match transport.primary(to).map(|it| &mut it.outgoing) {
+            Some(outgoing) if is_long => {
+                let (chunks, source) = tokio::sync::mpsc::channel(self.max_encoded_chunks);
+                outgoing.start_transfer(message, source);
+                self.to_encode.push(Encoding {
+                    peer: to,
+                    message: message.clone(),
+                    chunks,
+                    corruption: Arc::clone(&self.corruption),
+                });
+            }
+            Some(outgoing) if outgoing.is_in_transit(message) => {}
+            outgoing => {
+                // A large message takes long to encode, and the heartbeats must continue meanwhile.
+                let encoder = &mut self.encoder;
+                if outgoing.is_some_and(|it| it.has_room(message))
+                    && let Ok(frame) =
+                        MutexGuard::unlocked(&mut transport, || encoder.encode(message))
+                    && let Some(connection) = transport.primary(to)
+                {
+                    connection.outgoing.send(message, frame, may_hold);
+                } else {
+                    transport.counters.dropped += 1;
+                }
+            }
+        }
+    }
+
+    /// Describes the corruption of this server's memory, if a snapshot that it sent has shown one.
+    pub fn corruption(&self) -> Option<&String> {
+        self.corruption.get()
+    }
+
+    /// Takes the encoding jobs. Run each one on a thread that may block.
+    pub fn take_encodings(&mut self) -> Vec<Encoding> {
+        std::mem::take(&mut self.to_encode)
+    }
+
+    /// Returns the peers for which a large amount of data is being encoded or is not yet delivered.
+    pub fn congested(&self) -> ServerSet {
+        (self.transport()).peers_where(|_, it| it.outgoing.update_congestion())
+    }
+
+    /// Reads the messages that have arrived in the transport.
+    pub fn receive(&mut self, now: Instant) {
+        let advancing = self.transport.lock().peers_where(|peer, it| {
+            it.is_readable && it.read(|message| self.arrived.push_back((peer, message)))
+        });
+        self.progress.extend(advancing.iter().map(|id| (id, now)));
+    }
+
+    /// Returns whether messages have been read but not yet taken.
+    pub fn has_backlog(&self) -> bool {
+        !self.arrived.is_empty()
+    }
+
+    /// Returns the next message that [`Self::receive`] has read, and its sender.
+    pub fn take_message(&mut self) -> Option<(ServerId, PeerMsg)> {
+        loop {
+            let (peer, received) = self.arrived.pop_front()?;
+            let is_rejected = matches!(received, Received::Rejected);
+            match received.finish() {
+                Some(message) => return Some((peer, versions::to_latest(message))),
+                None if is_rejected => {}
+                None => self.undecodable += 1,
+            }
+        }
+    }
+
+    /// Returns the next event for the actor, or `None` if no event remains until the next
+    /// [`Self::receive`].
+    ///
+    /// The first report of links waits until all voters are reachable or had time to connect. A
+    /// link that was down only briefly is reported as down once.
+    pub fn next_event(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Event> {
+        let mut transport = self.transport();
+        if let Some((peer, build)) = transport.builds.pop_first() {
+            return Some(Event::Build(peer, build));
+        }
+        while let Some((peer, has_data)) = transport.contacts.pop_first() {
+            if state.is_relevant(Contact { peer, has_data }) {
+                return Some(Event::Contact(Contact { peer, has_data }));
+            }
+        }
+        while let Some((peer, summary)) = transport.summaries.pop_first() {
+            if state.needs_summary(peer, &summary) {
+                return Some(Event::Summary(peer, Box::new(summary)));
+            }
+        }
+        let missing = || {
+            let reached = transport.links().union(&transport.foreign);
+            let reached = reached.union(&ServerSet::of(transport.own.from));
+            zab.voter_config(state).voters().difference(&reached)
+        };
+        if are_known(&transport, state) || missing().is_empty() {
+            let lost = std::mem::take(&mut transport.lost);
+            let up = transport
+                .links()
+                .difference(&lost)
+                .union(&transport.foreign);
+            if state.links() != Some(up.clone()) {
+                return Some(Event::Links(up));
+            }
+        }
+        drop(transport);
+        self.take_message().map(|(id, it)| Event::Message(id, it))
+    }
+
+    /// Returns the peers with which a long message is making progress, in either direction.
+    pub fn transferring(&self, now: Instant) -> ServerSet {
+        let recent = (self.progress.iter()).filter(|(_, at)| now < **at + TRANSFER_WINDOW);
+        let sending = (self.transport()).peers_where(|_, it| it.outgoing.is_advancing());
+        sending.union(&recent.map(|(peer, _)| *peer).collect())
+    }
+
+    /// Emits all datagrams that are due. Call it after each loop iteration and at
+    /// [`Self::deadline`]. The backlog of any server that is not in `partners` is dropped.
+    pub fn transmit(&mut self, now: Instant, partners: ServerSet, emit: impl FnMut(Datagrams<'_>)) {
+        let mut transport = self.transport.lock();
+        if transport.partners != partners {
+            transport.partners = partners;
+            transport.alert();
+        }
+        self.delayed_until = transport.flush(now);
+        transport.transmit(now, emit);
+    }
+
+    /// Returns the next time at which there is an input to deliver or a datagram to send, even
+    /// without new events.
+    pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
+        let transport = self.transport();
+        let has_news = are_known(&transport, state) && !transport.lost.is_empty();
+        (has_news || self.has_backlog()).then_some(now).or_else(|| {
+            transport
+                .deadline()
+                .into_iter()
+                .chain(self.delayed_until)
+                .min()
+        })
+    }
+}
+
+/// Returns whether the actor already knows its links, or the startup period for detecting them is
+/// over.
+fn are_known(transport: &Transport, state: &State<ZooKeeper>) -> bool {
+    state.links().is_some() || transport.own.tick > MIN_TIMEOUT_TICKS
+}

@@ -1,0 +1,285 @@
+//! Tests of the send queues and of transfers.
+
+use super::*;
+use crate::peer::encoding::{Decoder, encode};
+use crate::peer::transport::outgoing::{CONGESTED_BYTES, MAX_QUEUED_BYTES, WINDOW_BYTES};
+use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_zab::{Difference, Entry, Lineage, Snapshot};
+use std::sync::Arc;
+
+const PEER: ServerId = ServerId(2);
+
+fn entry(counter: u32, bytes: usize) -> Entry<Arc<Txn>> {
+    let body = TxnBody::Create {
+        path: format!("/{counter}"),
+        data: vec![7; bytes].into(),
+        acl: acl::open_unsafe(),
+        lifetime: Lifetime::Persistent,
+        parent_cversion: counter as i32,
+    };
+    with_body(counter, body)
+}
+
+fn with_body(counter: u32, body: TxnBody) -> Entry<Arc<Txn>> {
+    let txn = Arc::new(Txn {
+        session: SessionId(1),
+        cxid: 1,
+        time: 1,
+        body,
+        digest: None,
+    });
+    let zxid = Zxid::new(Epoch(1), counter);
+    Entry { zxid, txn }
+}
+
+pub(super) fn proposal(counter: u32, bytes: usize) -> PeerMsg {
+    PeerMsg::Zab(Message::Propose(keepright_zab::Proposal {
+        epoch: Epoch(1),
+        after: Zxid::ZERO,
+        batch: entry(counter, bytes).into(),
+        disks: None,
+    }))
+}
+
+/// Returns a SNAP with one session, `count` znodes of 50 kB, and one transaction.
+fn snapshot(count: u32) -> PeerMsg {
+    let session = with_body(1, TxnBody::CreateSession { timeout_ms: 4000 });
+    let mut state = Tree::default();
+    for entry in [session]
+        .into_iter()
+        .chain((2..count + 2).map(|it| entry(it, 50_000)))
+    {
+        state.apply(entry.zxid, &entry.txn);
+    }
+    let zxid = state.last_zxid();
+    let snapshot = Arc::new(Snapshot { zxid, state });
+    let entries = vec![entry(count + 2, 9)];
+    PeerMsg::Zab(Message::Sync(keepright_zab::SyncStep {
+        epoch: Epoch(1),
+        step: Difference::Snap { snapshot, entries },
+        lineage: Lineage::default(),
+    }))
+}
+
+/// Sends a long message from host 1 to host 2, and encodes all of it.
+fn transfer(net: &mut Net, message: &PeerMsg) {
+    net.host(1).max_encoded_chunks = 1000;
+    net.host(1).send(PEER, message);
+    for job in net.host(1).take_encodings() {
+        job.run(|| ());
+    }
+}
+
+#[test]
+fn messages_arrive_in_order_despite_loss() {
+    let mut net = Net::empty().connect();
+    let messages = [proposal(1, 5000), ack(1), proposal(2, 0), ack(2)];
+    net.drops = |from, _| from == 1;
+    for message in &messages {
+        net.host(1).send(PEER, message);
+        net.run(5);
+        net.drops = |_, _| false;
+    }
+    net.run(100);
+    assert_eq!(net.messages(2), messages);
+}
+
+#[test]
+fn transaction_in_transit_is_sent_once_and_congestion_lasts_until_it_is_acknowledged() {
+    let mut net = Net::empty().connect();
+    let [one, two] = [1, 2].map(|counter| proposal(counter, CONGESTED_BYTES / 2));
+    net.drops = |from, _| from == 2;
+    for (message, congested) in [(&one, ids([])), (&one, ids([])), (&two, ids([2]))] {
+        net.host(1).send(PEER, message);
+        net.run(20);
+        assert_eq!(net.host(1).congested(), congested);
+    }
+    net.drops = |_, _| false;
+    net.run(200);
+    assert_eq!(net.transport(1).buffered_bytes(PEER), 0);
+    net.host(1).send(PEER, &one);
+    net.run(100);
+    assert_eq!(net.messages(2), [one.clone(), two, one]);
+}
+
+#[test]
+fn full_queue_drops_transactions_but_lets_other_messages_pass() {
+    let mut net = Net::empty().connect();
+    for message in [proposal(1, MAX_QUEUED_BYTES), proposal(2, 0), ack(1)] {
+        net.host(1).send(PEER, &message);
+    }
+    net.run(10);
+    assert_eq!(net.messages(2), [ack(1)]);
+    assert_eq!(net.transport(1).counters.dropped, 1);
+}
+
+#[test]
+fn snapshot_is_overtaken_by_other_messages_and_a_repetition_is_not_progress() {
+    let mut net = Net::empty().connect();
+    let message = snapshot(10);
+    for progress in [[ids([2]), ids([1])], [ids([]), ids([])]] {
+        transfer(&mut net, &message);
+        transfer(&mut net, &message);
+        net.run(10);
+        net.host(1).send(PEER, &proposal(99, 0));
+        net.run(10);
+        assert_eq!(net.host(1).congested(), ids([2]));
+        assert_eq!(
+            [1, 2].map(|it| net.hosts[&it].transferring(net.now)),
+            progress
+        );
+        net.run(1300);
+        assert!(net.messages(2) == [proposal(99, 0), message.clone()]);
+        assert_eq!(net.host(1).congested(), ids([]));
+    }
+}
+
+#[test]
+fn stream_takes_one_window_of_a_transfer_at_a_time() {
+    let mut net = Net::empty().connect();
+    transfer(&mut net, &snapshot(200));
+    net.run(5);
+    assert_eq!(
+        net.transport(1).buffered_bytes(PEER) >> 20,
+        WINDOW_BYTES as usize >> 20
+    );
+}
+
+#[test]
+fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
+    let mut net = Net::empty().connect();
+    net.host(1).send(PEER, &snapshot(200));
+    let job = net.host(1).take_encodings().remove(0);
+    let thread = std::thread::spawn(|| job.run(|| ()));
+    while net.transport(1).buffered_bytes(PEER) < WINDOW_BYTES as usize {
+        let now = net.now;
+        net.host(1).transmit(now, ids([2]), |_| ());
+        std::thread::yield_now();
+    }
+    assert!(!thread.is_finished());
+    net.partners = ids([]);
+    net.run(10);
+    thread.join().unwrap();
+    net.partners = ids([2]);
+    transfer(&mut net, &snapshot(1));
+    net.run(200);
+    assert!(net.messages(2) == [snapshot(1)]);
+}
+
+#[test]
+fn repair_reaches_a_server_that_is_not_a_partner() {
+    let PeerMsg::Zab(Message::Sync(sync)) = snapshot(3) else {
+        unreachable!();
+    };
+    let response = PeerMsg::Zab(Message::RepairResponse(Box::new(
+        keepright_zab::RepairResponse {
+            accepted_epoch: sync.epoch,
+            history: keepright_zab::StateSummary::default(),
+            lineage: sync.lineage,
+            has_all_promises: true,
+            common: keepright_types::Zxid(1),
+            step: Some(sync.step),
+        },
+    )));
+    let mut net = Net::empty().connect();
+    net.partners = ids([]);
+    transfer(&mut net, &response);
+    net.run(200);
+    assert!(net.messages(2) == [response]);
+}
+
+#[test]
+fn invalid_frame_does_not_affect_the_next_one() {
+    let mut decoder = Decoder::default();
+    let mut found = Vec::new();
+    let unknown = vec![0, 0, 0, 1, 99];
+    let misplaced_end = vec![0, 0, 0, 1, 5];
+    for byte in [unknown, misplaced_end, encode(&ack(1)).unwrap()].concat() {
+        decoder.buffer.push(byte);
+        decoder.decode(|received| found.push(received.finish()));
+    }
+    assert_eq!(found, [None, None, Some(ack(1))]);
+}
+
+#[test]
+fn large_message_is_decoded_late_and_keeps_its_place() {
+    use crate::peer::encoding::{LARGE_FRAME_BYTES, Received};
+    let sent = [
+        proposal(1, 1),
+        proposal(2, 3 * LARGE_FRAME_BYTES),
+        proposal(3, 1),
+    ];
+    let mut decoder = Decoder::default();
+    let mut found = Vec::<Received>::new();
+    let bytes = sent.each_ref().map(|it| encode(it).unwrap()).concat();
+    for part in bytes.chunks(LARGE_FRAME_BYTES) {
+        decoder.buffer.extend(part);
+        decoder.decode(|received| found.push(received));
+    }
+    assert!(matches!(found[1], Received::Encoded(_)));
+
+    let mut net = Net::empty().connect();
+    for message in &sent {
+        net.host(1).send(PEER, message);
+    }
+    net.run(2000);
+    assert!(net.messages(2) == sent);
+}
+
+#[test]
+fn batch_is_omitted_only_if_all_of_its_transactions_are_in_transit() {
+    let batch = |(first, last): (u32, u32)| {
+        let entries = (first..=last).map(|counter| entry(counter, 1)).collect();
+        PeerMsg::Zab(Message::Propose(keepright_zab::Proposal {
+            epoch: Epoch(1),
+            after: entry(first - 1, 0).zxid,
+            batch: keepright_zab::Batch::new(entries).unwrap(),
+            disks: None,
+        }))
+    };
+    let mut net = Net::empty().connect();
+    for range in [(2, 3), (4, 5), (7, 8), (3, 4), (5, 7), (1, 2), (8, 9)] {
+        net.host(1).send(PEER, &batch(range));
+    }
+    net.run(20);
+    assert_eq!(
+        net.messages(2),
+        [(2, 3), (4, 5), (7, 8), (5, 7), (1, 2), (8, 9)].map(batch)
+    );
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn snapshot_that_was_corrupted_in_memory_is_rejected_and_reported() {
+    use std::os::unix::fs::FileExt;
+    // The first snapshot fits in one frame, and the second one is a transfer.
+    for bytes in [10, 50_000] {
+        let Entry { zxid, txn } = entry(1, bytes);
+        let mut state = Tree::default();
+        state.apply(zxid, &txn);
+        let address = state.node("/1").unwrap().data.as_ptr() as u64;
+        let snapshot = Arc::new(Snapshot { zxid, state });
+        let entries = Vec::new();
+        let message = PeerMsg::Zab(Message::Sync(keepright_zab::SyncStep {
+            epoch: Epoch(1),
+            step: Difference::Snap { snapshot, entries },
+            lineage: Lineage::default(),
+        }));
+        let mut net = Net::empty().connect();
+        let memory = std::fs::File::options()
+            .write(true)
+            .open("/proc/self/mem")
+            .unwrap();
+        for (byte, is_corrupt) in [(7, false), (6, true)] {
+            memory.write_all_at(&[byte], address).unwrap();
+            transfer(&mut net, &message);
+            net.run(200);
+            assert_eq!(net.messages(2).is_empty(), is_corrupt);
+            assert_eq!(net.host(1).corruption().is_some(), is_corrupt);
+            assert_eq!(
+                net.host(2).undecodable,
+                u64::from(is_corrupt && bytes == 10)
+            );
+        }
+    }
+}

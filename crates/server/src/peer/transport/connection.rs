@@ -1,0 +1,345 @@
+//! One QUIC connection, and the QUIC parameters of all connections.
+//!
+//! Spec: `spec/server/server.md`.
+
+use super::delays::Urgency;
+use super::links::{Activity, HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
+use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
+use crate::peer::encoding::{Decoder, Received};
+use crate::peer::status::{Path, Problem};
+use keepright_types::ServerId;
+use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig};
+use quinn_proto::{Connection as Quic, ConnectionEvent, Dir, ReadError, StreamId, Transmit};
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
+use std::{net::SocketAddr, sync::Arc};
+
+/// The largest UDP payload that path MTU discovery tries on loopback, where large packets save
+/// most of the cost per byte. Two of them fit in one system call.
+pub(super) const MAX_LOOPBACK_PAYLOAD_BYTES: u16 = 32_000;
+
+/// The maximum size of a link heartbeat, which must fit in one packet on every path.
+const MAX_HEARTBEAT_BYTES: usize = 1100;
+
+/// The UDP payload that every path must carry (RFC 9000, section 14).
+const MIN_PAYLOAD_BYTES: u16 = 1200;
+
+/// The time for which an acknowledgement waits. Most packets get a response sooner, which then
+/// carries it.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
+
+/// The silence, in addition to a round trip, from which the response to a heartbeat is overdue.
+const OVERDUE_TICKS: u32 = 3;
+
+/// The reason why a server closes a connection. It is sent to the other end.
+#[derive(Serialize, Deserialize)]
+pub(super) enum Close {
+    /// The connection is silent, outdated or redundant.
+    Unused,
+    /// The server is shutting down.
+    Shutdown,
+    /// The sender of this heartbeat does not admit the other end.
+    Rejected(Box<Heartbeat>, Problem),
+}
+
+/// Returns the QUIC parameters for a connection with `remote`. See
+/// [`Transport::large_loopback_packets`](super::Transport::large_loopback_packets).
+pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<TransportConfig> {
+    let mut discovery = MtuDiscoveryConfig::default();
+    // Ordinary loss is sometimes mistaken for a black hole, so try larger packets again soon.
+    discovery.black_hole_cooldown(Duration::from_secs(5));
+    if large_packets && remote.ip().is_loopback() {
+        discovery.upper_bound(MAX_LOOPBACK_PAYLOAD_BYTES);
+    }
+    let mut acks = AckFrequencyConfig::default();
+    acks.ack_eliciting_threshold(4u8.into())
+        .reordering_threshold(1u8.into())
+        .max_ack_delay(Some(MAX_ACK_DELAY));
+    let mut config = TransportConfig::default();
+    config
+        .max_idle_timeout(None) // The failure detector closes silent connections.
+        .initial_rtt(Duration::from_millis(100))
+        .mtu_discovery_config(Some(discovery))
+        .ack_frequency_config(Some(acks))
+        // Detect loss mainly by time, so that slight reordering does not reduce the window.
+        .packet_threshold(64)
+        .time_threshold(1.25)
+        .max_concurrent_bidi_streams(0u8.into())
+        .max_concurrent_uni_streams(8u8.into())
+        .stream_receive_window(WINDOW_BYTES.into())
+        .send_window(u64::MAX) // A shared limit would let a transfer block the other streams.
+        // The buffer holds one datagram of the maximum size, with an overhead of 32 bytes.
+        .datagram_send_buffer_size(MAX_HEARTBEAT_BYTES + 48);
+    Arc::new(config)
+}
+
+/// A connection with another server, in any stage.
+pub(crate) struct Connection {
+    pub(crate) quic: Box<Quic>,
+    pub(super) socket: Socket,
+    /// The server that was dialed or admitted.
+    pub(crate) peer: Option<ServerId>,
+    /// Whether the TLS handshake is complete. Nothing from the other end is trusted before that.
+    pub(super) is_secured: bool,
+    /// Whether this server has admitted the peer, and whether the peer has admitted this server.
+    pub(super) is_admitted: bool,
+    pub(super) is_confirmed: bool,
+    /// The ticks since the connection was opened or closed, and since this end's last heartbeat.
+    pub(super) age: u32,
+    pub(super) since_heartbeat: u32,
+    /// The ticks since the last authentic packet, without those in which none was expected.
+    pub(super) quiet: u32,
+    /// The observation of the last tick.
+    pub(super) activity: Activity,
+    /// Whether no tick has observed a packet since this end's last heartbeat.
+    awaits_packet: bool,
+    /// Whether only a heartbeat of the slow pace is in transit. It needs no retransmission timer,
+    /// because the next round notices its loss.
+    pub(super) is_resting: bool,
+    /// The time at which a packet last arrived, or at which the lack of one caused a probe.
+    pub(super) active_at: Option<Instant>,
+    /// The age at which the connection is closed, because its credentials or its address are
+    /// outdated.
+    pub(super) expires: Option<u32>,
+    pub(crate) outgoing: Outgoing,
+    incoming: Vec<(StreamId, Decoder)>,
+    /// The number of received frames at the last tick.
+    frames: u64,
+    /// Whether a datagram has arrived since the last tick.
+    has_datagrams: bool,
+    /// The round-trip time at the last tick.
+    pub(super) rtt: Duration,
+    stall: Option<Stall>,
+    /// Whether a stream may have new data.
+    pub(crate) is_readable: bool,
+    /// Whether there may be packets to send.
+    pub(crate) is_dirty: bool,
+    /// The time at which to run the timers of the QUIC state machine.
+    pub(super) deadline: Option<Instant>,
+}
+
+/// The period in which the peer has acknowledged none of the messages that are in transit.
+struct Stall {
+    ticks: u32,
+    /// The connection's counts of acknowledged, sent and lost bytes at the start of the period.
+    acknowledged: usize,
+    sent: u64,
+    lost: u64,
+}
+
+impl Connection {
+    pub(super) fn new(quic: Quic, socket: Socket, peer: Option<ServerId>) -> Self {
+        Self {
+            quic: Box::new(quic),
+            socket,
+            peer,
+            is_secured: false,
+            is_admitted: false,
+            is_confirmed: false,
+            age: 0,
+            quiet: 0,
+            since_heartbeat: 0,
+            activity: Activity::Resting,
+            awaits_packet: false,
+            is_resting: false,
+            active_at: None,
+            expires: None,
+            outgoing: Outgoing::default(),
+            incoming: Vec::new(),
+            frames: 0,
+            has_datagrams: false,
+            rtt: Duration::ZERO,
+            stall: None,
+            is_readable: false,
+            is_dirty: true,
+            deadline: None,
+        }
+    }
+
+    /// Returns whether this server opened the connection.
+    pub(super) fn is_dialed(&self) -> bool {
+        self.quic.side().is_client()
+    }
+
+    /// Returns whether this is an admitted connection with `peer`.
+    pub(super) fn serves(&self, peer: ServerId) -> bool {
+        self.is_admitted && self.peer == Some(peer)
+    }
+
+    /// Advances time by one tick.
+    pub(super) fn tick(&mut self, now: Instant) {
+        // Count frames, because quinn's count of datagrams includes forged and replayed ones.
+        let mut frames = self.frames;
+        if std::mem::take(&mut self.has_datagrams) {
+            let received = self.quic.stats().frame_rx;
+            frames = received.acks + received.stream + received.datagram + received.ping;
+            self.rtt = self.quic.rtt();
+        }
+        let is_quiet = std::mem::replace(&mut self.frames, frames) == frames;
+        // Measure the path again after an outage. With a long round trip from before, each of the
+        // retransmission timeouts that reveal a smaller MTU would take much too long.
+        let has_resumed =
+            !is_quiet && self.quiet >= MIN_TIMEOUT_TICKS && self.rtt > HEARTBEAT_INTERVAL;
+        if self.detect_black_hole(is_quiet) || has_resumed {
+            self.quic.path_changed(now);
+        }
+        self.awaits_packet &= is_quiet;
+        self.activity = match (is_quiet, self.awaits_packet) {
+            (false, _) => Activity::Received,
+            (true, true) => Activity::Silent,
+            (true, false) => Activity::Resting,
+        };
+        self.quiet = self.activity.count(self.quiet);
+        self.age = self.age.saturating_add(1);
+        self.since_heartbeat = self.since_heartbeat.saturating_add(1);
+        self.outgoing.delays.tick();
+    }
+
+    /// Returns whether the peer should have responded by now.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.is_admitted && (!self.is_confirmed || self.quiet >= OVERDUE_TICKS + ticks(self.rtt))
+    }
+
+    /// Passes a datagram to the QUIC state machine.
+    pub(super) fn on_datagram(&mut self, now: Instant, datagram: ConnectionEvent) {
+        self.quic.handle_event(datagram);
+        self.active_at = Some(now);
+        self.has_datagrams = true;
+        self.is_resting = false;
+    }
+
+    /// Acknowledges the latest packet now if the connection is otherwise idle, which saves a
+    /// wake-up. quinn has no method for that, so this fires its timer early.
+    pub(super) fn acknowledge_if_idle(&mut self, now: Instant) {
+        if self.deadline.is_none() {
+            self.quic.handle_timeout(now + MAX_ACK_DELAY);
+        }
+    }
+
+    /// Writes the queued messages to their streams, unless they can wait. The peer needs those of
+    /// the urgency `needed` at once.
+    pub(super) fn flush(&mut self, now: Instant, needed: Urgency, is_partner: bool) {
+        // A timer that is due sends a packet anyway.
+        if self.deadline.is_none_or(|at| at > now) && self.outgoing.waits(now, needed) {
+            return;
+        }
+        self.is_resting &= !self.outgoing.delays.has_messages() && !self.outgoing.has_transfer();
+        self.outgoing.flush(&mut self.quic, is_partner);
+        self.is_dirty = true;
+    }
+
+    /// Counts a tick, and returns whether the path seems to drop all large packets: the peer
+    /// responds, but no message arrives, and most bytes are lost. quinn's own detection can miss
+    /// this for seconds, because it needs several separate bursts of losses.
+    fn detect_black_hole(&mut self, is_quiet: bool) -> bool {
+        if self.outgoing.bytes() == 0 {
+            self.stall = None;
+            return false;
+        }
+        let stats = self.quic.stats();
+        let acknowledged = self.outgoing.acknowledged();
+        let sent = stats.udp_tx.bytes;
+        let lost = stats.path.lost_bytes;
+        self.stall.take_if(|it| it.acknowledged != acknowledged);
+        let Some(stall) = &mut self.stall else {
+            self.stall = Some(Stall {
+                ticks: 0,
+                acknowledged,
+                sent,
+                lost,
+            });
+            return false;
+        };
+        stall.ticks += u32::from(!is_quiet);
+        let is_black_hole = stall.ticks >= MIN_TIMEOUT_TICKS
+            && stats.path.current_mtu > MIN_PAYLOAD_BYTES
+            && 2 * (lost - stall.lost) > sent - stall.sent;
+        self.stall.take_if(|_| is_black_hole).is_some()
+    }
+
+    /// Sends a heartbeat as a QUIC datagram, which precedes all stream data.
+    pub(super) fn send_heartbeat(&mut self, own: &Heartbeat) {
+        let mut own = own.clone();
+        (own.to, own.is_admitted) = (self.peer, self.is_admitted);
+        if !self.quic.is_handshaking() && !self.quic.is_closed() {
+            self.since_heartbeat = 0;
+            self.awaits_packet = true;
+            self.is_resting = own.pace == Pace::Slow && self.is_admitted && self.deadline.is_none();
+            let mut bytes = own.encode();
+            if bytes.len() > MAX_HEARTBEAT_BYTES {
+                own.summary = None; // A link also works without it.
+                bytes = own.encode();
+            }
+            if bytes.len() > MAX_HEARTBEAT_BYTES {
+                return;
+            }
+            // An old heartbeat that is still queued would look like a pause of this server. A
+            // datagram that fills the buffer evicts it, and is evicted by the new heartbeat.
+            let filler: &[u8] = &[u8::MAX; MAX_HEARTBEAT_BYTES];
+            let _ = self.quic.datagrams().send(filler.into(), true);
+            self.is_dirty |= self.quic.datagrams().send(bytes.into(), true).is_ok();
+        }
+    }
+
+    /// Closes the connection, and drops the messages that are in transit.
+    pub(super) fn close(&mut self, now: Instant, reason: &Close) {
+        let reason = postcard::to_stdvec(reason).unwrap_or_default();
+        self.quic.close(now, 0u8.into(), reason.into());
+        (self.outgoing, self.incoming, self.age) = Default::default();
+        (self.is_admitted, self.is_dirty) = (false, true);
+        self.is_resting = false;
+    }
+
+    /// Passes the messages that have arrived to `deliver`. Returns whether a part of a long message
+    /// has arrived.
+    pub(crate) fn read(&mut self, mut deliver: impl FnMut(Received)) -> bool {
+        (self.is_readable, self.is_dirty) = (false, true);
+        while let Some(id) = self.quic.streams().accept(Dir::Uni) {
+            self.incoming.push((id, Decoder::default()));
+        }
+        let mut has_advanced = false;
+        self.incoming.retain_mut(|(id, decoder)| {
+            let mut stream = self.quic.recv_stream(*id);
+            let Ok(mut chunks) = stream.read(true) else {
+                return false;
+            };
+            let before = decoder.buffer.len();
+            let is_open = loop {
+                match chunks.next(usize::MAX) {
+                    Ok(Some(chunk)) => decoder.buffer.extend_from_slice(&chunk.bytes),
+                    end => break matches!(end, Err(ReadError::Blocked)),
+                }
+            };
+            if decoder.buffer.len() > before {
+                decoder.decode(&mut deliver);
+                has_advanced |= decoder.is_advancing();
+            }
+            is_open
+        });
+        has_advanced
+    }
+
+    pub(super) fn path(&self) -> Path {
+        let stats = self.quic.stats().path;
+        Path {
+            address: self.quic.remote_address(),
+            rtt: stats.rtt,
+            mtu: stats.current_mtu,
+            sent_packets: stats.sent_packets,
+            lost_packets: stats.lost_packets,
+        }
+    }
+}
+
+impl Socket {
+    /// Describes the datagrams that quinn has written to `buffer` for this socket.
+    pub(super) fn datagrams<'a>(self, transmit: &Transmit, buffer: &'a [u8]) -> Datagrams<'a> {
+        Datagrams {
+            socket: self,
+            remote: transmit.destination,
+            local_ip: transmit.src_ip,
+            bytes: &buffer[..transmit.size],
+            segment_size: transmit.segment_size.unwrap_or(transmit.size),
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! The failure detector for the link to one peer.
+//!
+//! Each server sends its peers heartbeats that list the servers from which it receives. A link is
+//! up while both ends receive from each other. Silence counts only while a packet is expected,
+//! which depends on the [pace](super::pace).
+//!
+//! A pause of this server must not look like silence of its peers. Time is therefore measured in
+//! *ticks*, which are this server's own heartbeat intervals. A pause counts as one tick.
+//!
+//! The timeout must tolerate bad paths, so it is too long for a hung leader. A learner therefore
+//! *suspects* its leader much sooner, and reports that in its heartbeats. A suspicion alone has no
+//! effect. The link goes down only if all other peers from which the learner receives agree. One
+//! slow server or one bad path then cannot cause an election.
+//!
+//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
+
+use crate::peer::status::Shutdown;
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
+use keepright_types::version::{Build, EnsembleVersion};
+use keepright_zab::PeerSummary;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The interval between ticks, and between link heartbeats at the fast pace.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
+/// The bounds of the adaptive timeout: half a second, and 1.5 s. The upper bound leaves time to
+/// replace a failed leader within two seconds.
+pub(crate) const MIN_TIMEOUT_TICKS: u32 = 10;
+const MAX_TIMEOUT_TICKS: u32 = 30;
+/// The silence after which a peer is suspected, if it has not paused recently: 200 to 250 ms.
+const MIN_SUSPICION_TICKS: u32 = 5;
+/// The longest silence of a peer that counts as a witness. Heartbeats and ticks are not aligned, so
+/// one tick can pass without a packet.
+const MAX_WITNESS_TICKS: u32 = 2;
+/// The time by which the adaptive timeout grows while all peers are silent. In total it outlasts an
+/// outage of one second, and an isolated leader still steps down within a second of its
+/// replacement.
+const ISOLATION_TICKS: u32 = 17;
+/// A link is down after this many consecutive heartbeats that omit this server, plus those of one
+/// round trip. A server that only paused briefly reappears in them sooner.
+const MAX_OMISSIONS: u32 = 4;
+/// The time after which the longest observed pause is halved (one minute).
+const PAUSE_DECAY_TICKS: u32 = 1200;
+
+/// A link heartbeat. The first one on a connection identifies the sender.
+///
+/// All versions must be able to read it. A later one may only append data, which this one ignores.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Heartbeat {
+    pub(crate) from: ServerId,
+    /// The server that the sender has dialed or admitted on this connection.
+    pub(crate) to: Option<ServerId>,
+    /// The sender's ensemble, history and voters, once its actor has started.
+    pub(crate) summary: Option<PeerSummary>,
+    /// A random number that distinguishes the sender's process from others with the same id.
+    pub(crate) incarnation: u64,
+    /// Whether the sender has data, which shows an empty recipient that an ensemble exists.
+    pub(crate) has_data: bool,
+    /// Whether the sender has admitted this connection.
+    pub(crate) is_admitted: bool,
+    /// The sender's tick. It lets the receiver distinguish lost heartbeats from a pause.
+    pub(crate) tick: u32,
+    pub(crate) receives_from: ServerSet,
+    /// A partner of the sender that has been silent for suspiciously long.
+    pub(crate) suspect: Option<ServerId>,
+    /// The versions that the sender supports.
+    pub(crate) build: Build,
+    /// The ensemble version that the sender has applied.
+    pub(crate) version: EnsembleVersion,
+    pub(crate) pace: Pace,
+    /// Whether the sender is a learner on which no client could notice a [delay](super::delays).
+    pub(crate) tolerates_delay: bool,
+    /// The stage of the sender's shutdown. It is appended only if there is one, so a later version
+    /// that appends more must also write `None`.
+    #[serde(skip)]
+    pub(crate) shutdown: Option<Shutdown>,
+}
+
+impl Heartbeat {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let encoded = match self.shutdown {
+            None => postcard::to_stdvec(self),
+            Some(_) => postcard::to_stdvec(&(self, self.shutdown)),
+        };
+        encoded.unwrap_or_default()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> postcard::Result<Self> {
+        let (mut heartbeat, rest) = postcard::take_from_bytes::<Self>(bytes)?;
+        heartbeat.shutdown = postcard::from_bytes(rest).unwrap_or_default();
+        Ok(heartbeat)
+    }
+}
+
+/// The [pace](super::pace) of a server's heartbeats.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Pace {
+    /// The fast pace, which the recipient must use too.
+    #[default]
+    Alert,
+    /// The fast pace, because of another server's alert.
+    Fast,
+    Slow,
+}
+
+/// The observation of a peer in one tick, from the least to the most informative.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Activity {
+    /// No packet was expected, and none has arrived.
+    Resting,
+    /// An expected packet has not arrived.
+    Silent,
+    /// A packet has arrived since the previous tick.
+    Received,
+    /// The peer's heartbeat has caused this tick.
+    Prompted,
+}
+
+impl Activity {
+    /// Returns the number of ticks of silence, given their number at the previous tick.
+    pub(super) fn count(self, quiet: u32) -> u32 {
+        match self {
+            Self::Resting => quiet,
+            Self::Silent => quiet.saturating_add(1),
+            Self::Received => 1,
+            Self::Prompted => 0,
+        }
+    }
+}
+
+/// The link to one process of a peer. It exists while a connection to that process is admitted.
+#[derive(Debug, Default)]
+pub(super) struct Link {
+    /// The peer's latest heartbeat.
+    pub(super) latest: Heartbeat,
+    /// The configured timeout in ticks, which replaces the adaptive one.
+    pub(super) fixed: Option<u32>,
+    /// The round-trip time in ticks.
+    rtt: u32,
+    /// The ticks since the peer's last heartbeat, and since its last packet of any kind.
+    silent: u32,
+    quiet: u32,
+    /// The part of `quiet` during which another peer kept sending. An outage of the whole network
+    /// must not make the peer that recovers last look hung.
+    quiet_alone: u32,
+    /// The peer's longest recent pause, in ticks.
+    pause: u32,
+    /// The number of consecutive heartbeats that omitted this server.
+    omissions: u32,
+    /// Whether the peer's process seems to have ended. Its next heartbeat disproves that.
+    pub(super) has_ended: bool,
+    /// Whether the link has outlived its timeout because all peers are silent.
+    is_held: bool,
+}
+
+/// The record of a link that went down because its peer seemed to hang.
+#[derive(Clone, Debug)]
+pub(super) struct Hang {
+    /// The peer's last heartbeat, and this server's tick at its arrival.
+    latest: Heartbeat,
+    at: u32,
+    /// The peer's longest recent pause before that, in ticks.
+    pause: u32,
+}
+
+/// Converts a duration to ticks, rounding down.
+pub(super) const fn ticks(duration: Duration) -> u32 {
+    (duration.as_millis() / HEARTBEAT_INTERVAL.as_millis()) as u32
+}
+
+impl Link {
+    /// Returns the number of ticks without a packet after which the peer counts as failed.
+    pub(super) fn timeout(&self) -> u32 {
+        let adaptive = (MIN_TIMEOUT_TICKS + 2 * self.rtt).max(3 * self.pause);
+        self.fixed.unwrap_or(adaptive.min(MAX_TIMEOUT_TICKS))
+    }
+
+    pub(super) fn is_receiving(&self) -> bool {
+        !self.has_ended && self.quiet < self.timeout()
+    }
+
+    /// Returns whether the peer has sent a packet so recently that it must still be running. Unlike
+    /// the failure timeout, this limit does not grow with pauses and congestion.
+    pub(super) fn is_live(&self) -> bool {
+        !self.has_ended && self.quiet < self.fixed.unwrap_or(MIN_TIMEOUT_TICKS)
+    }
+
+    /// Returns whether nothing suggests that the peer has stopped receiving from this server.
+    pub(super) fn is_mutual(&self) -> bool {
+        !self.has_ended && self.omissions < MAX_OMISSIONS + self.rtt
+    }
+
+    /// Returns whether there is any sign that the link is failing.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.has_ended || self.omissions > 0
+    }
+
+    /// Returns whether the peer has sent nothing since the previous tick.
+    pub(super) fn has_missed_round(&self) -> bool {
+        self.quiet > 1
+    }
+
+    /// Returns whether the peer has been silent for too long.
+    pub(super) fn has_expired(&self) -> bool {
+        self.quiet >= self.timeout() && !self.is_held
+    }
+
+    /// Returns whether the peer alone has been silent for twice as long as in any recent pause.
+    pub(super) fn is_suspected(&self) -> bool {
+        let limit = (MIN_SUSPICION_TICKS + 2 * self.rtt).max(2 * self.pause);
+        self.fixed.is_none() && self.quiet_alone.min(self.quiet) >= limit
+    }
+
+    /// Returns whether the peer's latest heartbeat is recent enough to count as evidence.
+    pub(super) fn is_witness(&self) -> bool {
+        !self.has_ended && self.quiet <= MAX_WITNESS_TICKS
+    }
+
+    /// Returns whether the peer has reported that it does not receive from `server` either.
+    pub(super) fn confirms_silence_of(&self, server: ServerId) -> bool {
+        self.latest.suspect == Some(server) || !self.latest.receives_from.contains(server)
+    }
+
+    /// Returns the record of a hang that is detected at the tick `now`.
+    pub(super) fn hang(&self, now: u32) -> Hang {
+        Hang {
+            latest: self.latest.clone(),
+            at: now.wrapping_sub(self.silent),
+            pause: self.pause,
+        }
+    }
+
+    /// Adapts a new link to the process that seemed to hang. If it had only paused for less than
+    /// the failure timeout, the suspicion was too early, and the next one waits longer.
+    pub(super) fn learn_from(&mut self, hang: Hang, now: u32) {
+        if hang.latest.incarnation == self.latest.incarnation {
+            let elapsed = self.latest.tick.wrapping_sub(hang.latest.tick);
+            let pause = now.wrapping_sub(hang.at).saturating_sub(elapsed) + 1;
+            self.pause = hang
+                .pause
+                .max(u32::from(pause <= MIN_TIMEOUT_TICKS) * pause);
+        }
+    }
+
+    /// Processes a heartbeat for the server `me`. Each one arrives on up to two connections.
+    /// Returns the servers from which the peer has just stopped receiving.
+    pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) -> ServerSet {
+        let elapsed = heartbeat.tick.wrapping_sub(self.latest.tick);
+        if elapsed.cast_signed() <= 0 {
+            // A learner announces its first client without waiting for a tick.
+            self.latest.tolerates_delay &= heartbeat.tolerates_delay;
+            return ServerSet::EMPTY;
+        }
+        if self.is_receiving() {
+            let mut pause = self.silent.saturating_sub(elapsed - 1);
+            if self.latest.pace == Pace::Slow {
+                // A round has a second tick. The limit excludes the drift between the ticks of two
+                // servers, which grows between infrequent heartbeats.
+                pause = pause.min(self.quiet) + 1;
+            }
+            self.pause = self.pause.max(pause);
+        }
+        (self.silent, self.quiet, self.has_ended) = (0, 0, false);
+        let is_omitted = !heartbeat.receives_from.contains(me);
+        self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(1);
+        let before = std::mem::replace(&mut self.latest, heartbeat);
+        before.receives_from.difference(&self.latest.receives_from)
+    }
+
+    /// Advances to the tick `now`. `activity` covers all packets on all connections, because
+    /// heartbeats are delayed or lost on a saturated path.
+    pub(super) fn tick(&mut self, now: u32, activity: Activity, rtt: Duration) {
+        self.silent = self.silent.saturating_add(1);
+        self.quiet = activity.count(self.quiet);
+        self.rtt = ticks(rtt);
+        if now.is_multiple_of(PAUSE_DECAY_TICKS) {
+            self.pause /= 2;
+        }
+    }
+}
+
+/// Counts a tick for each peer that is silent while another one is not.
+pub(super) fn count_lone_silence(links: &mut [&mut Link]) {
+    let witnesses = links.iter().filter(|it| it.is_witness()).count();
+    for link in links {
+        let has_witness = witnesses > usize::from(link.is_witness());
+        link.quiet_alone = u32::from(has_witness) * link.quiet.min(link.quiet_alone + 1);
+    }
+}
+
+/// Extends the adaptive timeout of all links while all peers are silent.
+///
+/// A server that reaches no peer cannot take part in an election, so it gains little by
+/// disconnecting early. If the whole network was only interrupted, the ensemble continues with the
+/// same leader.
+pub(super) fn hold_while_isolated(mut links: Vec<&mut Link>) {
+    // The links do not all recover in the same tick, so the others get a new timeout.
+    let has_recovered = links.iter().any(|it| it.is_held && it.is_receiving());
+    let is_isolated = links.iter().all(|it| 2 * it.quiet >= it.timeout());
+    for link in &mut links {
+        if has_recovered && link.is_held {
+            link.quiet = 0;
+        }
+        let extension = link.timeout()..link.timeout() + ISOLATION_TICKS;
+        link.is_held = is_isolated && link.fixed.is_none() && extension.contains(&link.quiet);
+    }
+}

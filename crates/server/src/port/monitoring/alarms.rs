@@ -1,0 +1,269 @@
+//! Derives the list of alarms from the state of a server, and logs its changes.
+//!
+//! `quor`, `keepright status`, the status page, the metric `alarm` and the log all show this list.
+//! An alarm is never stored, so it ends as soon as its condition does.
+//!
+//! Spec: `spec/server/server.md`, "Alarms".
+
+use crate::config::Config;
+use keepright_client::status::{Alarm, AlarmKind};
+use keepright_security::tls::Expiry;
+use keepright_service::capacity::Resources;
+use keepright_service::digest::Comparison;
+use keepright_service::quorum::QuorumStatus;
+use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
+use keepright_zab::{DiskHealth, DiskState, Gap};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// The maximum number of znodes whose counters are listed.
+const MAX_ZNODES: usize = 8;
+/// The part of a capacity whose use raises an alarm.
+const CAPACITY_PERCENT: u64 = 80;
+/// The interval at which the log repeats an alarm.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
+
+/// The facts from which the alarms follow.
+pub struct AlarmInputs<'a> {
+    /// The state of the replica.
+    pub quorum: &'a QuorumStatus,
+    /// The data tree.
+    pub tree: &'a Tree,
+    /// The corruption of a file that the scrubber has not repaired yet.
+    pub corrupt_file: Option<String>,
+    /// Whether corruption was found in memory.
+    pub is_memory_corrupt: bool,
+    /// The error of the latest snapshot.
+    pub snapshot_error: Option<String>,
+    /// The first expiry in each store that the server has loaded.
+    pub expiries: Vec<Expiry>,
+    /// The time since the Unix epoch.
+    pub now: Duration,
+}
+
+impl AlarmInputs<'_> {
+    /// Returns the alarms, most urgent first. The cost does not grow with the tree or the clients.
+    pub fn alarms(&self, config: &Config) -> Vec<Alarm> {
+        let mut alarms = of_replica(self.quorum);
+        let mut raise = |kind, text: String| alarms.push(Alarm::new(kind, text));
+        if let Some(problem) = &self.corrupt_file {
+            let text = format!("a file is corrupt and not repaired yet: {problem}; check the disk");
+            raise(AlarmKind::Corruption, text);
+        }
+        if self.is_memory_corrupt {
+            let text = "memory is corrupt, so the server will restart; check this machine";
+            raise(AlarmKind::Corruption, text.to_owned());
+        } else if let Some(error) = &self.snapshot_error {
+            let text = format!("the latest snapshot failed, so the log is not purged: {error}");
+            raise(AlarmKind::Snapshot, text);
+        }
+        for Expiry { at, what } in &self.expiries {
+            let seconds = at.saturating_sub_unsigned(self.now.as_secs());
+            if seconds < 3600 * i64::from(config.certificate_alarm_hours) {
+                let state = match seconds {
+                    ..0 => "has expired".to_owned(),
+                    _ => format!("expires in {}", duration(seconds)),
+                };
+                raise(
+                    AlarmKind::Certificate,
+                    format!("{what} {state}; renew or remove it"),
+                );
+            }
+        }
+        for (path, node) in self.tree.with_ending_counters().take(MAX_ZNODES) {
+            alarms.extend(node.ending_counters().map(|it| of_counter(path, it)));
+        }
+        alarms.sort();
+        alarms.dedup();
+        alarms
+    }
+}
+
+pub(crate) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
+    let mut alarms = Vec::new();
+    let mut raise = |kind, text: &str| alarms.push(Alarm::new(kind, text));
+    if !quorum.lost.is_empty() {
+        let lost = Gap::list(&quorum.lost);
+        let text = format!("the history is corrupt; no server has an intact copy of zxid {lost}");
+        raise(AlarmKind::Corruption, &text);
+    } else if !quorum.missing.is_empty() {
+        let missing = Gap::list(&quorum.missing);
+        let text = format!("the history is corrupt; the server waits for a copy of zxid {missing}");
+        raise(AlarmKind::Corruption, &text);
+    }
+    if let Some(mismatch) = quorum.mismatch {
+        let text = format!(
+            "the tree has differed from the ensemble's since zxid {:#x}; stop this server, and run \
+             `keepright reset-data`",
+            mismatch.zxid.0
+        );
+        raise(AlarmKind::DigestMismatch, &text);
+    }
+    if let Some(Comparison::DigestDiffers(zxid) | Comparison::Differs(zxid)) = quorum.zookeeper_tree
+    {
+        let text = format!(
+            "the tree may differ from ZooKeeper's at zxid {:#x}; pause the migration, and see the log",
+            zxid.0
+        );
+        raise(AlarmKind::ZooKeeperTree, &text);
+    }
+    for (peer, reason) in &quorum.diverged {
+        let text = format!("the history has diverged from server {peer}: {reason}");
+        raise(AlarmKind::Diverged, &text);
+    }
+    if quorum.disk_health == DiskHealth::Stalled {
+        let text = "the disk is stalled; check the devices of dataDir and dataLogDir, or raise \
+                    diskStallThresholdMs";
+        raise(AlarmKind::DiskStalled, text);
+    }
+    match quorum.disk_state {
+        DiskState::Intact => {}
+        DiskState::New => raise(
+            AlarmKind::DiskEmpty,
+            "the disk is empty; the server counts toward a quorum only if no server has data",
+        ),
+        DiskState::Wiped if quorum.last.0 > 0 || !quorum.missing.is_empty() => raise(
+            AlarmKind::DiskEmpty,
+            "the disk has data, but lost its metadata or was replaced; the server does not count \
+             toward a quorum until it has caught up",
+        ),
+        DiskState::Wiped => raise(
+            AlarmKind::DiskEmpty,
+            "the disk was empty; the server does not count toward a quorum until it has caught up",
+        ),
+    }
+    of_capacity(quorum, &mut raise);
+    // Clients read a zxid as a signed number.
+    if quorum.accepted_epoch.0 >= i32::MAX as u32 - COUNTER_MARGIN {
+        let text = format!(
+            "the epoch is {}, and clients accept at most {}; export the data to a new ensemble",
+            quorum.accepted_epoch,
+            i32::MAX
+        );
+        raise(AlarmKind::Counter, &text);
+    }
+    alarms
+}
+
+/// Raises the alarms of this server's own resources. A quorum may have more.
+fn of_capacity(quorum: &QuorumStatus, raise: &mut dyn FnMut(AlarmKind, &str)) {
+    let resources = quorum.capacities.resources;
+    let memory = Resources {
+        disk: None,
+        ..resources
+    };
+    let disk = Resources {
+        memory_bytes: None,
+        ..resources
+    };
+    for (kind, place, part) in [
+        (AlarmKind::Memory, "memory", memory),
+        (AlarmKind::DiskSpace, "volume of dataDir", disk),
+    ] {
+        let capacity = part.capacity();
+        if !capacity.has_log_space {
+            let text = "the volume of the log is nearly full, so writes may be rejected; free some \
+                        space, and check that snapshots and purges work";
+            raise(kind, text);
+            continue;
+        }
+        for (used, most, what, remedy) in [
+            (
+                quorum.logical_size,
+                capacity.data_bytes,
+                "bytes of data",
+                "delete znodes",
+            ),
+            (
+                quorum.sessions,
+                capacity.sessions,
+                "sessions",
+                "stop the client that opens them",
+            ),
+            (
+                quorum.watch_bytes,
+                part.watch_bytes(),
+                "bytes of watches",
+                "stop the client that `keepright top --sort watches` shows",
+            ),
+        ] {
+            if used >= most / 100 * CAPACITY_PERCENT {
+                let text = format!(
+                    "there are {used} {what}, and the {place} allows {most}; {remedy}, or enlarge \
+                     the {place}"
+                );
+                raise(kind, &text);
+            }
+        }
+    }
+}
+
+fn of_counter(path: &str, (counter, value): (Counter, i32)) -> Alarm {
+    let name = match counter {
+        Counter::Sequence => "sequence counter",
+        Counter::Version => "version",
+        Counter::AclVersion => "ACL version",
+    };
+    let consequence = match (counter, value) {
+        (Counter::Sequence, _) => "sequential creates fail",
+        (_, 0..) => "it becomes negative",
+        (_, ..0) => "it repeats",
+    };
+    let percent = 100 * i64::from(value & i32::MAX) / i64::from(i32::MAX);
+    let text = format!(
+        "the {name} of a znode has used {percent} % of its range, after which {consequence}; \
+         recreate the znode that the log names"
+    );
+    Alarm {
+        znode: Some(path.to_owned()),
+        ..Alarm::new(AlarmKind::Counter, text)
+    }
+}
+
+/// Formats a duration with at most two units, such as `3 h 20 min`.
+pub(crate) fn duration(seconds: i64) -> String {
+    match (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60) {
+        (0, 0, 0) => format!("{seconds} s"),
+        (0, 0, minutes) => format!("{minutes} min"),
+        (0, hours, minutes) => format!("{hours} h {minutes} min"),
+        (days, hours, _) => format!("{days} d {hours} h"),
+    }
+}
+
+/// Logs the alarms of a kind when one is added or removed, and once an hour while they last.
+#[derive(Default)]
+pub struct AlarmLog {
+    /// For each raised kind, the time of its last lines, and the znode of each alarm. The texts are
+    /// not compared, because they contain numbers that change.
+    logged: BTreeMap<AlarmKind, (Instant, Vec<Option<String>>)>,
+}
+
+impl AlarmLog {
+    /// Logs the changes since the last call.
+    pub fn update(&mut self, now: Instant, alarms: &[Alarm]) {
+        for kind in AlarmKind::ALL {
+            let raised = alarms.iter().filter(|alarm| alarm.kind == kind);
+            let znodes = Vec::from_iter(raised.clone().map(|alarm| alarm.znode.clone()));
+            let is_due =
+                |(at, before): &(Instant, _)| now >= *at + REPEAT_INTERVAL || *before != znodes;
+            if znodes.is_empty() {
+                if self.logged.remove(&kind).is_some() {
+                    tracing::info!(kind = %kind.name(), "alarm cleared");
+                }
+            } else if self.logged.get(&kind).is_none_or(is_due) {
+                self.logged.insert(kind, (now, znodes));
+                raised.for_each(log);
+            }
+        }
+    }
+}
+
+fn log(alarm: &Alarm) {
+    let kind = alarm.kind.name();
+    // Every new server starts with an empty disk.
+    if alarm.kind == AlarmKind::DiskEmpty {
+        tracing::info!(%kind, problem = alarm.text, "alarm raised");
+    } else {
+        tracing::warn!(%kind, znode = alarm.znode, problem = alarm.text, "alarm raised");
+    }
+}

@@ -1,0 +1,466 @@
+//! The event loop: how a server handles each event, and what it does at the end of each iteration.
+//!
+//! An iteration handles all events that are ready. The actor's messages and saves collect until
+//! [`EventLoop::end_iteration`], so they share their packets and their flush. If the journal is
+//! enabled, each input is written to it before any effect of that input leaves the process.
+//!
+//! This module never waits, and it reaches sockets, disks and clocks only through [`Io`].
+//!
+//! Spec: `spec/server/server.md`.
+
+use super::io::Io;
+use super::timers::Timers;
+use crate::diagnosis::{Diagnosis, Links};
+use crate::journal::Journal;
+use crate::metrics::DiskMonitor;
+use crate::peer::link_layer::{Event, LinkLayer};
+use crate::port::ConnectionId;
+use crate::state_log::StateLogger;
+use crate::zookeeper::Migration;
+use keepright_service::clock::Time;
+use keepright_service::migration;
+use keepright_service::replica::{State, Timer};
+use keepright_service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_storage::{Save, Saves};
+use keepright_types::quorum::ServerSet;
+use keepright_types::version::EnsembleVersion;
+use keepright_types::{ServerId, Zxid};
+use keepright_wire::members::PeerAddress;
+use keepright_wire::znode::Tree;
+use keepright_zab::{Snapshot, Storage};
+use stateright::actor::{Command, Id, Out};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+use tracing::Level;
+
+const HAS_STATE: &str = "every step restores the state";
+/// The time after which an iteration leaves the remaining peer messages to the next one.
+const MESSAGE_TIME_SLICE: Duration = Duration::from_millis(3);
+
+/// The event loop of one server: the replica actor with its state, its timers and its I/O.
+pub struct EventLoop<S> {
+    /// The machine that the server runs on.
+    pub io: S,
+    /// The peer link layer, which carries messages between the actor and the other servers.
+    pub link_layer: LinkLayer,
+    me: ServerId,
+    replica: Replica,
+    /// The actor's state. It is `None` only before and during a step.
+    state: Option<State>,
+    journal: Option<Journal>,
+    timers: Timers<Timer>,
+    /// The timers that were set without a delay. They fire at the end of this iteration.
+    deferred: BTreeSet<Timer>,
+    /// The saves of this iteration. They go to the log writer together.
+    pending_saves: Vec<Save<ZooKeeper>>,
+    saves: Saves,
+    disk: DiskMonitor,
+    /// The time that the current iteration has spent on peer messages.
+    message_time: Duration,
+    /// The clock readings that the actor received last.
+    time: Time,
+    /// An instant that is no later than those readings.
+    time_read_at: Instant,
+    state_logger: StateLogger,
+    diagnosis: Diagnosis,
+    /// The current and the proposed members of the ensemble.
+    servers: BTreeMap<ServerId, PeerAddress>,
+    /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
+    /// which `servers` was computed.
+    pub(crate) members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
+    /// The ensemble version that the transport reports.
+    version: EnsembleVersion,
+    /// The gateway to ZooKeeper servers, during a migration.
+    pub(crate) migration: Option<Box<Migration>>,
+    /// The peers that are ZooKeeper servers, and the service's messages for them.
+    pub(crate) zookeeper_servers: ServerSet,
+    pub(crate) for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
+}
+
+impl<S: Io> EventLoop<S> {
+    /// Starts a server from its recovered storage. `seed` determines the jitter of its timers.
+    pub fn start(
+        replica: Replica,
+        journal: Option<Journal>,
+        storage: Storage<ZooKeeper>,
+        link_layer: LinkLayer,
+        seed: u64,
+        io: S,
+    ) -> Self {
+        let me = replica.config().sid;
+        let mut server = Self {
+            link_layer,
+            timers: Timers::new(seed),
+            deferred: BTreeSet::new(),
+            pending_saves: Vec::new(),
+            saves: Saves::default(),
+            disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
+            message_time: Duration::ZERO,
+            migration: Migration::of(replica.config()),
+            time_read_at: io.now(),
+            zookeeper_servers: ServerSet::EMPTY,
+            for_zookeeper: VecDeque::new(),
+            io,
+            me,
+            replica,
+            state: None,
+            journal,
+            time: Time::default(),
+            state_logger: StateLogger::new(me),
+            diagnosis: Diagnosis::default(),
+            servers: BTreeMap::new(),
+            members_version: None,
+            version: EnsembleVersion::default(),
+        };
+        server.step(Input::Start(Box::new(storage)));
+        server.update_clock();
+        // Zab needs the member lists before it counts a quorum.
+        server.review_migration();
+        server
+    }
+
+    /// Gives the actor the tree that results from the whole history, if recovery has already
+    /// computed it. The actor then does not replay the history again.
+    pub fn set_recovered_state(&mut self, end: Option<Snapshot<Tree>>) {
+        if let (Some(state), Some(end)) = (&mut self.state, end) {
+            state.set_recovered_state(end);
+        }
+    }
+
+    /// Returns the actor.
+    pub fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Returns the current and the proposed members of the ensemble, with their addresses.
+    pub fn servers(&self) -> &BTreeMap<ServerId, PeerAddress> {
+        &self.servers
+    }
+
+    /// Returns whether a leadership transfer is in progress and can succeed. After
+    /// [`Input::Stopping`], the server keeps running while this is true.
+    pub fn awaits_successor(&self) -> bool {
+        let state = self.state().zab();
+        state.yields && self.replica.zab().may_lead(self.me, state)
+    }
+
+    /// Returns the state of the actor.
+    #[inline]
+    pub fn state(&self) -> &State {
+        self.state.as_ref().expect(HAS_STATE)
+    }
+
+    /// Passes one input to the actor and carries out the resulting commands.
+    pub fn step(&mut self, input: Input) {
+        let journal = self.journal.as_mut();
+        let io = &self.io;
+        let record = journal.map(|journal| journal.begin(io.time_of_day(), &input));
+        let mut out = Out::new();
+        let description = tracing::enabled!(Level::DEBUG).then(|| input.describe(self.me));
+        self.io
+            .run_actor(input, &self.replica, &mut self.state, &mut out);
+        if let (Some(journal), Some(record)) = (&mut self.journal, record) {
+            journal.end(record, &out);
+        }
+        self.execute(out, &description.unwrap_or_default());
+    }
+
+    /// Passes the current time to the actor.
+    pub fn update_clock(&mut self) {
+        self.time_read_at = self.io.now();
+        let time = self.io.read_clocks();
+        if self.time != time {
+            self.time = time;
+            self.step(Input::Clock(time));
+        }
+    }
+
+    /// Reports that the oldest `count` saves are durable.
+    ///
+    /// Updates the clock first, so that the resulting commits see the current time.
+    pub fn on_saved(&mut self, count: usize) {
+        self.disk.on_saved(self.io.now());
+        self.update_clock();
+        self.step(Input::Saved(count));
+    }
+
+    /// Passes the received peer messages to the actor. Call this after giving datagrams to the
+    /// transport.
+    pub fn process_peer_messages(&mut self) {
+        // Unread messages stay in the transport, whose flow control then slows their sender.
+        if !self.link_layer.has_backlog() {
+            self.link_layer.receive(self.io.now());
+            self.deliver_messages();
+        }
+    }
+
+    /// Passes one slice of the messages that have been read to the actor.
+    fn deliver_messages(&mut self) {
+        let start = self.io.now();
+        let end = start + MESSAGE_TIME_SLICE.saturating_sub(self.message_time);
+        let mut clock_updated = false;
+        while let Some(event) = self.next_link_event() {
+            if !std::mem::replace(&mut clock_updated, true) {
+                self.update_clock();
+            }
+            self.on_link_event(event);
+            // The end of a transfer must not be reported before the messages that preceded it.
+            let state = self.state().zab();
+            let may_pause = state.serving() && state.congested.is_empty();
+            if may_pause && self.link_layer.has_backlog() && self.io.now() >= end {
+                break;
+            }
+        }
+        if clock_updated {
+            self.message_time += self.io.now() - start;
+        }
+    }
+
+    /// Fires the timers that are due. Call this at the time that [`Self::deadline`] returned.
+    pub fn on_timers(&mut self) {
+        // The transport may have acknowledged a snapshot while the loop was busy. A status that
+        // ignored it would make the leader send it again.
+        if self.link_layer.has_backlog() {
+            self.deliver_messages();
+        } else {
+            self.process_peer_messages();
+        }
+        if self.link_layer.has_backlog() {
+            return;
+        }
+        let now = self.io.now();
+        while let Some(timer) = self.timers.take_due(now) {
+            self.update_clock();
+            self.step(Input::Timeout(timer));
+        }
+        self.process_peer_messages();
+    }
+
+    /// Ends an iteration: takes its last steps, sends the datagrams, and queues the saves.
+    pub fn end_iteration(&mut self) {
+        self.fire_flexible_timer();
+        self.report_progress();
+        self.message_time = Duration::ZERO;
+        self.review_migration();
+        while let Some(timer) = self.deferred.pop_first() {
+            self.step(Input::Timeout(timer));
+            self.review_migration();
+        }
+        if let Some(journal) = &mut self.journal {
+            journal.flush();
+        }
+        self.update_peers();
+        self.update_version();
+
+        let now = self.io.now();
+        let zab = self.replica.zab();
+        let state = self.state.as_ref().expect(HAS_STATE);
+        let link_layer = &mut self.link_layer;
+        link_layer.describe(zab, state.zab(), self.replica.has_readers(state));
+        link_layer.transmit(now, state.zab().partners(), |it| self.io.send(it));
+        // Queue the saves after sending. The log writer may preempt this thread, and the peers need
+        // longer because they must both receive and save.
+        if !self.pending_saves.is_empty() {
+            self.io.save(self.pending_saves.split_off(0));
+        }
+
+        self.state_logger.log_changes(state);
+        let links = || Links::of(&link_layer.transport());
+        self.diagnosis
+            .on_iteration(self.io.now(), self.me, zab, state.zab(), links);
+        self.io.on_iteration_end(&self.replica, state);
+    }
+
+    /// Returns the time at which to call [`Self::on_timers`], unless another event occurs first.
+    pub fn deadline(&self) -> Instant {
+        let now = self.io.now();
+        let link_layer = self.link_layer.deadline(now, self.state().zab());
+        let timers = self.timers.next(self.flexible_timer().as_ref());
+        let earliest = timers.into_iter().chain(link_layer).min();
+        earliest.unwrap_or_else(|| now + Duration::from_secs(60))
+    }
+
+    /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
+    pub fn send_shutdown_notice(&mut self) {
+        let now = self.io.now();
+        let mut transport = self.link_layer.transport();
+        transport.close(now);
+        transport.transmit(now, |datagrams| self.io.send(datagrams));
+    }
+
+    /// Returns the timer that needs no wake-up of its own. During an election or a synchronization,
+    /// progress may depend on the heartbeat, so it is then exact.
+    fn flexible_timer(&self) -> Option<Timer> {
+        self.state()
+            .zab()
+            .serving()
+            .then_some(Timer::Zab(keepright_zab::Timer::Heartbeat))
+    }
+
+    fn fire_flexible_timer(&mut self) {
+        let now = self.io.now();
+        let is_near = |timer: &Timer| self.timers.is_near(now, timer);
+        let Some(timer) = self.flexible_timer().filter(is_near) else {
+            return;
+        };
+        // As in `on_timers`, the status must reflect all messages that have arrived.
+        self.process_peer_messages();
+        if !self.link_layer.has_backlog() && self.timers.take_near(now, &timer) {
+            self.update_clock();
+            self.step(Input::Timeout(timer));
+        }
+    }
+
+    /// Reports the health of the disk, the transfers and the congested links, if they have changed.
+    fn report_progress(&mut self) {
+        let now = self.io.now();
+        let is_busy = self.state().zab().pending_saves() > 0;
+        let health = self.disk.update(now, is_busy);
+        if health != self.state().zab().disk_health {
+            self.step(Input::Disk(health));
+        }
+        let peers = self.link_layer.transferring(now);
+        if peers != self.state().zab().transferring {
+            self.step(Input::Transferring(peers));
+        }
+        // Messages that arrive with the last acknowledgement of a transfer predate its effect. The
+        // actor has already handled them here, so they do not make it send the same data again.
+        let congested = self.link_layer.congested();
+        if congested != self.state().zab().congested {
+            self.step(Input::Congested(congested));
+        }
+    }
+
+    fn next_link_event(&mut self) -> Option<Event> {
+        let state = self.state.as_ref().expect(HAS_STATE);
+        self.link_layer.next_event(self.replica.zab(), state.zab())
+    }
+
+    fn on_link_event(&mut self, event: Event) {
+        let input = match event {
+            Event::Message(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
+                return self.on_zookeeper(migration::Event::Peer(peer, message));
+            }
+            Event::Message(peer, message) => Input::Peer(peer, message),
+            Event::Contact(contact) => Input::Contact(contact),
+            Event::Summary(peer, summary) => Input::Summary(peer, summary),
+            Event::Build(peer, build) => Input::Build(peer, build),
+            Event::Links(links) => Input::Links(links),
+        };
+        self.step(input);
+    }
+
+    /// Carries out the actor's commands.
+    fn execute(&mut self, out: Out<Replica>, input: &str) {
+        for command in out {
+            match command {
+                Command::Send(to, Msg::Peer(message)) => self.send_to_peer(to, &message),
+                Command::Send(to, Msg::ToClient(output)) => {
+                    if let Some(connection) = ConnectionId::from_actor(to) {
+                        self.io.send_to_client(connection, output);
+                    }
+                }
+                Command::Send(to, Msg::Lease(remaining)) => {
+                    if let Some(connection) = ConnectionId::from_actor(to) {
+                        let until = remaining.map(|it| self.time_read_at + it);
+                        self.io.set_lease(connection, until);
+                    }
+                }
+                Command::Send(_, Msg::Warning(warning)) => {
+                    tracing::warn!(detail = %warning.detail, "{}", warning.message)
+                }
+                Command::Send(_, Msg::Outcome(outcome)) => {
+                    self.io.on_step_outcome(outcome.clone());
+                    self.state_logger.on_step_outcome(outcome, input);
+                }
+                // These are inputs. The actor never sends them.
+                Command::Send(_, keepright_service::input_message!()) => {}
+                Command::SetTimer(timer, range) if range.end.is_zero() => {
+                    self.deferred.insert(timer);
+                }
+                Command::SetTimer(timer, range) => self.timers.set(self.io.now(), timer, range),
+                Command::CancelTimer(timer) => {
+                    self.deferred.remove(&timer);
+                    self.timers.cancel(&timer);
+                }
+                // No later command waits for a save, because the actor itself holds back the
+                // messages that depend on it.
+                Command::Save(storage) => self.pending_saves.push(self.saves.next(storage)),
+                Command::ChooseRandom(..) => {} // The actor makes no random choices.
+            }
+        }
+    }
+
+    fn send_to_peer(&mut self, to: Id, message: &PeerMsg) {
+        let Some(peer) = ServerId::from_actor(to) else {
+            return;
+        };
+        self.io.on_peer_message_sent(peer, message);
+        if !self.zookeeper_servers.contains(peer) {
+            self.link_layer.send(peer, message);
+        } else if !matches!(message, PeerMsg::Zab(_)) {
+            // The gateway needs no messages from Zab, because it reads Zab's state.
+            self.for_zookeeper.push_back((peer, message.clone()));
+        }
+    }
+
+    /// Returns the servers whose addresses must not change now, because they work.
+    ///
+    /// A server that is catching up passes through old member lists. If it switched to their
+    /// addresses, it would lose its leader before it received the current list.
+    fn pinned_servers(&self) -> ServerSet {
+        match self.state().zab().links() {
+            Some(links) if !links.is_empty() && !self.state().serving() => {
+                links.union(&ServerSet::of(self.me))
+            }
+            Some(_) | None => ServerSet::EMPTY,
+        }
+    }
+
+    /// Passes a new ensemble version to the transport.
+    fn update_version(&mut self) {
+        let version = self.state().service().version();
+        if std::mem::replace(&mut self.version, version) != version {
+            self.link_layer.transport().set_version(version);
+        }
+    }
+
+    /// Updates the set of peers to the current and the proposed members.
+    fn update_peers(&mut self) {
+        let history = &self.state().zab().storage().history;
+        let last_change = history.changes().last();
+        let last_change = last_change.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
+        let moves = self.state().service().moves().as_slice().len();
+        let pinned = self.pinned_servers();
+        let members_version = Some((history.snapshot().zxid, last_change, moves, pinned.clone()));
+        if self.members_version == members_version {
+            return;
+        }
+        let is_first = self.members_version.is_none();
+        self.members_version = members_version;
+        let mut servers = self.replica.servers(self.state());
+        let configured = self.replica.config().members.as_ref();
+        for (id, line) in servers.iter_mut().filter(|(id, _)| pinned.contains(**id)) {
+            if let Some(used) = self
+                .servers
+                .get(id)
+                .or_else(|| configured?.servers().get(id))
+            {
+                line.clone_from(used);
+            }
+        }
+        if servers == self.servers {
+            return;
+        }
+        if !is_first || configured.is_some_and(|members| *members.servers() != servers) {
+            let line = |(id, server)| format!("server.{id}={server}");
+            let members: Vec<String> = servers.iter().map(line).collect();
+            tracing::info!(members = members.join(", "), "peer addresses changed");
+        }
+        self.io.set_peers(self.me, &servers);
+        let host = |(id, server): (&ServerId, &PeerAddress)| (*id, server.peer().host.clone());
+        let hosts = servers.iter().map(host).collect();
+        self.link_layer.transport().set_members(hosts);
+        self.servers = servers;
+    }
+}

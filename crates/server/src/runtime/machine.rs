@@ -1,0 +1,509 @@
+//! Connects the event loop to a real machine: its client port, its log, signals and metrics.
+//!
+//! Spec: `spec/server/server.md`.
+
+use super::{EventLoop, Io};
+use crate::clock::Clock;
+use crate::fsync::FsyncMonitor;
+use crate::member_files::MemberFiles;
+use crate::metrics::ProtocolTracker;
+use crate::peer::network::Network;
+use crate::peer::status::Shutdown;
+use crate::peer::transport::Datagrams;
+use crate::port::auth::audit;
+use crate::port::{
+    Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, OutputBuffer, StartupTimes, Status,
+    StatusRequest,
+};
+use crate::shutdown::{DelayedShutdown, View};
+use crate::traces::WriteTracer;
+use crate::zookeeper::{Action, ports::Ports};
+use keepright_security::tls;
+use keepright_service::capacity::Resources;
+use keepright_service::clock::Time;
+use keepright_service::quorum::QuorumStatus;
+use keepright_service::replica::State;
+use keepright_service::{ClientInput, ClientOutput, Input, PeerMsg, Replica, ZooKeeper};
+use keepright_storage::{LogWriter, Save};
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_wire::members::{ClientPorts, PeerAddress, PortKind};
+use keepright_zab::StepOutcome;
+use stateright::actor::Id;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+use tokio::sync::mpsc;
+
+/// The time after which an iteration stops taking client requests.
+const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
+/// The processor time that one iteration of a leader may use with an empty tree.
+const ITERATION_CPU_LIMIT: Duration = Duration::from_secs(1);
+/// The additional time for each znode, because one transaction can delete all of them.
+const CPU_LIMIT_PER_ZNODE: Duration = Duration::from_micros(4);
+/// The size up to which one unsaved transaction is far from filling the leader's window.
+const SMALL_SAVE_BYTES: usize = 4 << 10;
+/// The longest time for which a leader that is stopping waits for its successor.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which a server reads its memory limit, which an operator can change.
+const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The real implementation of [`Io`].
+pub(crate) struct Machine {
+    pub(crate) network: Arc<Network>,
+    /// The connections to ZooKeeper servers, during a migration.
+    pub(crate) zookeeper: Option<Ports>,
+    pub(crate) files: Option<MemberFiles>,
+    pub(crate) client_ports: ClientPorts,
+    pub(crate) port: Arc<ClientPort>,
+    /// See [`crate::process::Sockets::on_client_port`].
+    pub(crate) on_client_port: Option<Box<dyn Fn(u16) + Send>>,
+    pub(crate) admin_tls: crate::admin::Acceptors,
+    pub(crate) output: OutputBuffer,
+    /// Whether connections may serve reads from a published view, without the actor.
+    pub(crate) has_views: bool,
+    pub(crate) log: LogWriter<ZooKeeper>,
+    pub(crate) log_dir: PathBuf,
+    pub(crate) clock: Clock,
+    pub(crate) flushes: FsyncMonitor,
+    pub(crate) progress: ProtocolTracker,
+    /// Traces writes, if tracing is enabled.
+    pub(crate) writes: Option<WriteTracer>,
+    pub(crate) start: StartupTimes,
+    /// The zxid of the last transaction in the audit log, if that log is enabled.
+    pub(crate) audited: Option<Zxid>,
+    /// The last transaction that was recovered, or counted in the metrics per namespace.
+    pub(crate) counted: Zxid,
+    /// The last transaction that was applied in an earlier iteration.
+    pub(crate) applied: Zxid,
+    pub(crate) shutdown: Option<DelayedShutdown>,
+    /// The time at which a stopping server no longer waits for its successor.
+    pub(crate) stop_at: Option<Instant>,
+    /// Whether the last iteration has queued a save with a single small transaction.
+    pub(crate) has_queued_small_save: bool,
+    pub(crate) alarm_log: AlarmLog,
+    pub(crate) memory_read_at: Instant,
+    /// The time at which the event loop learned that the memory is corrupt.
+    pub(crate) corrupt_since: Option<Instant>,
+    /// Requests a restart for the given reason. An embedded server cannot restart.
+    pub(crate) restart: Option<mpsc::UnboundedSender<String>>,
+}
+
+pub(crate) type Server = EventLoop<Machine>;
+
+/// The infrequent events. They share one queue, because every iteration polls every queue.
+pub(crate) enum Control {
+    Status(StatusRequest),
+    Report,
+    /// Like [`Self::Stop`], but the first signal may be [delayed](crate::shutdown).
+    StopSignal,
+    Stop,
+    /// Runs a function between two iterations. If it breaks, the loop ends without notifying the
+    /// peers.
+    Call(Task),
+}
+
+/// A function that runs on the event loop.
+type Task = Box<dyn FnOnce(&mut Server) -> ControlFlow<()> + Send>;
+
+/// The way in which a process has asked to end.
+pub(crate) enum Exit {
+    /// An orderly stop. The server notifies its peers.
+    Stop,
+    /// An imitated crash, in a test.
+    Kill,
+}
+
+impl Io for Machine {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn read_clocks(&mut self) -> Time {
+        self.clock.read(Instant::now(), self.time_of_day())
+    }
+
+    fn time_of_day(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap_or_default()
+    }
+
+    fn send(&mut self, datagrams: Datagrams<'_>) {
+        self.network.send(datagrams);
+    }
+
+    fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
+        self.port.hold(&mut self.output, client, output);
+    }
+
+    fn set_lease(&mut self, client: ConnectionId, until: Option<Instant>) {
+        self.port.set_lease(client, until);
+    }
+
+    fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
+        let now = Instant::now();
+        saves.iter().for_each(|_| self.flushes.on_save(now));
+        self.has_queued_small_save = matches!(&saves[..], [Save::Append(entries)]
+            if matches!(&entries[..], [entry] if entry.txn.body.weight() <= SMALL_SAVE_BYTES));
+        self.log.save_all(saves);
+    }
+
+    fn act_on_zookeeper(&mut self, action: Action) {
+        if let Some(ports) = &mut self.zookeeper {
+            ports.act(action);
+        }
+    }
+
+    fn on_step_outcome(&mut self, outcome: StepOutcome) {
+        self.progress.on_step_outcome(outcome);
+    }
+
+    fn on_peer_message_sent(&mut self, to: ServerId, message: &PeerMsg) {
+        self.progress.on_send(to, message);
+    }
+
+    fn on_iteration_end(&mut self, replica: &Replica, state: &State) {
+        if let Some(files) = &mut self.files {
+            files.on_iteration(state);
+        }
+        // Until a server is synchronized, its disk may have another history than its memory.
+        if state.zab().serving() {
+            self.log.set_committed(state.zab().committed());
+        }
+        let applied = state.service().applied();
+        if std::mem::replace(&mut self.applied, applied) != applied {
+            let entries =
+                crate::metrics::between(&state.zab().storage().history, self.counted, applied);
+            self.port
+                .on_applied(state.service().tree(), &mut entries.map(|it| &it.txn.body));
+            self.counted = self.counted.max(applied);
+        }
+        let has_views = self.has_views;
+        let view = || has_views.then(|| state.view(replica.config()))?;
+        self.port.end_iteration(&mut self.output, view);
+        let now = Instant::now();
+        let time = self.time_of_day();
+        let advance = self.progress.on_iteration(now, time, replica, state);
+        if let Some(writes) = &mut self.writes {
+            writes.on_iteration(&state.zab().storage().history, advance);
+        }
+        if let Some(audited) = self.audited {
+            audit::on_applied(&state.zab().storage().history, audited, applied);
+            self.audited = Some(applied.max(audited));
+        }
+    }
+
+    fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
+        self.network.watch(servers);
+        if let Some(ports) = &mut self.zookeeper {
+            ports.set_members(servers);
+        }
+        let Some(own) = servers.get(&me) else { return };
+        if own.secure_client.is_some() && self.port.config().security.tls.is_none() {
+            tracing::error!(
+                hint = "set secureClientPort and the ssl keys, and restart this server",
+                "cannot open the TLS port in the member list: TLS is not configured"
+            );
+        }
+        let ports = &mut self.client_ports;
+        ports.follow(own);
+        let proxy = |kind| {
+            self.on_client_port
+                .as_ref()
+                .filter(|_| kind == PortKind::Plain)
+        };
+        // Closing comes first, because the other port may take the same number.
+        for kind in PortKind::ALL.into_iter().filter(|it| ports.was_closed(*it)) {
+            if proxy(kind).is_none() {
+                self.port.close(kind);
+            }
+        }
+        for kind in PortKind::ALL {
+            if let Some(address) = kind.in_line(own).and(ports.get(kind)) {
+                match proxy(kind) {
+                    Some(notify) => notify(address.port),
+                    None => self.port.move_to(kind, address.clone()),
+                }
+            }
+        }
+    }
+}
+
+impl Server {
+    /// Passes client requests to the actor until none is left or the time slice ends.
+    pub(super) fn on_requests(&mut self) {
+        self.update_clock();
+        let port = Arc::clone(&self.io.port);
+        let sessions = port.take_renewals();
+        if !sessions.is_empty() {
+            self.step(Input::Renew(sessions));
+        }
+        let start = Instant::now();
+        let mut before = start;
+        let mut last = None;
+        while before - start < REQUEST_TIME_SLICE
+            && let Some((connection, inputs)) =
+                port.next_request(last.take(), |input| response_size(self.state(), input))
+        {
+            // A server that does not serve may have transactions that it has not applied yet.
+            let service = self.state().service();
+            if let [ClientInput::Connect { request, .. }] = &inputs[..]
+                && (service.is_serving() || service.is_read_only())
+                && service.is_behind(request)
+            {
+                port.on_client_ahead(connection, request.last_zxid_seen, service.applied());
+            }
+            let id = usize::from(Id::from(connection)) as u64;
+            self.step(Input::from_client(id, inputs));
+            let now = Instant::now();
+            last = Some((connection, now - before));
+            before = now;
+        }
+        if let Some((connection, elapsed)) = last {
+            port.on_served(connection, elapsed);
+        }
+    }
+
+    /// Handles an infrequent event. If it breaks, the driver returns without ending the iteration.
+    pub(super) fn on_control(&mut self, control: Control) -> ControlFlow<Exit> {
+        match control {
+            // The requester may have disconnected.
+            Control::Status(reply) => drop(reply.send(status(self))),
+            Control::Report => tracing::info!(
+                "status report for SIGQUIT:\n{}",
+                self.io.port.report(&status(self))
+            ),
+            Control::Stop | Control::StopSignal if self.io.stop_at.is_some() => {
+                return ControlFlow::Break(Exit::Stop);
+            }
+            Control::Stop => start_shutdown(self),
+            Control::StopSignal => on_stop_signal(self),
+            Control::Call(function) => return function(self).map_break(|()| Exit::Kill),
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Warns about a slow disk, which is the most common cause of a slow ensemble.
+    pub(super) fn on_flush(&mut self, at: Instant, count: usize) {
+        if let Some(elapsed) = self.io.flushes.on_saved(at, count) {
+            tracing::warn!(
+                duration_ms = elapsed.as_millis() as u64,
+                threshold_ms = self.io.flushes.threshold.as_millis() as u64,
+                dir = %self.io.log_dir.display(),
+                "slow fsync of transaction log"
+            );
+        }
+    }
+
+    /// Returns whether the pending saves can have no effect before the next message from a peer.
+    /// Their completion then does not wake the loop. Call it once after each iteration.
+    ///
+    /// A leader that has just sent its only unsaved proposal needs an acknowledgement in any case.
+    pub(super) fn may_delay_saved(&mut self) -> bool {
+        if !std::mem::take(&mut self.io.has_queued_small_save) {
+            return false;
+        }
+        let zab = self.replica().zab();
+        let state = self.state().zab();
+        let alone = ServerSet::of(self.replica().config().sid);
+        state.is_leading()
+            && state.pending_saves() == 1
+            && !zab.is_quorum(zab.voter_config(state), &alone)
+    }
+
+    /// Runs the periodic checks, about once per second.
+    pub(super) fn on_housekeeping(&mut self) {
+        let now = Instant::now();
+        restart_if_corrupt(self, now);
+        review_shutdown(self, now);
+        let alarms = alarms(self, &quorum(self));
+        let io = &mut self.io;
+        io.alarm_log.update(now, &alarms);
+        if now - io.memory_read_at >= MEMORY_INTERVAL {
+            io.memory_read_at = now;
+            // A process without a free file descriptor cannot read the limit, and keeps the last one.
+            if let Some(bytes) = memory_limit(io.port.config().memory_bytes) {
+                update_resources(self, |it| it.memory_bytes = Some(bytes));
+            }
+        }
+    }
+
+    /// Returns the processor time after which the next iteration counts as stalled, or `None` if
+    /// the heartbeats should continue for syncLimit.
+    ///
+    /// Limits only a leader. A learner delays no other server, and may be installing a snapshot.
+    pub(super) fn cpu_limit(&self) -> Option<Duration> {
+        let service = self.state().service();
+        let znodes = u32::try_from(service.tree().znode_count()).unwrap_or(u32::MAX);
+        let leads = service.proposed().is_some() && self.servers().len() > 1;
+        leads.then(|| ITERATION_CPU_LIMIT + CPU_LIMIT_PER_ZNODE * znodes)
+    }
+
+    /// Returns whether to stop after the iteration that has just ended.
+    pub(super) fn should_stop(&self) -> bool {
+        let is_due = |at| at <= Instant::now() || !self.awaits_successor();
+        self.io.stop_at.is_some_and(is_due)
+    }
+}
+
+fn response_size(state: &State, input: &ClientInput) -> usize {
+    match input {
+        ClientInput::Request { request, .. } => state.service().response_size(request),
+        ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
+    }
+}
+
+fn quorum(server: &Server) -> QuorumStatus {
+    let mut quorum = server.replica().quorum(server.state());
+    quorum.zookeeper_tree = server.zookeeper_tree();
+    quorum
+}
+
+/// Returns the first expiry in each store for peers, clients and HTTPS.
+fn expiries(server: &Server) -> Vec<tls::Expiry> {
+    let io = &server.io;
+    let mut all = io.port.expiries();
+    all.extend(io.admin_tls.iter().flat_map(|tls| tls.expiries()));
+    all.extend_from_slice(&server.link_layer.transport().identity.expiries);
+    all
+}
+
+fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
+    let io = &server.io;
+    let inputs = AlarmInputs {
+        quorum,
+        tree: server.state().service().tree(),
+        corrupt_file: io.log.scrub_report().and_then(|it| it.corruption),
+        is_memory_corrupt: memory_corruption(server).is_some(),
+        snapshot_error: io.log.last_snapshot_error(),
+        expiries: expiries(server),
+        now: io.time_of_day(),
+    };
+    inputs.alarms(io.port.config())
+}
+
+/// Collects the server's status for four-letter commands, metrics and the AdminServer.
+fn status(server: &Server) -> Status {
+    let replica = server.replica();
+    let state = server.state();
+    let quorum = quorum(server);
+    let alarms = alarms(server, &quorum);
+    let valid_until = expiries(server).iter().map(|it| it.at).min();
+    let transport = server.link_layer.transport();
+    Status {
+        flushes: server.io.flushes.times.clone(),
+        slow_flushes: server.io.flushes.slow,
+        snapshot_errors: server.io.log.snapshot_errors(),
+        history: server.io.log.history_start(),
+        scrub: server.io.log.scrub_report(),
+        start: server.io.start,
+        alarms,
+        valid_until,
+        snapshots: server.io.log.snapshot_times(),
+        protocol: server.io.progress.metrics().clone(),
+        unsaved: server.io.flushes.pending(),
+        stats: replica.stats(state),
+        quorum,
+        epoch: state.zab().epoch().unwrap_or(Epoch(0)),
+        datagrams: transport.counters,
+        peers: transport.status(),
+        servers: server.servers().clone(),
+        tree: state.service().tree().clone(),
+        digests: state.service().digests().clone(),
+        watches: state.service().watches().clone(),
+    }
+}
+
+/// Returns the limit in bytes for a value of `admission.memoryBytes`, in which 0 means no limit.
+pub(crate) fn memory_limit(configured: Option<u64>) -> Option<u64> {
+    let limit = configured.or_else(keepright_platform::memory::limit);
+    limit.filter(|bytes| *bytes > 0)
+}
+
+/// Requests a restart if a background thread has found that the server's memory is corrupt.
+///
+/// The actor may delay the restart. The server writes no corrupt snapshot meanwhile, and no peer
+/// accepts one.
+fn restart_if_corrupt(server: &mut Server, now: Instant) {
+    let problem = memory_corruption(server).cloned();
+    let Some((problem, restart)) = problem.zip(server.io.restart.clone()) else {
+        return;
+    };
+    let found_at = *server.io.corrupt_since.get_or_insert_with(|| {
+        tracing::error!(problem, "memory is corrupt; the server will restart");
+        now
+    });
+    let me = server.replica().config().sid;
+    if now - found_at
+        >= server
+            .replica()
+            .zab()
+            .restart_delay(me, server.state().zab())
+    {
+        // The receiver outlives the event loop.
+        let _ = restart.send(problem);
+    }
+}
+
+fn on_stop_signal(server: &mut Server) {
+    let limit = server.io.port.config().shutdown_wait;
+    // ZooKeeper servers send no link heartbeats, so their state is unknown.
+    if limit.is_zero()
+        || server.io.shutdown.is_some()
+        || !server.zookeeper_servers.is_empty()
+        || !shutdown_view(server).can_benefit_from_waiting()
+    {
+        return start_shutdown(server);
+    }
+    tracing::info!("shutdown requested; checking whether the quorum needs this server");
+    server.io.shutdown = Some(DelayedShutdown::new(Instant::now(), limit));
+    (server.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
+}
+
+/// Starts a delayed shutdown if it is due.
+fn review_shutdown(server: &mut Server, now: Instant) {
+    let Some(mut shutdown) = server.io.shutdown.take() else {
+        return;
+    };
+    if shutdown.check(now, &shutdown_view(server)) {
+        return start_shutdown(server);
+    }
+    server.io.shutdown = Some(shutdown);
+    // The next check needs recent heartbeats, which followers rarely exchange otherwise.
+    (server.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
+}
+
+fn start_shutdown(server: &mut Server) {
+    (server.link_layer.transport()).announce_shutdown(Shutdown::Started);
+    server.io.shutdown = None;
+    server.io.stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
+    server.step(Input::Stopping);
+}
+
+fn shutdown_view(server: &Server) -> View {
+    let quorum = quorum(server);
+    let memberships = std::iter::once(quorum.membership).chain(quorum.next_membership);
+    View {
+        me: quorum.sid,
+        is_serving: server.state().zab().serving(),
+        memberships: memberships.collect(),
+        peers: server.link_layer.transport().availability(),
+    }
+}
+
+fn memory_corruption(server: &Server) -> Option<&String> {
+    let written = server.io.log.corruption();
+    written.or(server.link_layer.corruption())
+}
+
+/// Applies `change` to the resources that the actor knows.
+pub(crate) fn update_resources(server: &mut Server, change: impl FnOnce(&mut Resources)) {
+    let before = server.state().service().resources();
+    let mut resources = before;
+    change(&mut resources);
+    if resources != before {
+        server.update_clock();
+        server.step(Input::Resources(resources));
+    }
+}

@@ -1,0 +1,98 @@
+//! Keeps the stored addresses of the members up to date.
+//!
+//! A server starts with the [`Moves`] that an operator has made in its configuration file. The
+//! leader stores its moves with a reconfiguration that changes no vote. A server drops a move once
+//! the member list has the new address or a later one.
+//!
+//! A server that lists itself as `0.0.0.0` does not know its own address. While it leads, its
+//! learners send it the address that they use.
+//!
+//! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D126 in
+//! `spec/deviations.toml`.
+
+use crate::leader::state::Queued;
+use crate::{Config, Env, PeerMsg, Service, ServingRole, reconfig};
+use keepright_types::ServerId;
+use keepright_wire::members::{Address, Members, Move, Moves, ZooKeeperLists};
+use keepright_wire::znode::{CONFIG, TxnBody};
+
+impl Service {
+    /// Returns the address changes that the member list does not contain yet.
+    pub fn moves(&self) -> &Moves {
+        &self.moves
+    }
+
+    /// Returns ZooKeeper's member lists, if they replace the configured one. They apply until keepright
+    /// has stored a list itself.
+    pub fn zookeeper_lists(&self) -> Option<&ZooKeeperLists> {
+        self.zookeeper_lists.as_deref()
+    }
+
+    /// Calls [`Self::review_addresses`] if an applied transaction has changed the member list.
+    pub(crate) fn review_addresses_after(&mut self, env: &mut Env, body: &TxnBody) {
+        let is_shown = matches!(body, TxnBody::SetData { path, .. } if path == CONFIG);
+        // The end of a migration lets the leader store ZooKeeper's list.
+        let is_final = self.zookeeper_lists.is_some() && crate::version::is_changed_by(body);
+        if is_shown || is_final || matches!(body, TxnBody::Reconfigure { .. }) {
+            self.review_addresses(env);
+        }
+    }
+
+    /// Drops the moves that no longer apply, and takes the next step toward storing the others.
+    /// Each session tick repeats this, because a step can fail.
+    pub(crate) fn review_addresses(&mut self, env: &mut Env) {
+        // The tree of a server that does not serve may be older than its moves.
+        let Some(configured) = env.config.members.as_ref().filter(|_| self.is_serving()) else {
+            return;
+        };
+        let agreed = reconfig::agreed(&self.tree);
+        self.zookeeper_lists.take_if(|_| agreed.is_some());
+        let listed = agreed.as_ref().unwrap_or(configured);
+        self.moves.retain_pending(listed);
+        if let ServingRole::Leader(leading) = &mut self.role {
+            if !self.moves.as_slice().is_empty() || self.zookeeper_lists.is_some() {
+                leading.waiting.push(Queued::Members);
+            }
+        } else if let Some(leader) = self.leader(env.config.sid)
+            && let Some(used) = peer_address(&self.moves.apply_public(listed), leader)
+            && let Some(shown) = self.shown_address(leader)
+            && !used.is_wildcard()
+            && (shown.is_wildcard() || agreed.is_some() && shown != used)
+        {
+            env.send_to_peer(leader, PeerMsg::LeaderAddress { shown, used });
+        }
+    }
+
+    /// On the leader, handles a learner's report that it reaches this server at `used`, although
+    /// the member list has `shown`. The first report stands.
+    pub(crate) fn on_leader_address(&mut self, config: &Config, shown: Address, used: Address) {
+        let (Some(configured), server) = (&config.members, config.sid) else {
+            return;
+        };
+        let is_known = |one: &Move| {
+            one.server == server && one.to.is_same_kind(&used) && !one.to.is_wildcard()
+        };
+        let is_usable = matches!(&used, Address::Peers(all) if !all.is_empty());
+        if let ServingRole::Leader(leading) = &mut self.role
+            && peer_address(configured, server).is_some_and(|own| own.is_wildcard())
+            && is_usable
+            && !self.moves.as_slice().iter().any(is_known)
+        {
+            let from = vec![shown];
+            let to = used;
+            self.moves.insert(Move { server, from, to });
+            leading.waiting.push(Queued::Members);
+        }
+    }
+
+    /// Returns the peer address of `server` in `/zookeeper/config`.
+    fn shown_address(&self, server: ServerId) -> Option<Address> {
+        let text = reconfig::published(&self.tree)?;
+        let shown = Members::parse(std::str::from_utf8(text).ok()?).ok()?;
+        peer_address(&shown, server)
+    }
+}
+
+fn peer_address(members: &Members, server: ServerId) -> Option<Address> {
+    Address::all_of(members.servers().get(&server)?).next()
+}

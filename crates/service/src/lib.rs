@@ -1,0 +1,467 @@
+//! ZooKeeper's sessions, requests and watches as a deterministic state machine on top of Zab.
+//!
+//! [`Service`] holds the data tree and the client connections of one server. It does not depend on
+//! how transactions are replicated. Its caller reports when it may serve clients and which
+//! transactions are committed, and collects its proposals. [`Replica`] combines the service with
+//! Zab into the actor that a server runs.
+//!
+//! | module | contents |
+//! | --- | --- |
+//! | [`sessions`] | connections, handshakes, session timeouts and passwords |
+//! | [`requests`] | reads, and the path of a write from the client to the commit |
+//! | [`watches`] | watches and the events that they fire |
+//! | [`tenants`] | the limits that an operator has set for identities and subtrees |
+//! | [`leader`] | work that only the leader does |
+//! | [`jobs`] | long work, which runs in slices |
+//! | [`capacity`] | the amount of data that the ensemble can hold |
+//! | [`replication`] | the interface to the replicated log |
+//!
+//! The service has no hidden inputs: no clock, I/O, randomness or hash map iteration. The model
+//! checker can therefore run the same code as the server. A client gets the response to a write
+//! only after the write is committed.
+//!
+//! Spec: `spec/service/service.md`.
+
+// This lint keeps the crate deterministic.
+#![forbid(clippy::disallowed_types, clippy::disallowed_methods)]
+// Only `mutant!` statements read some variables. The build with the feature checks these lints.
+#![cfg_attr(
+    not(feature = "mutants"),
+    allow(unused_variables, unused_mut, clippy::let_and_return)
+)]
+
+pub mod capacity;
+pub mod clock;
+pub mod digest;
+#[cfg(feature = "mutants")]
+pub mod hooks;
+pub mod jobs;
+pub mod journal;
+pub mod leader;
+pub mod message;
+pub mod migration;
+pub mod quorum;
+pub mod reconfig;
+pub mod replica;
+pub mod replication;
+pub mod requests;
+pub mod sessions;
+pub mod stats;
+pub mod tenants;
+pub mod version;
+pub mod watches;
+
+mod addresses;
+mod config;
+mod env;
+mod payload;
+mod state;
+
+pub use crate::replica::input::Input;
+pub use crate::requests::long_read::LongRead;
+pub use config::Config;
+pub use env::{Effect, Env};
+pub use message::{ClientInput, ClientOutput, Msg, PeerMsg, Warning};
+pub use payload::ZooKeeper;
+pub use replica::Replica;
+pub use state::Service;
+pub use stats::Stats;
+
+use crate::capacity::{Capacities, Resources};
+use crate::clock::Time;
+use crate::leader::LeaderState;
+use crate::message::{RenewalId, Touch};
+use crate::reconfig::EnsembleStatus;
+use crate::requests::classify::{Submission, Write};
+use crate::requests::forward::{Outbox, StreamId};
+use crate::state::{LastTransactions, LocalSessions, ServingRole};
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_wire::znode::{SessionId, Tree, Txn};
+use keepright_zab::{History, Snapshot, mutant};
+use stateright::actor::Id;
+use std::sync::Arc;
+
+/// Maximum number of sessions in one Touch message. A longer list is split into several messages.
+const MAX_TOUCHED_SESSIONS: usize = 128;
+
+impl Service {
+    /// Creates a service with a tree that includes the transactions up to `applied`.
+    pub fn new(tree: Tree, applied: Zxid) -> Self {
+        let mut clock = clock::Clock::default();
+        clock.restore(&tree);
+        Self {
+            clock,
+            version: version::of_tree(&tree),
+            tree,
+            applied,
+            last_transactions: LastTransactions::after(applied),
+            ..Self::default()
+        }
+    }
+
+    /// Creates a service from the snapshot of a recovered history.
+    pub fn recover(history: &History<ZooKeeper>) -> Self {
+        let Snapshot { zxid, state } = history.snapshot();
+        let mut service = Self::new(state.clone(), *zxid);
+        service.digests.recovered = history.last_zxid();
+        service
+    }
+
+    /// Returns the tree, which includes the transactions up to [`Self::applied`].
+    pub fn tree(&self) -> &Tree {
+        &self.tree
+    }
+
+    /// Returns the sessions that are local to this server.
+    pub fn local_sessions(&self) -> &LocalSessions {
+        &self.local
+    }
+
+    /// Returns the known capacities, or `None` if the runtime reports no resources.
+    pub fn capacities(&self) -> Option<&Capacities> {
+        self.capacities.as_deref()
+    }
+
+    /// Returns the resources that the runtime has last reported.
+    pub fn resources(&self) -> Resources {
+        self.capacities().map(|it| it.resources).unwrap_or_default()
+    }
+
+    /// Returns the zxid of the last applied transaction.
+    pub fn applied(&self) -> Zxid {
+        self.applied
+    }
+
+    /// Returns the leader of the current serving period, or `None` if the server is not serving.
+    /// `me` is this server's id.
+    pub fn leader(&self, me: ServerId) -> Option<ServerId> {
+        match self.role {
+            ServingRole::NotServing => None,
+            ServingRole::Learner { leader, .. } => Some(leader),
+            ServingRole::Leader(_) => Some(me),
+        }
+    }
+
+    /// Returns whether the server is in a serving period.
+    pub fn is_serving(&self) -> bool {
+        !matches!(self.role, ServingRole::NotServing)
+    }
+
+    /// Returns the stream that carries this server's writes to the leader, or `None` if the
+    /// server is not serving.
+    pub fn stream(&self) -> Option<StreamId> {
+        self.is_serving().then_some(self.stream)
+    }
+
+    /// On a learner, returns its stream and the half-open range of sequence numbers that it has
+    /// forwarded without an acknowledgement.
+    pub fn forwarded_in_flight(&self) -> Option<(StreamId, u64, u64)> {
+        let ServingRole::Learner { outbox, .. } = &self.role else {
+            return None;
+        };
+        let (first, end) = outbox.in_flight();
+        Some((self.stream, first, end))
+    }
+
+    /// On the leader, returns the zxid of the last proposed transaction.
+    pub fn proposed(&self) -> Option<Zxid> {
+        Some(self.leader_state()?.proposed)
+    }
+
+    fn leader_state(&self) -> Option<&LeaderState> {
+        match &self.role {
+            ServingRole::Leader(leading) => Some(leading),
+            ServingRole::Learner { .. } | ServingRole::NotServing => None,
+        }
+    }
+
+    /// Starts a serving period as a learner of `leader`. `epoch` is the current epoch.
+    pub fn begin_following(&mut self, env: &mut Env, leader: ServerId, epoch: Epoch) {
+        if self.may_be_zookeeper(env.config, leader) {
+            self.end(env); // ZooKeeper cannot reattach a connection.
+        }
+        self.begin_period(env, epoch);
+        let outbox = Outbox::new(self.stream, epoch).with_limits(env.config.forwarding);
+        self.role = ServingRole::Learner { leader, outbox };
+        self.review_addresses(env);
+        self.resume(env);
+    }
+
+    /// Starts a serving period as the leader. `epoch` is the current epoch, and `in_flight` holds
+    /// the history after [`Self::applied`].
+    pub fn begin_leading<'a>(
+        &mut self,
+        env: &mut Env,
+        epoch: Epoch,
+        in_flight: impl Iterator<Item = (Zxid, &'a Txn)>,
+    ) {
+        if !env.config.leader_serves {
+            self.end(env);
+        }
+        self.begin_period(env, epoch);
+        let mut tree = self.tree.clone();
+        let mut last = self.last_transactions.clone();
+        let mut proposed = self.applied;
+        for (zxid, txn) in in_flight {
+            // The outcome is ignored here. The client gets its response after the commit.
+            let _ = tree.apply_unwatched(zxid, txn);
+            last.record(zxid, txn, &tree);
+            proposed = zxid;
+        }
+        let mut leading = LeaderState::new(env.config, epoch, tree, proposed, last, self);
+        leading.expire_sessions(env, &self.tree);
+        mutant!(env.config.hooks, leader_started(&mut leading));
+        self.role = ServingRole::Leader(Box::new(leading));
+        self.clean_up(env);
+        self.review_addresses(env);
+        self.resume(env);
+    }
+
+    /// Ends the previous serving period and starts a new stream.
+    fn begin_period(&mut self, env: &mut Env, epoch: Epoch) {
+        self.suspend(env);
+        self.epoch = epoch;
+        self.stop_yielding_before(epoch);
+        self.stream.incarnation = env.config.incarnation;
+        self.stream.period += 1;
+    }
+
+    /// Ends the serving period and closes every client connection. Global sessions stay open, but
+    /// local sessions end.
+    pub fn end(&mut self, env: &mut Env) {
+        // Pending writes get no response, because they may or may not be committed later.
+        mutant!(env.config.hooks, period_ending(self, env));
+        self.role = ServingRole::NotServing;
+        self.leaderless = 0;
+        self.close_all(env);
+    }
+
+    /// Closes every client connection, and ends the hold and the local sessions.
+    fn close_all(&mut self, env: &mut Env) {
+        self.close_held_handshakes(env);
+        self.hold = None;
+        self.deliver_events(env);
+        self.watches.close_all();
+        self.unvisited = None;
+        self.closing.extend(self.connections.keys().copied());
+        self.send_closes(env);
+        self.connections.clear();
+        self.sessions.clear();
+        self.local = LocalSessions::default();
+        self.pending_connects.clear();
+        self.touched.clear();
+    }
+
+    /// Replaces the tree with a later snapshot and ends the serving period.
+    pub fn restore(&mut self, env: &mut Env, tree: Tree, applied: Zxid) {
+        let old = std::mem::replace(&mut self.tree, tree);
+        let seen = std::mem::replace(&mut self.applied, applied);
+        self.last_transactions = LastTransactions::after(applied);
+        self.version = version::of_tree(&self.tree);
+        self.clock.restore(&self.tree);
+        self.digests.restore();
+        self.quota_count.take();
+        mutant!(env.config.hooks, return restored());
+        self.suspend(env);
+        self.on_gap(env, seen);
+        self.fire_missed_watches(env, &old, seen);
+    }
+
+    /// On the leader, returns the next transaction if a write is ready. The caller must propose it
+    /// with `zxid`.
+    pub fn next_proposal(
+        &mut self,
+        env: &mut Env,
+        zxid: Zxid,
+        ensemble: &dyn Fn() -> EnsembleStatus,
+    ) -> Option<Txn> {
+        let ServingRole::Leader(leading) = &mut self.role else {
+            return None;
+        };
+        let config = env.config;
+        mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
+        leading.waiting.on_committed(self.applied);
+        if let Some(capacities) = &self.capacities {
+            leading.limit = capacities.limit?; // The writes wait for the reports of a quorum.
+        }
+        let lists = self.zookeeper_lists.as_deref();
+        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves, lists)?;
+        if let Some(capacities) = &mut self.capacities {
+            capacities.rejections += std::mem::take(&mut leading.rejections);
+        }
+        self.announce_transfer(env, zxid);
+        Some(txn)
+    }
+
+    /// On the leader, records a transaction that Zab proposed by itself.
+    pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
+        if let ServingRole::Leader(leading) = &mut self.role {
+            leading.record_proposal(zxid, txn);
+        }
+    }
+
+    /// Continues the [jobs] that do not need the replicated log.
+    pub fn run_jobs(&mut self, env: &mut Env) {
+        self.send_closes(env);
+        self.visit_connections(env);
+        self.complete_round(env);
+        self.expire_local_sessions(env);
+        if let ServingRole::Leader(leading) = &mut self.role {
+            leading.expire_sessions(env, &self.tree);
+        }
+        self.clean_up(env);
+        self.restore_watches(env);
+        self.deliver_events(env);
+        self.watches.count_subtrees(&mut env.budget);
+        self.watches.remove_closed(&mut env.budget);
+    }
+
+    /// Sends a write that the server makes on behalf of the connection `id`.
+    fn submit(&mut self, env: &mut Env, id: Id, cxid: i32, write: Write) {
+        let Some(connection) = self.connections.get(&id) else {
+            return; // The connection has been closed.
+        };
+        let is_local = self.local.contains(connection.session);
+        let submission = connection.submission(id, is_local, cxid, write);
+        self.send(env, submission);
+    }
+
+    /// Queues a write on the leader, or forwards it to the leader.
+    fn send(&mut self, env: &mut Env, submission: Arc<Submission>) {
+        let id = submission.connection;
+        let cxid = submission.cxid;
+        match &mut self.role {
+            ServingRole::NotServing => {}
+            ServingRole::Leader(leading) => {
+                leading.submit(env.config.sid, env.config.incarnation, submission);
+            }
+            ServingRole::Learner { leader, outbox } => {
+                if outbox.is_empty() {
+                    env.out.push(Effect::SetRetransmitTimer);
+                }
+                if let Some(message) = outbox.push(submission) {
+                    env.forward(*leader, message);
+                }
+                mutant!(env.config.hooks, write_forwarded(self, env, id, cxid));
+            }
+        }
+    }
+
+    /// Handles a message from the service on another server. Zab's messages are ignored.
+    pub fn on_peer(&mut self, env: &mut Env, from: ServerId, message: PeerMsg) {
+        match &mut self.role {
+            ServingRole::Leader(leading) => match message {
+                PeerMsg::Forward(message) => {
+                    let response = leading.on_forward(from, message);
+                    env.send_to_peer(from, response);
+                }
+                PeerMsg::DigestMismatch { zxid } => leading.on_digest_mismatch(from, zxid),
+                PeerMsg::Touch(touch) => self.on_touch(touch.sessions),
+                PeerMsg::LeaderAddress { shown, used } => {
+                    self.on_leader_address(env.config, shown, used)
+                }
+                _ => {} // The other messages are for learners.
+            },
+            ServingRole::Learner { leader, outbox } if *leader == from => match message {
+                PeerMsg::Accepted { stream, through } if stream == self.stream => {
+                    if let Some(message) = outbox.on_accepted(through) {
+                        env.send_to_peer(from, PeerMsg::Forward(message));
+                    }
+                }
+                // Either the leader has lost its state for the stream, or it mistook a stream from
+                // an earlier incarnation for a newer one. The next serving period starts a new
+                // stream. Until this server has the leader's epoch, that one would be rejected too.
+                PeerMsg::StreamRejected { stream, began }
+                    if stream == self.stream
+                        && (began <= self.epoch || !env.config.hold_connections) =>
+                {
+                    self.suspend(env);
+                }
+                PeerMsg::DeclineLeadership { epoch } => self.yielding = Some(epoch),
+                _ => {} // The message is for a leader, or about an earlier stream.
+            },
+            // A learner that is still catching up would otherwise win against all that yield.
+            ServingRole::NotServing => {
+                if let PeerMsg::DeclineLeadership { epoch } = message {
+                    self.yielding = Some(epoch);
+                }
+            }
+            // The sender will learn about the current leader through Zab.
+            ServingRole::Learner { .. } => {}
+        }
+    }
+
+    /// Returns the messages that request a renewal of `sessions` now.
+    pub fn touches(&self, config: &Config, sessions: &[SessionId]) -> Vec<Touch> {
+        let touch = |sessions: &[SessionId]| Touch {
+            id: RenewalId {
+                origin: config.sid,
+                incarnation: config.incarnation,
+                requested_ms: self.clock.now_ms(),
+            },
+            epoch: self.epoch,
+            sessions: sessions.to_vec(),
+        };
+        sessions.chunks(MAX_TOUCHED_SESSIONS).map(touch).collect()
+    }
+
+    /// On the leader, restarts the timeouts of these sessions.
+    pub fn on_touch(&mut self, sessions: Vec<SessionId>) {
+        if let ServingRole::Leader(leading) = &mut self.role {
+            for session in sessions {
+                leading.expiry.touch(session);
+            }
+        }
+    }
+
+    /// Retransmits forwarded writes that the leader has not acknowledged.
+    pub fn on_retransmit_timeout(&mut self, env: &mut Env) {
+        if let ServingRole::Learner { leader, outbox } = &self.role
+            && let Some(message) = outbox.retransmission()
+        {
+            env.send_to_peer(*leader, PeerMsg::Forward(message));
+            env.out.push(Effect::SetRetransmitTimer);
+        }
+    }
+
+    /// Returns the monotonic time since the first clock reading, in milliseconds.
+    pub fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
+    }
+
+    /// Records a new reading of the runtime's clocks.
+    pub fn on_clock(&mut self, time: Time) {
+        self.clock.on_time(time);
+    }
+
+    /// Handles a session tick. The leader expires sessions, and a learner reports its active
+    /// sessions to the leader.
+    pub fn on_session_timeout(&mut self, env: &mut Env) {
+        self.on_local_tick(env);
+
+        self.report_mismatch(env);
+        self.review_addresses(env);
+        if !self.is_serving() {
+            // The activity stays unreported until the next serving period.
+            self.on_hold_tick(env);
+            return self.on_leaderless_tick(env);
+        }
+        self.hold.take_if(|hold| hold.handshakes.is_empty());
+        let touched = std::mem::take(&mut self.touched);
+        match &mut self.role {
+            ServingRole::Leader(leading) => {
+                leading.on_tick(env, &self.tree);
+                self.on_cleanup_tick(env);
+            }
+            &mut ServingRole::Learner { leader, .. } => {
+                for touch in self.touches(env.config, &Vec::from_iter(touched)) {
+                    env.send_to_peer(leader, PeerMsg::Touch(touch));
+                }
+            }
+            ServingRole::NotServing => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,372 @@
+//! The messages that the replica actor receives and sends.
+//!
+//! Only [`PeerMsg`] travels between servers. The network may lose, duplicate, delay and reorder it.
+//!
+//! Spec: `spec/service/service.md`.
+
+use crate::capacity::{Capacity, Resources};
+use crate::clock::Time;
+use crate::payload::ZooKeeper;
+use crate::requests::forward::{Forward, StreamId};
+use crate::requests::long_read::LongRead;
+use crate::watches::events::Events;
+use keepright_types::quorum::ServerSet;
+use keepright_types::version::Build;
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_wire::jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
+use keepright_wire::members::Address;
+use keepright_wire::znode::{AuthId, ErrorCode, SessionId};
+use keepright_zab::StepOutcome;
+use serde::{Deserialize, Serialize};
+use std::fmt::{self, Display, Formatter};
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// A message to or from the replica actor.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Msg {
+    /// To or from another server.
+    Peer(PeerMsg),
+    /// From the runtime: the given number of pending saves, oldest first, have become durable.
+    Saved(usize),
+    /// From the runtime: a reading of its clocks. It precedes any input that depends on the time.
+    Clock(Time),
+    /// From the runtime: whether a server that has contacted this one has data.
+    Contact(keepright_zab::Contact),
+    /// From the runtime: the latest summary of a connected server.
+    Summary(keepright_types::ServerId, Box<keepright_zab::PeerSummary>),
+    /// From the runtime: the servers to which this server has a working link in both directions.
+    Links(ServerSet),
+    /// From the runtime: how quickly the disk completes saves.
+    Disk(keepright_zab::DiskHealth),
+    /// From the runtime: the servers with which a large message is making progress.
+    Transferring(ServerSet),
+    /// From the runtime: the servers to which it is still sending a large amount of earlier data.
+    Congested(ServerSet),
+    /// From the runtime: its memory and disk space. The first report directly follows the start.
+    Resources(Resources),
+    /// From the runtime: the server is about to stop.
+    Stopping,
+    /// From the runtime: the limit on this server's leadership during a migration.
+    Restrict(Restriction),
+    /// From the runtime: the versions of a server whose process has connected. It precedes all
+    /// messages of that process.
+    Build(ServerId, Build),
+    /// From the runtime: ZooKeeper's member lists, which replace the configured one.
+    Members(Box<keepright_wire::members::ZooKeeperLists>),
+    /// From a client connection. The sender's actor id is the connection's.
+    Client(ClientInput),
+    /// From a client connection: inputs that arrived together. Their writes form one batch.
+    Pipeline(Vec<ClientInput>),
+    /// To the runtime: a warning to log.
+    Warning(Warning),
+    /// To the runtime, for logging: Zab ignored the input or returned to leader election.
+    Outcome(StepOutcome),
+    /// To a client connection. The recipient's actor id is the connection's.
+    ToClient(ClientOutput),
+    /// To a client connection: the time after the last clock reading for which the runtime may
+    /// write to its socket. `None` removes the limit, and a new connection has none.
+    Lease(Option<Duration>),
+    /// From the runtime: it has output for these sessions, but their leases have ended.
+    Renew(Vec<SessionId>),
+    /// From the runtime: an operator needs a snapshot of the current tree.
+    TakeSnapshot,
+}
+
+/// A pattern for each [`Msg`] that the actor receives but never sends. Unlike a wildcard, it keeps
+/// a match on the actor's outputs exhaustive.
+#[macro_export]
+macro_rules! input_message {
+    () => {
+        $crate::Msg::Saved(_)
+            | $crate::Msg::Clock(_)
+            | $crate::Msg::Contact(_)
+            | $crate::Msg::Links(_)
+            | $crate::Msg::Disk(_)
+            | $crate::Msg::Transferring(_)
+            | $crate::Msg::Congested(_)
+            | $crate::Msg::Summary(..)
+            | $crate::Msg::Resources(_)
+            | $crate::Msg::Stopping
+            | $crate::Msg::TakeSnapshot
+            | $crate::Msg::Renew(_)
+            | $crate::Msg::Restrict(_)
+            | $crate::Msg::Build(..)
+            | $crate::Msg::Members(_)
+            | $crate::Msg::Client(_)
+            | $crate::Msg::Pipeline(_)
+    };
+}
+
+/// A warning for the server's log.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Warning {
+    /// A fixed phrase that names the kind of problem.
+    pub message: &'static str,
+    /// The details of this occurrence.
+    pub detail: String,
+}
+
+impl Display for Warning {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.message, self.detail)
+    }
+}
+
+/// A message between two servers.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum PeerMsg {
+    /// A message of the replication protocol.
+    Zab(keepright_zab::Message<ZooKeeper>),
+    /// To the leader: writes from the sender's clients.
+    Forward(Forward),
+    /// From the leader: a cumulative acknowledgement of forwarded writes.
+    Accepted {
+        /// The stream that is acknowledged.
+        stream: StreamId,
+        /// The sequence number of the last write that the leader has queued.
+        through: u64,
+    },
+    /// From the leader: the stream began before this leadership, or a newer stream replaced it.
+    StreamRejected {
+        /// The stream that is rejected.
+        stream: StreamId,
+        /// The epoch in which this leadership began. The next stream must not begin earlier.
+        began: Epoch,
+    },
+    /// To the leader: the digest of the sender's tree differs from the leader's.
+    DigestMismatch {
+        /// The first transaction after which the digests differed.
+        zxid: Zxid,
+    },
+    /// To the leader: sessions with recent client activity, whose timeouts must restart.
+    Touch(Touch),
+    /// From the leader: it is about to transfer leadership, and the recipient must yield to the
+    /// successor.
+    DeclineLeadership {
+        /// The epoch of the leader that steps down.
+        epoch: Epoch,
+    },
+    /// To the leader: the sender reaches it at an address that the member list does not have.
+    LeaderAddress {
+        /// The leader's peer address in `/zookeeper/config`.
+        shown: Address,
+        /// The address that the sender uses.
+        used: Address,
+    },
+    /// A step of the round in which a server obtains a read index.
+    ReadIndex(RoundId, RoundStep),
+    /// A step of the renewal that a Touch has requested.
+    Renewal(RenewalId, RenewalStep),
+    /// To all peers: the amount of data that the sender can hold.
+    Capacity(Capacity),
+}
+
+impl Display for PeerMsg {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Zab(message) => Display::fmt(message, f),
+            Self::Forward(forward) => match forward.writes.len() {
+                1 => write!(f, "Forward(write {})", forward.first),
+                count => write!(f, "Forward({count} writes from {} on)", forward.first),
+            },
+            Self::Accepted { through, .. } => write!(f, "Accepted(writes up to {through})"),
+            Self::StreamRejected { .. } => f.write_str("StreamRejected"),
+            Self::DigestMismatch { zxid } => write!(f, "DigestMismatch(since {zxid})"),
+            Self::Touch(touch) => write!(f, "Touch({} sessions)", touch.sessions.len()),
+            Self::Renewal(id, step) => write!(f, "Renewal(for server {}, {step})", id.origin),
+            Self::Capacity(it) => write!(f, "Capacity({} bytes)", it.data_bytes),
+            Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
+            Self::ReadIndex(RoundId { origin, number, .. }, step) => {
+                write!(f, "ReadIndex(round {number} of server {origin}, {step})")
+            }
+            Self::DeclineLeadership { epoch } => {
+                write!(f, "DeclineLeadership(after epoch {epoch})")
+            }
+        }
+    }
+}
+
+/// An input from a client connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum ClientInput {
+    /// The handshake, which is the first message of a connection.
+    Connect {
+        /// The client's handshake message.
+        request: ConnectRequest,
+        /// The client's IP address.
+        from: IpAddr,
+        /// The identities from the client's TLS certificate.
+        auth_ids: Vec<AuthId>,
+    },
+    /// A request other than authentication.
+    Request {
+        /// The id that the client gave the request.
+        xid: i32,
+        /// The decoded request.
+        request: Request,
+    },
+    /// The result of an auth or SASL request, or the rejection of a request from a client that has
+    /// not authenticated as required.
+    ///
+    /// The runtime verifies credentials, so they never reach the actor. After an error, the service
+    /// closes the connection.
+    Auth {
+        /// The id that the client gave the request.
+        xid: i32,
+        /// The identities that this request has established.
+        auth_ids: Vec<AuthId>,
+        /// The response to send to the client.
+        result: Result<Response, ErrorCode>,
+    },
+    /// The connection was closed. Its session stays open until it expires.
+    Disconnected,
+}
+
+/// An output to a client connection.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
+pub enum ClientOutput {
+    /// The response to the handshake.
+    Connected(ConnectResponse),
+    /// The response to a request.
+    Reply {
+        /// The session that sent the request.
+        session: SessionId,
+        /// The response with its header.
+        reply: Reply,
+    },
+    /// A response that the runtime must build. Later outputs on the connection wait for it.
+    LongRead(Box<LongRead>),
+    /// One or more watch events.
+    Events(Events),
+    /// Close the connection after all earlier outputs are sent.
+    Close,
+}
+
+impl ClientOutput {
+    /// Returns one output for each message that the client receives.
+    pub fn into_messages(self) -> Vec<Self> {
+        let Self::Events(events) = self else {
+            return vec![self];
+        };
+        let all = events.as_slice().iter().cloned();
+        all.map(|it| Self::Events(Events::from_iter([it])))
+            .collect()
+    }
+}
+
+/// A request to renew sessions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Touch {
+    /// The renewal that is requested.
+    pub id: RenewalId,
+    /// The sender's epoch. It counts like [`RenewalStep::Confirm`].
+    pub epoch: Epoch,
+    /// The active sessions.
+    pub sessions: Vec<SessionId>,
+}
+
+/// Identifies a renewal of sessions across the whole ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RenewalId {
+    /// The server to which the clients are connected.
+    pub origin: ServerId,
+    /// The random id of that server's process.
+    pub incarnation: u64,
+    /// The monotonic time of the request in that process. No other server interprets it.
+    pub requested_ms: i64,
+}
+
+/// A step of a renewal.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RenewalStep {
+    /// From the leader: the recipient must report its accepted epoch.
+    Query,
+    /// To the leader: the sender's accepted epoch.
+    Confirm(Epoch),
+    /// To the origin: these sessions stay open for their timeout after the request.
+    Grant(Vec<SessionId>),
+}
+
+impl Display for RenewalStep {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Query => f.write_str("query"),
+            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
+            Self::Grant(sessions) => write!(f, "grants {} sessions", sessions.len()),
+        }
+    }
+}
+
+/// Identifies a round of syncs across the whole ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoundId {
+    /// The server whose clients wait for the round.
+    pub origin: ServerId,
+    /// The random id of that server's process.
+    pub incarnation: u64,
+    /// The number of the round in that process.
+    pub number: u64,
+}
+
+/// A step of a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RoundStep {
+    /// To the leader: the sender's accepted epoch. From the origin, it also requests the index.
+    Confirm(Epoch),
+    /// From the leader: the recipient must report its accepted epoch.
+    Query,
+    /// To the origin: the read index.
+    Index(Zxid),
+}
+
+impl Display for RoundStep {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
+            Self::Query => f.write_str("query"),
+            Self::Index(zxid) => write!(f, "index {zxid}"),
+        }
+    }
+}
+
+/// The limit that a migration puts on a server's leadership, so that a ZooKeeper server can lead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Restriction {
+    /// The server may lead.
+    #[default]
+    None,
+    /// The server may lead, but it keeps writes waiting.
+    Pauses,
+    /// The server must not lead.
+    Declines,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keepright_wire::znode::TxnBody;
+
+    /// Decodes an empty multi that is nested in a million other multis.
+    fn read_nested<T: Serialize + for<'de> Deserialize<'de>>(empty: &T) -> postcard::Result<T> {
+        let empty = postcard::to_stdvec(empty)?;
+        assert_eq!(
+            empty.len(),
+            2,
+            "one byte for the variant and one for the length"
+        );
+        let of_one = [empty[0], 1].repeat(1_000_000);
+        postcard::from_bytes(&[of_one, empty].concat())
+    }
+
+    #[test]
+    fn nested_multis_are_rejected_without_stack_overflow() {
+        assert!(read_nested(&TxnBody::Multi(Vec::new())).is_err());
+        assert!(read_nested(&Request::Multi(Vec::new())).is_err());
+        assert!(read_nested(&Request::MultiRead(Vec::new())).is_err());
+        // The failures above do not affect the decoding of a valid multi.
+        let one = TxnBody::Multi(vec![TxnBody::Activate]);
+        let bytes = postcard::to_stdvec(&one).unwrap();
+        assert_eq!(postcard::from_bytes(&bytes), Ok(one));
+    }
+}

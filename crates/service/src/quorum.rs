@@ -1,0 +1,195 @@
+//! One server's view of the quorum, which the four-letter command `quor` reports.
+//!
+//! Spec: `spec/server/server.md`.
+
+use crate::Replica;
+use crate::capacity::Capacities;
+use crate::digest::{Comparison, Mismatch};
+use crate::replica::State;
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::small::VecMap;
+use keepright_types::version::EnsembleVersion;
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_zab::{DiskHealth, DiskState, Divergence, EnsembleId, Gap, Role, Search};
+
+/// The number of transactions that are searched for a digest. ZooKeeper logs none for a failed
+/// request.
+const RECENT_TXNS: usize = 1000;
+
+/// One server's current view of the membership and of replication progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QuorumStatus {
+    /// The id of this server.
+    pub sid: ServerId,
+    /// The id of this server's ensemble, or `None` before its first transaction.
+    pub ensemble: Option<EnsembleId>,
+    /// The role of this server.
+    pub role: ServerRole,
+    /// The latest epoch that this server has accepted from a prospective leader.
+    pub accepted_epoch: Epoch,
+    /// The epoch of the last leader whose history this server has adopted.
+    pub current_epoch: Epoch,
+    /// The last transaction in the history.
+    pub last: Zxid,
+    /// The last transaction that is durable on this server.
+    pub durable: Zxid,
+    /// The last transaction that this server knows to be committed.
+    pub committed: Zxid,
+    /// The servers that are rejected because their history has diverged.
+    pub diverged: VecMap<ServerId, Divergence>,
+    /// Whether this server's disk is intact. If not, the server does not count toward a quorum yet.
+    pub disk_state: DiskState,
+    /// The transactions that this server must fetch from its peers, because its files are corrupt.
+    pub missing: Vec<Gap>,
+    /// The missing transactions of which no server has a copy.
+    pub lost: Vec<Gap>,
+    /// How quickly the disk completes saves.
+    pub disk_health: DiskHealth,
+    /// The capacities of this server and of the ensemble.
+    pub capacities: Capacities,
+    /// The [logical size](keepright_wire::znode::Tree::logical_size) of the tree in bytes.
+    pub logical_size: u64,
+    /// The estimated memory of the watches in bytes.
+    pub watch_bytes: u64,
+    /// The number of global sessions.
+    pub sessions: u64,
+    /// The search for an existing ensemble, until this server has joined one.
+    pub search: Option<Search>,
+    /// The last transaction that is applied to the tree.
+    pub applied: Zxid,
+    /// The digest of the tree.
+    pub digest: u64,
+    /// Whether recent transactions have the leader's digest, so that a mismatch would be detected.
+    pub has_digests: bool,
+    /// The mismatch, if the tree differs from that of other servers.
+    pub mismatch: Option<Mismatch>,
+    /// The comparison with a ZooKeeper leader's tree. The host of the gateway fills it in.
+    pub zookeeper_tree: Option<Comparison>,
+    /// The active membership.
+    pub membership: Membership,
+    /// The proposed membership, during a reconfiguration.
+    pub next_membership: Option<Membership>,
+    /// The state of the migration, if this server has `zookeeperPeers` set.
+    pub migration: Option<Migration>,
+    /// The ensemble version after the last applied transaction.
+    pub version: EnsembleVersion,
+    /// The latest version that this server supports.
+    pub latest_version: EnsembleVersion,
+}
+
+/// Whether an ensemble can still return to ZooKeeper without a stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Migration {
+    /// All sessions have ZooKeeper's passwords.
+    Reversible,
+    /// An operator has finalized the migration, so this server ignores ZooKeeper servers.
+    Final,
+}
+
+/// A server's role in the ensemble.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerRole {
+    /// The server takes part in leader election.
+    Looking {
+        /// The server that it votes for.
+        candidate: ServerId,
+        /// The servers known to vote for that candidate, including this one.
+        supporters: ServerSet,
+    },
+    /// The server is a follower or an observer.
+    Following {
+        /// The server that it follows.
+        leader: ServerId,
+        /// Whether it has caught up with an established leader.
+        serving: bool,
+    },
+    /// The server is a leader or a prospective leader.
+    Leading {
+        /// Whether a quorum has acknowledged its initial history, and it serves clients.
+        established: bool,
+        /// The learners in contact with it, each with its last acknowledged zxid in this epoch.
+        active: VecMap<ServerId, Option<Zxid>>,
+    },
+}
+
+impl QuorumStatus {
+    /// Returns whether this server belongs to a working quorum, as far as it knows.
+    pub fn has_quorum(&self) -> bool {
+        match self.role {
+            ServerRole::Looking { .. } => false,
+            ServerRole::Following { serving, .. } => serving,
+            ServerRole::Leading { established, .. } => established,
+        }
+    }
+}
+
+impl Replica {
+    /// Returns this server's view of the quorum.
+    pub fn quorum(&self, state: &State) -> QuorumStatus {
+        let zab = state.zab();
+        let voter_config = self.zab().voter_config(zab);
+        let role = match zab.role() {
+            Role::Looking(election) => ServerRole::Looking {
+                candidate: election.vote.leader,
+                supporters: election.supporters.clone(),
+            },
+            Role::Following(follower) => ServerRole::Following {
+                leader: follower.leader,
+                serving: state.serving(),
+            },
+            Role::Leading(leader) => {
+                let acked = |peer| zab.broadcast()?.acked.get(&peer).copied();
+                let active = leader.active.iter().map(|peer| (peer, acked(peer)));
+                ServerRole::Leading {
+                    established: state.serving(),
+                    active: active.collect(),
+                }
+            }
+        };
+        let diverged = zab
+            .diverged()
+            .iter()
+            .map(|(sid, d)| (*sid, d.divergence.clone()));
+        let applied = zab
+            .storage()
+            .history
+            .newest_first(state.service().applied());
+        let mut digests = applied.take(RECENT_TXNS).filter_map(|it| it.txn.digest);
+        QuorumStatus {
+            sid: self.config().sid,
+            ensemble: zab.storage().ensemble(),
+            role,
+            accepted_epoch: zab.storage().accepted_epoch,
+            current_epoch: zab.storage().current_epoch,
+            last: zab.storage().history.last_zxid(),
+            durable: zab.durable().last_zxid,
+            committed: zab.committed(),
+            diverged: diverged.collect(),
+            disk_state: zab.storage().disk_state,
+            missing: zab.repair().map(|it| it.gaps()).unwrap_or_default(),
+            lost: self.zab().lost(self.config().sid, zab).unwrap_or_default(),
+            disk_health: zab.disk_health,
+            capacities: state.service().capacities().cloned().unwrap_or_default(),
+            watch_bytes: state.service().watches().bytes(),
+            logical_size: state.service().tree().logical_size(),
+            sessions: state.service().tree().sessions().len() as u64,
+            search: zab.search(),
+            applied: state.service().applied(),
+            digest: state.service().tree().digest(),
+            has_digests: digests.next().is_some(),
+            mismatch: state.service().mismatch(),
+            zookeeper_tree: None,
+            migration: self.config().is_migrating.then(|| {
+                if state.is_final() {
+                    Migration::Final
+                } else {
+                    Migration::Reversible
+                }
+            }),
+            version: state.service().version(),
+            latest_version: self.config().build().latest,
+            membership: voter_config.now.clone(),
+            next_membership: voter_config.next.map(|(_, next)| next.clone()),
+        }
+    }
+}

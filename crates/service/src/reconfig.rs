@@ -1,0 +1,184 @@
+//! Validates reconfiguration requests, and reads the membership from a tree or a history.
+//!
+//! The checks and their order follow ZooKeeper. A new membership is accepted only if it is valid
+//! and its voters are [ready](keepright_zab::Readiness).
+//!
+//! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
+//! `spec/deviations.toml`.
+
+use crate::payload::{ZooKeeper, listed};
+pub use crate::payload::{agreed, change, published};
+use crate::requests::prepare::{self, Requester};
+use crate::{Config, Env};
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::{ServerId, Zxid};
+use keepright_wire::jute::Reconfiguration;
+use keepright_wire::members::{Members, MembersError, Moves, PeerAddress, ZooKeeperLists};
+use keepright_wire::znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
+use keepright_zab::{Change, ExternalConfig, History, Readiness};
+use std::collections::BTreeMap;
+
+/// The status of the ensemble according to the leader's replication layer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EnsembleStatus {
+    /// The voters and the observers.
+    pub members: ServerSet,
+    /// Whether a reconfiguration is in progress.
+    pub is_changing: bool,
+    /// The leader and the servers that are synchronized with it.
+    pub synchronized: ServerSet,
+    /// The servers that could not yet help to elect another leader, but are expected to soon.
+    pub catching_up: ServerSet,
+}
+
+impl EnsembleStatus {
+    /// Returns whether `leader`, which has this status, may propose the membership `next`.
+    pub(crate) fn readiness(&self, leader: ServerId, next: &Membership) -> Readiness {
+        Readiness::of(
+            next,
+            leader,
+            self.synchronized.clone(),
+            self.catching_up.clone(),
+        )
+    }
+}
+
+/// Validates a reconfiguration and returns the transaction that proposes it at `zxid`. `tree`
+/// includes all earlier proposals.
+pub(crate) fn prepare(
+    env: &mut Env,
+    tree: &Tree,
+    zxid: Zxid,
+    requester: Requester,
+    ensemble: EnsembleStatus,
+    moves: &Moves,
+    request: &Reconfiguration,
+) -> Result<TxnBody, ErrorCode> {
+    let next = validate(tree, requester, ensemble.clone(), moves, request).map_err(
+        |(code, problem)| {
+            // The error code does not show what is wrong, so the details are logged.
+            if let Some(problem) = problem {
+                env.warn("rejected reconfiguration", problem);
+            }
+            code
+        },
+    )?;
+    let voters = &next.membership().voters;
+    let readiness = ensemble.readiness(requester.config.sid, next.membership());
+    if readiness != Readiness::Ready {
+        let behind = voters.intersection(&ensemble.catching_up);
+        let absent = voters.difference(&ensemble.synchronized.union(&behind));
+        let problem = format!(
+            "too few of the new voters are up to date (catching up: {behind:?}, down or stalled: \
+             {absent:?}); repeat the request when they serve clients"
+        );
+        env.warn("rejected reconfiguration", problem);
+        return Err(ErrorCode::NewConfigNoQuorum);
+    }
+    permit(tree, requester)?;
+    Ok(proposal(next, zxid))
+}
+
+/// Returns the member list that a request asks for, or the error code with any details. The caller
+/// must still check the readiness of the voters and the permission, in that order.
+pub(crate) fn validate(
+    tree: &Tree,
+    requester: Requester,
+    ensemble: EnsembleStatus,
+    moves: &Moves,
+    request: &Reconfiguration,
+) -> Result<Members, (ErrorCode, Option<MembersError>)> {
+    let fail = |code| (code, None);
+    let invalid = |problem| (ErrorCode::BadArguments, Some(problem));
+    if !requester.config.reconfig {
+        return Err(fail(ErrorCode::ReconfigDisabled));
+    }
+    let Some(now) = current(requester.config, tree, moves) else {
+        return Err(fail(ErrorCode::Unimplemented)); // The server is standalone.
+    };
+    if ensemble.is_changing {
+        return Err(fail(ErrorCode::ReconfigInProgress));
+    }
+    let node = tree.node(CONFIG).ok_or(fail(ErrorCode::NoNode))?;
+    // A membership from the configuration file has no version. It uses the zxid of the transaction
+    // that wrote it to the znode.
+    let version = now.version().unwrap_or(node.mzxid);
+    if request.version != -1 && Zxid(request.version as u64) != version {
+        return Err(fail(ErrorCode::BadVersion));
+    }
+    let next = if request.members.is_empty() {
+        now.change(&list(&request.leaving), &list(&request.joining))
+    } else {
+        Members::parse(&request.members)
+    };
+    if next.as_ref().is_err_and(|error| error.is_bound) {
+        // ZooKeeper would accept this membership, so its next check is the permission.
+        permit(tree, requester).map_err(fail)?;
+    }
+    let next = next.map_err(invalid)?;
+    if requester.config.standalone && next.membership().voters.len() < 2 {
+        let problem = "fewer than two servers would vote";
+        let hint = "keep two participants, or set standaloneEnabled=false";
+        return Err(invalid(MembersError::new(problem, hint)));
+    }
+    next.ensure_reachable().map_err(invalid)?;
+    Ok(next)
+}
+
+/// Fails unless the requester may change the membership.
+pub(crate) fn permit(tree: &Tree, requester: Requester) -> Result<(), ErrorCode> {
+    let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
+    prepare::permit(&node, Perms::WRITE, requester)
+}
+
+/// Returns the member list that applies to `tree`, with the new addresses in `moves`. Returns
+/// `None` for a standalone server.
+pub(crate) fn current(config: &Config, tree: &Tree, moves: &Moves) -> Option<Members> {
+    let configured = config.members.as_ref()?;
+    Some(moves.apply_public(agreed(tree).as_ref().unwrap_or(configured)))
+}
+
+/// Returns the transaction that proposes `next` at `zxid`.
+pub(crate) fn proposal(next: Members, zxid: Zxid) -> TxnBody {
+    let data = next.proposed_at(zxid).to_string().into_bytes().into();
+    TxnBody::Reconfigure { data }
+}
+
+/// Returns the addresses of the active members and of any proposed members, according to `history`
+/// and `moves`.
+pub fn servers(
+    configured: Option<&Members>,
+    history: &History<ZooKeeper>,
+    moves: &Moves,
+) -> BTreeMap<ServerId, PeerAddress> {
+    let mut now = agreed(&history.snapshot().state).or_else(|| configured.cloned());
+    let mut next = None;
+    for (zxid, change) in history.changes() {
+        match change {
+            Change::Propose(_) => {
+                let entry = history.after(Zxid(zxid.0.saturating_sub(1))).next();
+                next = entry.and_then(|entry| listed(&entry.txn.body));
+            }
+            Change::Activate => now = next.take().or(now),
+        }
+    }
+    let both = [now, next].into_iter().flatten();
+    both.flat_map(|members| moves.apply(&members).servers().clone())
+        .collect()
+}
+
+/// Returns the memberships that Zab must use while ZooKeeper's `lists` apply.
+pub fn external_config(lists: &ZooKeeperLists) -> ExternalConfig {
+    ExternalConfig {
+        now: lists.active.members.membership().clone(),
+        next: lists
+            .next
+            .as_ref()
+            .map(|it| it.members.membership().clone()),
+    }
+}
+
+fn list(text: &str) -> Vec<&str> {
+    let items = text.split(',').map(str::trim);
+    items.filter(|item| !item.is_empty()).collect()
+}

@@ -1,0 +1,165 @@
+//! Session leases: a server sends to a client only while the session is certain to stay open.
+//!
+//! A client that holds a lock takes every message from its server as evidence that its session is
+//! open. It disconnects only after its *read timeout*, which is two thirds of the session timeout.
+//! The server may pause or lose its network right after any message, so it must know beforehand
+//! that the session outlasts that read timeout.
+//!
+//! A [renewal](super::renewal) provides this knowledge. The connection's *lease* starts when the
+//! server requests the renewal, and lasts for about a third of the session timeout. All output for
+//! clients passes through this module. Without a lease, it is *withheld* until the next renewal.
+//!
+//! Spec: `spec/service/leases.md`. Deviations from ZooKeeper: D161 in `spec/deviations.toml`.
+
+mod table;
+
+pub(super) use table::Leases;
+
+use super::ActorStep;
+use crate::jobs::Job;
+use crate::{ClientInput, ClientOutput, Msg};
+use keepright_wire::jute::Request;
+use keepright_wire::znode::{ErrorCode, SessionId};
+use stateright::actor::Id;
+use table::{Lease, Scope};
+
+impl ActorStep<'_> {
+    /// Passes a client's input to the service, and starts or ends the connection's lease.
+    pub(super) fn on_client(&mut self, id: Id, input: ClientInput) {
+        match &input {
+            // The transaction that opens or resumes the session is the first renewal.
+            ClientInput::Connect { .. } => {
+                self.leases.by_connection.entry(id).or_insert(Lease {
+                    start_ms: self.service.now_ms(),
+                    session: SessionId::default(),
+                    timeout_ms: 0,
+                    scope: Scope::Local,
+                });
+            }
+            ClientInput::Request {
+                request: Request::CloseSession,
+                ..
+            } => self.change_lease(id, |lease| lease.scope = Scope::Closing),
+            ClientInput::Disconnected => self.leases.remove(id),
+            ClientInput::Request { .. } | ClientInput::Auth { .. } => {}
+        }
+        self.service.on_client(&mut self.env, id, input);
+    }
+
+    /// Extends the lease of a session, because the renewal requested at `start_ms` was granted.
+    pub(super) fn extend_lease(&mut self, session: SessionId, start_ms: i64) {
+        if let Some(&id) = self.service.sessions.get(&session) {
+            self.change_lease(id, |lease| lease.start_ms = lease.start_ms.max(start_ms));
+        }
+    }
+
+    /// Sends or withholds an output. Returns the session if it now needs a renewal.
+    pub(super) fn send_to_client(&mut self, id: Id, output: ClientOutput) -> Option<SessionId> {
+        if matches!(output, ClientOutput::Close) {
+            self.close(id);
+            return None;
+        }
+        if let ClientOutput::Connected(response) = &output {
+            let lease = self.leases.by_connection.get_mut(&id)?;
+            lease.session = response.session;
+            lease.timeout_ms = response.timeout_ms;
+            self.renewals.forget(response.session);
+        }
+        let mut lease = *self.leases.by_connection.get(&id)?;
+        if lease.scope == Scope::Local && self.is_global(lease.session, &output) {
+            lease.scope = Scope::Global;
+            self.change_lease(id, |it| *it = lease);
+        }
+        let is_valid = lease.is_valid(self.env.config, self.service.now_ms());
+        if is_valid && !self.leases.blocked.contains(&id) {
+            self.replication.out.send(id, Msg::ToClient(output));
+            return None;
+        }
+        self.withhold(id, lease.session, output)
+    }
+
+    /// Returns whether the session that gets `output` is global. One step can apply both its start
+    /// and its end, so the tree alone cannot decide this.
+    fn is_global(&self, session: SessionId, output: &ClientOutput) -> bool {
+        let is_accepted = matches!(output, ClientOutput::Connected(it)
+            if it.timeout_ms > 0 && it.read_only != Some(true));
+        is_accepted && !self.service.local.contains(session)
+            || self.service.tree.sessions().contains_key(&session)
+    }
+
+    fn withhold(&mut self, id: Id, session: SessionId, output: ClientOutput) -> Option<SessionId> {
+        let is_active = !matches!(output, ClientOutput::Events(_))
+            || self.service.touched.contains(&session)
+            || self.renewals.is_due(session);
+        let withheld = self.leases.push(id, output);
+        let needs_renewal = is_active && withheld.active.replace(session).is_none();
+        if self
+            .leases
+            .is_flooded(id, self.env.config.max_queued_event_bytes / 2)
+        {
+            let problem = "closing connection: too many watch events wait for a session renewal";
+            self.env.warn(problem, format_args!("session {session}"));
+            self.service.forget_connection(self.env.config, id);
+            self.service.watches.remove_closed(&mut self.env.budget);
+            self.close(id);
+            return None;
+        }
+        needs_renewal.then_some(session)
+    }
+
+    /// Changes a lease, reports it to the runtime, and sends the output that it now allows.
+    fn change_lease(&mut self, id: Id, change: impl FnOnce(&mut Lease)) {
+        let Some(lease) = self.leases.by_connection.get_mut(&id) else {
+            return;
+        };
+        change(lease);
+        let now_ms = self.service.now_ms();
+        let out = &mut *self.replication.out;
+        out.send(id, lease.deadline(self.env.config, now_ms));
+        if self.leases.blocked.contains(&id) {
+            self.leases.releasing.insert(id);
+            self.release_withheld();
+        }
+    }
+
+    /// Runs a slice of the job that sends or frees withheld output.
+    pub(super) fn release_withheld(&mut self) {
+        while let Some(&id) = self.leases.releasing.get_min() {
+            if !self.leases.by_connection[&id].is_valid(self.env.config, self.service.now_ms()) {
+                self.leases.releasing.remove(&id);
+            } else if self.env.budget.take(Job::Release, 0)
+                && let Some(output) = self.leases.pop(id)
+            {
+                self.env
+                    .budget
+                    .charge(Job::Release, table::cost_of(&output));
+                self.replication.out.send(id, Msg::ToClient(output));
+            } else {
+                break;
+            }
+        }
+        self.leases.free_discarded(&mut self.env.budget);
+    }
+
+    /// Closes a connection, and discards its withheld output, because the close might not follow
+    /// that output in time. A failed authentication is sent, because it stops the client anyway.
+    fn close(&mut self, id: Id) {
+        let out = &mut *self.replication.out;
+        let lease = self.leases.by_connection.get(&id);
+        // The response to closeSession needs no lease, but it may be waiting for a slice.
+        let is_closing = lease.is_some_and(|it| it.scope == Scope::Closing);
+        while is_closing && let Some(output) = self.leases.pop(id) {
+            out.send(id, Msg::ToClient(output));
+        }
+        if let Some(first) = self.leases.pop(id)
+            && let ClientOutput::Reply { reply, .. } = &first
+            && let Err(ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) =
+                reply.result
+        {
+            out.send(id, Msg::Lease(None));
+            out.send(id, Msg::ToClient(first));
+        }
+        self.leases.remove(id);
+        out.send(id, Msg::ToClient(ClientOutput::Close));
+    }
+}

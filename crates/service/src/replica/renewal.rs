@@ -1,0 +1,334 @@
+//! The messages with which a server renews sessions, and thus extends their leases.
+//!
+//! ```text
+//! origin                    leader                 other followers
+//!   |-------- Touch --------->|                           |
+//!   |                         |--------- Query ---------->|  only if the origin and the
+//!   |                         |<-------- Confirm ---------|  leader are not a quorum
+//!   |<------- Grant ----------|                           |
+//! ```
+//!
+//! The leader restarts the timeouts when it receives the Touch. It grants the renewal when a quorum
+//! has confirmed its epoch, as for a [read index](keepright_zab::extensions::read_index). No later leader had
+//! then started to count. The leader renews the sessions of its own clients in the same way.
+//!
+//! Each message contains the origin's time of the Touch, and the lease starts at that time. A
+//! delayed or duplicated message therefore cannot make a lease too long.
+//!
+//! Spec: `spec/service/leases.md`.
+
+use super::ActorStep;
+use crate::jobs::{Job, cost};
+pub use crate::message::{RenewalId, RenewalStep, Touch};
+use crate::sessions::hold;
+use crate::{Msg, PeerMsg};
+use keepright_types::persistent::{OrdMap, OrdSet};
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId};
+use keepright_wire::znode::SessionId;
+use std::time::Duration;
+
+/// The renewals that one server takes part in. Times are values of `Clock::now_ms`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Renewals {
+    /// The sessions with activity that no grant covers yet. Each tick requests them again.
+    due: OrdMap<SessionId, Due>,
+    /// The review that the last session tick has started, until it is complete.
+    review: Option<Review>,
+    /// The sessions whose renewal a later slice must request.
+    queued: OrdSet<SessionId>,
+    /// On the leader, the renewals that wait for confirmations of an epoch. Those that have arrived
+    /// during a counter rollover have no epoch yet.
+    open: OrdMap<(Option<Epoch>, RenewalId), Open>,
+}
+
+/// A pass over the sessions that are due or have been active, in the order of their ids.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Review {
+    tick_ms: i64,
+    /// The sessions that were active before the tick. The pass makes them due.
+    active: OrdSet<SessionId>,
+    /// The sessions that were due at the tick, and that the pass has not visited.
+    waiting: OrdMap<SessionId, Due>,
+    /// The number of connections that the pass has closed.
+    closed: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Due {
+    /// The start of the wait for a grant.
+    since_ms: i64,
+    /// A renewal from this time on covers all activity.
+    latest_ms: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct Open {
+    received_ms: i64,
+    sessions: OrdSet<SessionId>,
+    confirmed: ServerSet,
+}
+
+impl Review {
+    fn next(&self) -> Option<SessionId> {
+        let waiting = self.waiting.get_min().map(|(session, _)| session);
+        waiting
+            .into_iter()
+            .chain(self.active.get_min())
+            .min()
+            .copied()
+    }
+}
+
+impl Renewals {
+    pub(super) fn due(&self) -> Vec<SessionId> {
+        let active = self.review.iter().flat_map(|it| &it.active);
+        self.due.keys().chain(active).copied().collect()
+    }
+
+    pub(super) fn is_due(&self, session: SessionId) -> bool {
+        self.due.contains_key(&session) || self.review.iter().any(|it| it.active.contains(&session))
+    }
+
+    /// Stops waiting for the earlier renewals of a session.
+    pub(super) fn forget(&mut self, session: SessionId) {
+        self.due.remove(&session);
+    }
+
+    fn add_due(&mut self, session: SessionId, now_ms: i64) {
+        let new = Due {
+            since_ms: now_ms,
+            latest_ms: now_ms,
+        };
+        let due = self.due.entry(session).or_insert(new);
+        due.latest_ms = due.latest_ms.max(now_ms);
+    }
+}
+
+impl ActorStep<'_> {
+    /// Requests a renewal without waiting for the next session tick.
+    pub(super) fn renew(&mut self, sessions: Vec<SessionId>) {
+        for &session in &sessions {
+            self.renewals.add_due(session, self.service.now_ms());
+        }
+        self.send_touches(&sessions);
+    }
+
+    /// Queues `sessions` for [`Self::renew`], and requests one slice of the queue.
+    pub(super) fn renew_in_slices(&mut self, sessions: Vec<SessionId>) {
+        let queued = &mut self.renewals.queued;
+        queued.extend(sessions);
+        let mut slice = Vec::new();
+        while !queued.is_empty() && self.env.budget.take(Job::Renew, cost::SESSION) {
+            slice.extend(queued.remove_min());
+        }
+        self.renew(slice);
+    }
+
+    /// Prepares the service's session tick, which must also report the sessions that are still due.
+    ///
+    /// The tick itself reports all new activity, so a slow review cannot make a session expire.
+    pub(super) fn renew_on_tick(&mut self) {
+        let tick_ms = self.service.now_ms();
+        let max_hold = self.env.config.max_hold;
+        let open = std::mem::take(&mut self.renewals.open).into_iter();
+        let open = open
+            .filter(|(_, it)| Duration::from_millis(tick_ms.abs_diff(it.received_ms)) <= max_hold);
+        self.renewals.open = open.collect();
+        let mut review = Review {
+            tick_ms,
+            active: self.service.touched.clone(),
+            waiting: self.renewals.due.clone(),
+            closed: 0,
+        };
+        if let Some(unfinished) = self.renewals.review.take() {
+            review.active.extend(unfinished.active);
+            review.closed = unfinished.closed;
+        }
+        self.renewals.review = Some(review);
+        let due = self.review_renewals();
+        if self.service.leader_state().is_some() {
+            // Before the tick is counted, this does not delay the expiry of a session.
+            self.send_touches(&due);
+        } else if self.service.is_serving() {
+            self.service.touched.extend(due);
+        }
+    }
+
+    /// Runs one slice of the review, and returns the sessions whose renewal must be requested.
+    pub(super) fn review_renewals(&mut self) -> Vec<SessionId> {
+        let mut requests = Vec::new();
+        let Some(mut review) = self.renewals.review.take() else {
+            return requests;
+        };
+        let leads = self.service.leader_state().is_some();
+        while let Some(session) = review.next() {
+            if !self.env.budget.take(Job::Review, cost::SESSION) {
+                self.renewals.review = Some(review);
+                return requests;
+            }
+            if review.waiting.remove(&session).is_some() {
+                review.closed += usize::from(self.abandon_if_overdue(session));
+            }
+            let is_active = review.active.remove(&session).is_some();
+            if is_active {
+                self.renewals.add_due(session, review.tick_ms);
+            }
+            // The tick of a learner has reported the active sessions.
+            if (leads || !is_active) && self.renewals.due.contains_key(&session) {
+                requests.push(session);
+            }
+        }
+        if let closed @ 1.. = review.closed {
+            let problem = "closing connections: no leader with a quorum has renewed their sessions";
+            let hint = "check the links between the servers";
+            self.env
+                .warn(problem, format_args!("{closed} closed; {hint}"));
+        }
+        requests
+    }
+
+    /// Closes a connection that has waited too long for a grant, so that its client can reach
+    /// another server in time. Returns whether it did.
+    fn abandon_if_overdue(&mut self, session: SessionId) -> bool {
+        let config = self.env.config;
+        let now_ms = self.service.now_ms();
+        let elapsed = |since_ms| Duration::from_millis(now_ms.abs_diff(since_ms));
+        let due = self.renewals.due.get(&session);
+        let Some((due, timeout_ms)) = due.zip(self.service.timeout_ms(session)) else {
+            self.renewals.forget(session);
+            return false;
+        };
+        let is_overdue = hold::has_ended(config, elapsed(due.since_ms), timeout_ms);
+        if !is_overdue {
+            return false;
+        }
+        self.renewals.forget(session);
+        let Some(&id) = self.service.sessions.get(&session) else {
+            return false;
+        };
+        self.service.close(&mut self.env, id);
+        true
+    }
+
+    pub(super) fn send_touches(&mut self, sessions: &[SessionId]) {
+        if !sessions.is_empty()
+            && let Some(leader) = self.service.leader(self.replication.me)
+        {
+            for touch in self.service.touches(self.env.config, sessions) {
+                self.send_to_peer(leader, PeerMsg::Touch(touch));
+            }
+        }
+    }
+
+    /// Leader: restarts the timeouts, and collects confirmations for the sessions that stay open.
+    pub(super) fn on_touch(&mut self, from: ServerId, touch: Touch) {
+        let message = PeerMsg::Touch(touch.clone());
+        self.service.on_peer(&mut self.env, from, message);
+        let Some(leading) = self.service.leader_state() else {
+            return;
+        };
+        let key = (self.established_epoch(), touch.id);
+        let open = self.renewals.open.entry(key).or_default();
+        open.received_ms = self.service.now_ms();
+        let sessions = touch.sessions.into_iter();
+        open.sessions.extend(
+            sessions.filter(|it| leading.keeps_open(*it) && !leading.expiry.is_revoked(*it)),
+        );
+        self.count_confirmation(from, touch.id, touch.epoch);
+        if let Some(open) = self.renewals.open.get(&key) {
+            for peer in self.unconfirmed_followers(&open.confirmed).iter() {
+                self.send_to_peer(peer, PeerMsg::Renewal(touch.id, RenewalStep::Query));
+            }
+        }
+    }
+
+    /// Leader: restarts the renewals that a counter rollover has interrupted, as if their Touch had
+    /// been delayed. The origin's next tick could be too late for a short session.
+    pub(super) fn restart_interrupted_renewals(&mut self) {
+        while let Some(&(key @ (opened_in, id), ref open)) = self.renewals.open.get_min()
+            && let Some(epoch) = self.established_epoch()
+            && opened_in < Some(epoch)
+            && (self.env.budget).take(Job::Renew, cost::SESSION * open.sessions.len())
+        {
+            let touch = Touch {
+                id,
+                epoch,
+                sessions: open.sessions.iter().copied().collect(),
+            };
+            self.renewals.open.remove(&key);
+            self.on_touch(self.replication.me, touch);
+        }
+    }
+
+    /// Returns the epoch that this server leads, if a quorum has joined it.
+    fn established_epoch(&self) -> Option<Epoch> {
+        let broadcast = self.replication.state.broadcast()?;
+        broadcast.established.then_some(broadcast.epoch)
+    }
+
+    /// Handles a step of a renewal from the server `from`, which may be this server.
+    pub(super) fn on_renewal_step(&mut self, from: ServerId, id: RenewalId, step: RenewalStep) {
+        let state = &*self.replication.state;
+        let config = self.env.config;
+        match step {
+            RenewalStep::Query if state.serving() && state.following() == Some(from) => {
+                let step = RenewalStep::Confirm(state.storage().accepted_epoch);
+                self.send_to_peer(from, PeerMsg::Renewal(id, step));
+            }
+            RenewalStep::Confirm(epoch) => self.count_confirmation(from, id, epoch),
+            RenewalStep::Grant(sessions)
+                if (id.origin, id.incarnation) == (config.sid, config.incarnation) =>
+            {
+                for session in sessions {
+                    self.on_grant(session, id.requested_ms);
+                }
+            }
+            RenewalStep::Query | RenewalStep::Grant(_) => {}
+        }
+    }
+
+    /// Leader: grants a renewal if a quorum has confirmed the epoch in which its Touch arrived.
+    fn count_confirmation(&mut self, from: ServerId, id: RenewalId, epoch: Epoch) {
+        let state = &*self.replication.state;
+        let open = self.renewals.open.get_mut(&(Some(epoch), id));
+        let Some(open) = open.filter(|_| state.epoch() == Some(epoch)) else {
+            return;
+        };
+        open.confirmed.insert(from);
+        let zab = self.replication.actor;
+        let index = zab.read_index(self.replication.me, state, open.confirmed.clone());
+        let is_confirmed = index.is_some();
+        if is_confirmed && let Some(open) = self.renewals.open.remove(&(Some(epoch), id)) {
+            let step = RenewalStep::Grant(open.sessions.into_iter().collect());
+            self.send_to_peer(id.origin, PeerMsg::Renewal(id, step));
+        }
+    }
+
+    fn on_grant(&mut self, session: SessionId, requested_ms: i64) {
+        if let Some(review) = self
+            .renewals
+            .review
+            .as_mut()
+            .filter(|it| it.tick_ms <= requested_ms)
+        {
+            review.active.remove(&session);
+        }
+        match self.renewals.due.get_mut(&session) {
+            Some(due) if requested_ms < due.latest_ms => {
+                due.since_ms = due.since_ms.max(requested_ms);
+            }
+            Some(_) | None => self.renewals.forget(session),
+        }
+        self.extend_lease(session, requested_ms);
+    }
+
+    /// Sends a message to a server, or handles it at once if that is this server.
+    pub(super) fn send_to_peer(&mut self, to: ServerId, message: PeerMsg) {
+        if to == self.replication.me {
+            self.on_peer(to.into(), message);
+        } else {
+            self.replication.out.send(to.into(), Msg::Peer(message));
+        }
+    }
+}

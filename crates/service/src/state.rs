@@ -1,0 +1,178 @@
+//! The state of the service on one server. The other modules contain its handlers.
+
+use crate::capacity::Capacities;
+use crate::clock::Clock;
+use crate::jobs::QuotaCount;
+use crate::leader::state::{LeaderState, Transfer};
+use crate::message::ClientInput;
+use crate::requests::connection::Connection;
+use crate::requests::forward::{Outbox, StreamId};
+use crate::sessions::shares::Shares;
+use crate::sessions::tracker::Expiry;
+use crate::watches::backlog::Backlog;
+use crate::watches::table::Watches;
+use keepright_types::persistent::{OrdMap, OrdSet, Vector};
+use keepright_types::small::VecMap;
+use keepright_types::version::{Build, EnsembleVersion};
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_wire::members;
+use keepright_wire::members::Moves;
+use keepright_wire::znode::{SessionId, Tree};
+use stateright::actor::Id;
+
+/// The state of the service on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Service {
+    pub(crate) tree: Tree,
+    /// The last transaction that the tree includes.
+    pub(crate) applied: Zxid,
+    /// The count for which the next committed transaction waits.
+    pub(crate) quota_count: QuotaCount,
+    /// The ensemble version in the tree.
+    pub(crate) version: EnsembleVersion,
+    /// The versions that each other server has last reported.
+    pub(crate) builds: VecMap<ServerId, Build>,
+    /// The capacities of the servers. Without them, nothing limits the data.
+    pub(crate) capacities: Option<Box<Capacities>>,
+    pub(crate) role: ServingRole,
+    /// The current epoch of this server.
+    pub(crate) epoch: Epoch,
+    /// The stream of the latest serving period. Its period is 0 until the server first serves.
+    pub(crate) stream: StreamId,
+    pub(crate) connections: OrdMap<Id, Connection>,
+    /// The connection of each session that is open here.
+    pub(crate) sessions: OrdMap<SessionId, Id>,
+    /// The sessions that are local to this server.
+    pub(crate) local: LocalSessions,
+    /// The connections that are opening or reattaching, by the cxid of that transaction.
+    pub(crate) pending_connects: OrdMap<i32, Id>,
+    /// The interruption through which the connections are held, if any.
+    pub(crate) hold: Option<Hold>,
+    /// The first connection that has not been visited since the serving period began, or since the
+    /// last tick of the hold.
+    pub(crate) unvisited: Option<Id>,
+    /// The connections that the service has forgotten, and that the runtime must still close.
+    pub(crate) closing: Vector<Id>,
+    /// The last applied transaction of each session, which the next leader needs.
+    pub(crate) last_transactions: LastTransactions,
+    pub(crate) watches: Watches,
+    /// The changes whose events have not reached all their watchers yet.
+    pub(crate) backlog: Backlog,
+    /// The connections whose setWatches waits for a later slice.
+    pub(crate) restoring: Vector<Id>,
+    /// The rounds for which syncs wait.
+    pub(crate) rounds: Rounds,
+    /// The number of session ids generated since startup.
+    pub(crate) session_counter: u64,
+    /// A wrapping counter of handshakes, from which their cxids are derived.
+    pub(crate) handshakes: i32,
+    pub(crate) clock: Clock,
+    pub(crate) digests: Digests,
+    /// The address changes that the member list does not contain yet.
+    pub(crate) moves: Moves,
+    /// ZooKeeper's member lists, if they replace the configured one.
+    pub(crate) zookeeper_lists: Option<Box<members::ZooKeeperLists>>,
+    /// The global sessions with client activity since the last session tick of a serving period.
+    pub(crate) touched: OrdSet<SessionId>,
+    /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
+    /// stays 0 if that mode is disabled.
+    pub(crate) leaderless: u8,
+    /// The epoch of a leadership transfer in which this server yields to another one.
+    pub(crate) yielding: Option<Epoch>,
+    /// The transfer that this server has proposed as the leader, until its next serving period.
+    pub(crate) announced: Option<Transfer>,
+}
+
+/// The role in which a server serves clients. A *serving period* is an uninterrupted time in which
+/// it serves them under one leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum ServingRole {
+    #[default]
+    NotServing,
+    Learner {
+        leader: ServerId,
+        outbox: Outbox,
+    },
+    Leader(Box<LeaderState>),
+}
+
+/// An interruption of the service through which connections stay open.
+///
+/// It lasts until a session tick occurs in a serving period.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Hold {
+    /// The number of session ticks since the interruption began.
+    pub(crate) ticks: u32,
+    /// All inputs of the connections that began during the interruption.
+    pub(crate) handshakes: OrdMap<Id, Vector<ClientInput>>,
+}
+
+/// The local sessions of a server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct LocalSessions {
+    pub(crate) sessions: OrdMap<SessionId, Local>,
+    /// The time that each local session has left.
+    pub(crate) expiry: Expiry,
+    pub(crate) shares: Shares,
+    /// The timeouts in milliseconds of sessions that are being upgraded to global sessions. An
+    /// entry stays until the transaction that creates the session is applied.
+    pub(crate) upgraded: OrdMap<SessionId, i32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Local {
+    pub(crate) timeout_ms: i32,
+    /// The connection that most recently created or resumed the session.
+    pub(crate) connection: Id,
+}
+
+/// The last transaction of each global session. Snapshots do not contain this information.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct LastTransactions {
+    /// Only the transactions after this one are known.
+    pub(crate) since: Zxid,
+    pub(crate) by_session: OrdMap<SessionId, Zxid>,
+}
+
+/// The rounds of one server. They are numbered from 1 in each process.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Rounds {
+    /// The last round that is complete.
+    pub(crate) completed: u64,
+    /// The connections whose syncs of that round have not been served yet.
+    pub(crate) ready: OrdSet<Id>,
+    /// The connections that wait for the round in flight. The set is empty if there is none.
+    pub(crate) current: OrdSet<Id>,
+    /// The read index of that round, once it is known.
+    pub(crate) index: Option<Zxid>,
+    /// The connections that wait for the round after it.
+    pub(crate) next: OrdSet<Id>,
+}
+
+/// A difference between this server's tree and that of other servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Mismatch {
+    /// The transaction after which the difference was detected.
+    pub zxid: Zxid,
+    /// The digest of this server's tree.
+    pub own: u64,
+    /// The leader's digest, or `None` if this server is the leader and most others differ from it.
+    pub leader_digest: Option<u64>,
+}
+
+/// The state of digest checking on one server.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Digests {
+    /// The last transaction that was on disk at startup. Recovery checked the digests up to here.
+    pub(crate) recovered: Zxid,
+    /// Number of failed comparisons.
+    pub(crate) mismatches: u64,
+    /// The first mismatch, while this server's tree differs.
+    pub(crate) differs: Option<Mismatch>,
+    /// Whether most servers disagreed with this server while it led. If so, it must not lead.
+    pub(crate) outvoted: bool,
+    /// The leader to which the mismatch is reported.
+    pub(crate) leader: Option<ServerId>,
+    /// Recent digests, with which operators can compare servers.
+    pub(crate) logged: Vector<(Zxid, u64)>,
+}

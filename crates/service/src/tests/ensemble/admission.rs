@@ -1,0 +1,283 @@
+//! Checks of the admission rule.
+
+use super::*;
+use crate::capacity::{Capacities, Capacity, Resources};
+use keepright_types::storage::DiskSpace;
+
+const FULL: Result<(), ErrorCode> = Err(ErrorCode::QuotaExceeded);
+
+fn memory_for(data_bytes: u64) -> Input {
+    Input::Resources(Resources {
+        memory_bytes: Some(4 * data_bytes),
+        disk: None,
+    })
+}
+
+fn low_log_space(needs_snapshot: bool) -> Input {
+    let disk = DiskSpace {
+        data_dir_bytes: 1 << 30,
+        log_dir_bytes: None,
+        is_log_space_low: true,
+        needs_snapshot,
+    };
+    Input::Resources(Resources {
+        memory_bytes: None,
+        disk: Some(disk),
+    })
+}
+
+fn create_of(path: &str, bytes: usize) -> Request {
+    with_data(create(path, CreateMode::Persistent), vec![0; bytes].into())
+}
+
+fn set_of(path: &str, bytes: usize) -> Request {
+    with_data(set(path, "", -1), vec![0; bytes].into())
+}
+
+fn long_acl(path: &str) -> Request {
+    let who = AuthId::new("digest", "x".repeat(2000) + ":y");
+    Request::SetAcl {
+        path: path.into(),
+        acl: vec![Acl {
+            perms: Perms::ALL,
+            who,
+        }],
+        version: -1,
+    }
+}
+
+impl Ensemble {
+    /// Starts three voters with these capacities. Server 3 leads.
+    fn holding(data_bytes: [u64; 3]) -> Self {
+        let mut ensemble = Self {
+            configure: Some(|config, _| config.snap_count = 100_000),
+            ..Self::default()
+        };
+        for (sid, bytes) in (1..).zip(data_bytes) {
+            ensemble.start(sid, THREE, Storage::default());
+            ensemble.run(sid, memory_for(bytes));
+        }
+        ensemble.advance(1000);
+        assert_eq!(ensemble.leader(), 3);
+        ensemble
+    }
+
+    /// Sends a request through a new session on server 1.
+    fn respond_to(&mut self, request: Request) -> Result<Response, ErrorCode> {
+        let client = self.connect(1, self.outputs.len() as u64);
+        self.send(1, client, request);
+        match self.outputs.last() {
+            Some((_, ClientOutput::Reply { reply, .. })) => reply.result.clone(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn attempt(&mut self, request: Request) -> Result<(), ErrorCode> {
+        self.respond_to(request).map(drop)
+    }
+
+    fn snapshot(&self) -> Zxid {
+        self.server(1).1.zab().storage().history.snapshot().zxid
+    }
+}
+
+#[test]
+fn ensemble_above_its_limit_rejects_only_growth() {
+    let mut ensemble = Ensemble::holding([20_000; 3]);
+    assert_eq!(ensemble.attempt(create_of("/a", 15_000)), Ok(()));
+    (1..=3).for_each(|sid| ensemble.run(sid, memory_for(10_000)));
+    for growth in [create_of("/b", 0), set_of("/a", 15_001), long_acl("/a")] {
+        assert_eq!(ensemble.attempt(growth), FULL);
+    }
+    let replace = |bytes| Request::Multi(vec![delete("/a"), create_of("/b", bytes)]);
+    let errors = [None, FULL.err()].map(MultiResult::Error).to_vec();
+    assert_eq!(
+        ensemble.respond_to(replace(15_001)),
+        Ok(Response::Multi(errors))
+    );
+    assert_eq!(ensemble.quorum(3).capacities.rejections, 4);
+    assert_eq!(
+        ensemble.attempt(create_of("/a", 0)),
+        Err(ErrorCode::NodeExists)
+    );
+    for request in [
+        replace(15_000),
+        set_of("/b", 15_000),
+        set_of("/b", 14_000),
+        get("/b", false),
+        delete("/b"),
+        create_of("/c", 5000),
+    ] {
+        assert_eq!(ensemble.attempt(request), Ok(()));
+    }
+}
+
+#[test]
+fn limit_is_the_capacity_of_the_best_reachable_quorum() {
+    for (capacities, expected) in [
+        ([5000, 5000, 50_000], FULL),
+        ([5000, 50_000, 50_000], Ok(())),
+        ([50_000, 50_000, 5000], Ok(())),
+    ] {
+        let mut ensemble = Ensemble::holding(capacities);
+        assert_eq!(ensemble.attempt(create_of("/a", 6000)), expected);
+        ensemble.stop(2);
+        ensemble.run(3, Input::Links([ServerId(1)].into_iter().collect()));
+        assert_eq!(ensemble.attempt(create_of("/b", 6000)), FULL);
+    }
+}
+
+#[test]
+fn writes_wait_for_the_reports_of_a_quorum_and_count_while_in_flight() {
+    let mut ensemble = Ensemble::three();
+    let client = ensemble.connect(3, 1);
+    ensemble.run(3, memory_for(50_000));
+    ensemble.outputs.clear();
+    for path in ["/a", "/b", "/c"] {
+        ensemble.send(3, client, create_of(path, 6000));
+    }
+    assert_eq!(ensemble.outputs, []);
+    ensemble.run(1, memory_for(10_000));
+    let tree = ensemble.service(3).tree();
+    assert_eq!(
+        ["/a", "/b", "/c"].map(|it| tree.contains(it)),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn low_log_space_of_a_quorum_admits_only_a_cleanup() {
+    let mut ensemble = Ensemble::holding([1 << 30; 3]);
+    ensemble.run(1, low_log_space(false));
+    assert_eq!(ensemble.attempt(create_of("/a", 5000)), Ok(()));
+    ensemble.run(2, low_log_space(false));
+    for request in [create_of("/b", 0), set_of("/a", 5000), set_of("/a", 4999)] {
+        assert_eq!(ensemble.attempt(request), FULL);
+    }
+    for request in [
+        set_of("/a", 2000),
+        set_of("/a", 100),
+        set_of("/a", 100),
+        delete("/a"),
+    ] {
+        assert_eq!(ensemble.attempt(request), Ok(()));
+    }
+    for needs_snapshot in [false, true] {
+        ensemble.run(1, low_log_space(needs_snapshot));
+        ensemble.advance(100);
+        assert_eq!(ensemble.snapshot() > Zxid::ZERO, needs_snapshot);
+    }
+}
+
+#[test]
+fn writes_that_grow_only_the_log_cause_snapshots() {
+    let failing = Request::Multi(vec![delete("/none"); 200]);
+    for (request, count) in [
+        (set_of("/", 2000), 3),
+        (long_acl("/"), 3),
+        (failing, 3),
+        (delete("/none"), 20),
+    ] {
+        let mut ensemble = Ensemble::holding([40_000; 3]);
+        for _ in 0..2 {
+            let before = ensemble.snapshot();
+            (0..count).for_each(|_| _ = ensemble.attempt(request.clone()));
+            assert!(ensemble.snapshot() > before);
+        }
+    }
+}
+
+#[test]
+fn connection_is_closed_if_there_are_too_many_sessions() {
+    let mut harness = Harness::new(2);
+    let limit = Some(Capacity {
+        sessions: 1,
+        ..Capacity::UNLIMITED
+    });
+    harness.at(LEADER, |service, _| {
+        service.capacities = Some(Box::new(Capacities {
+            limit,
+            ..Capacities::default()
+        }));
+    });
+    let first = harness.connect(1, 1);
+    let second = harness.handshake(2, 2, connect_request());
+    let resumed = harness.handshake(1, 3, first.resumption());
+    harness.settle();
+    assert_eq!(harness.receive(second), [ClientOutput::Close]);
+    assert!(matches!(
+        harness.receive(resumed)[..],
+        [ClientOutput::Connected(_)]
+    ));
+
+    let (config, _) = harness.servers.get_mut(&2).unwrap();
+    (config.local_sessions, config.local_sessions_upgrading) = (true, true);
+    let local = harness.connect(2, 4);
+    harness.send(local.id, 1, create("/e", CreateMode::Ephemeral));
+    harness.settle();
+    assert_eq!(harness.receive(local.id), [ClientOutput::Close]);
+    assert_eq!(harness.service(2).timeout_ms(local.session), None);
+
+    harness.session_ticks(10);
+    harness.connect(1, 5);
+}
+
+#[test]
+fn flood_of_sessions_leaves_some_for_other_addresses() {
+    for is_local in [false, true] {
+        let mut harness = Harness::new(1);
+        let resources = Resources {
+            memory_bytes: Some(1),
+            disk: None,
+        };
+        let (config, service) = harness.servers.get_mut(&LEADER).unwrap();
+        config.local_sessions = is_local;
+        service.capacities = Some(Box::new(Capacities {
+            resources,
+            limit: Some(resources.capacity()),
+            ..Capacities::default()
+        }));
+        let mut ids = (1 << 32..).map(Id::from);
+        for _ in 0..2 {
+            let accepted = [1, 2].map(|host| {
+                let is_accepted = |id: &Id| {
+                    let input = ClientInput::Connect {
+                        request: connect_request(),
+                        from: [10, 0, 0, host].into(),
+                        auth_ids: Vec::new(),
+                    };
+                    harness.at.insert(*id, LEADER);
+                    harness.at(LEADER, |service, env| service.on_client(env, *id, input));
+                    harness.settle();
+                    harness.receive(*id) != [ClientOutput::Close]
+                };
+                ids.by_ref().take_while(is_accepted).count()
+            });
+            assert_eq!(accepted, [916, 70]);
+            harness.session_ticks(15);
+        }
+    }
+}
+
+#[test]
+fn flood_of_watches_leaves_memory_for_other_connections() {
+    let mut ensemble = Ensemble::holding([1 << 20; 3]);
+    let greedy = ensemble.connect(1, 1000);
+    let path = |number| format!("/{number:010000}");
+    (0..200).for_each(|number| ensemble.send(1, greedy, exists(&path(number), true)));
+    assert_eq!(ensemble.service(1).watch_count(), 86);
+    assert_eq!(ensemble.attempt(get("/", true)), Ok(()));
+    for count in [1000, 2001] {
+        let restoring = ensemble.connect(1, count + 1);
+        let exists = (0..count).map(|it| format!("/{it:0100}")).collect();
+        let all = SetWatches {
+            exists,
+            ..SetWatches::default()
+        };
+        ensemble.send(1, restoring, Request::SetWatches(all));
+        ensemble.advance(1);
+        assert_eq!(ensemble.outputs.last().unwrap().1, ClientOutput::Close);
+    }
+    ensemble.send(1, greedy, Request::CloseSession);
+    assert_eq!(ensemble.quorum(1).watch_bytes, 151);
+}

@@ -1,0 +1,694 @@
+//! Backs up a data directory to one file, and restores a new ensemble from such a file.
+//!
+//! A backup is a gzip-compressed tar archive of the snapshots, logs and epoch files in ZooKeeper's
+//! formats, so other tools can read it. It also contains a [`Manifest`].
+//!
+//! A server may run during a backup. It appends to its last log and creates new files, and the
+//! purge lock stops it from removing old ones. It truncates its history only when it follows
+//! another leader, which also changes its lineage. The copy is therefore consistent if afterwards
+//! no file is missing and the epochs and the lineage are unchanged. Otherwise the backup is
+//! retried.
+//!
+//! Every kind of backup first reads the outline of the directory, and
+//! completes the archive only if it has copied the snapshot and all transactions of that outline.
+//!
+//! A restored directory belongs to a [new ensemble](crate::backup::new_ensemble).
+//!
+//! Spec: `spec/server/server.md`, `spec/extensions/lineage.md`.
+
+pub(crate) mod completeness;
+pub(crate) mod manifest;
+pub mod new_ensemble;
+
+use crate::backup::completeness::{Outline, oldest_state, outline};
+pub use crate::backup::manifest::Manifest;
+use crate::backup::new_ensemble::{MAX_FIRST_EPOCH, Summary, default_epoch};
+use crate::directory::examined_dir::ExaminedDir;
+use crate::directory::layout::Layout;
+use crate::disk::checksummed::read_if_exists;
+use crate::disk::{Disk, temporary};
+use crate::error::StorageError;
+use crate::log::format::HEADER;
+use crate::log::log_reader::{LogReader, Part};
+use crate::log::replacement::pending_replacement;
+use crate::metadata;
+use crate::recovery::{OnCorruption, Recovered, examine, examine_complete};
+use crate::retention::purge_lock::PurgeLock;
+use crate::snapshots;
+use crate::zookeeper::ZooKeeperCodec;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+use keepright_service::ZooKeeper;
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
+use keepright_zab::{DiskState, History, Storage};
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Write};
+use std::mem::ManuallyDrop;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::Duration;
+
+/// The maximum number of attempts to copy a directory that keeps changing.
+const MAX_ATTEMPTS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+/// The only voter of the epoch that a restore creates. It is the same for all servers, so that they
+/// derive the same ensemble id. No server can have this id.
+const RESTORE_VOTER: ServerId = ServerId(u64::MAX);
+
+const SCRATCH: &str = "keepright.restoring";
+
+/// The reason why a backup, a restore or the creation of a new ensemble failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// A data directory cannot be read or written.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// The archive or a temporary file cannot be read or written.
+    #[error("{}: {source}", path.display())]
+    File {
+        /// The affected file.
+        path: PathBuf,
+        /// The error from the operating system or the archive decoder.
+        source: io::Error,
+    },
+    /// The backup cannot be written to its stream.
+    #[error("cannot write the backup: {0}; discard the output and try again")]
+    Stream(io::Error),
+    /// The data directory contains no transaction.
+    #[error(
+        "{} contains no data: its server has never joined an ensemble, or its data was reset. Use a server that has the data",
+        .0.display()
+    )]
+    NoData(PathBuf),
+    /// The backup file already exists.
+    #[error("{} already exists: specify a new file", .0.display())]
+    FileExists(PathBuf),
+    /// The directory changed during every attempt to copy it.
+    #[error("{} keeps changing: try again when the ensemble is stable", .0.display())]
+    KeepsChanging(PathBuf),
+    /// The target directory of a restore is not empty.
+    #[error("{} contains data: move it away with `keepright reset-data`", .dir.display())]
+    NotEmpty {
+        /// The `version-2` directory that contains files.
+        dir: PathBuf,
+    },
+    /// The archive contains no data.
+    #[error("{} is not a backup: it contains no data", .0.display())]
+    NotABackup(PathBuf),
+    /// The files of an archive do not produce the state that was backed up.
+    #[error(
+        "the backup is incomplete or was changed: its manifest records {recorded}, but its files produce {found}. Use another backup"
+    )]
+    WrongState {
+        /// The state that was backed up.
+        recorded: Manifest,
+        /// The nearest state that the files produce.
+        found: Manifest,
+    },
+    /// Old data next to the target has accepted this epoch, which is not below the new one.
+    #[error(
+        "the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
+        default_epoch(*.known)
+    )]
+    EpochAlreadyUsed {
+        /// The highest accepted epoch of the old data.
+        known: Epoch,
+    },
+    /// The requested epoch is too high, or is not above this accepted epoch of the data.
+    #[error(
+        "the data is from epoch {0}: --epoch must be higher than that, and at most {MAX_FIRST_EPOCH}"
+    )]
+    EpochOutOfRange(Epoch),
+    /// No epoch is left after this accepted epoch of the data.
+    #[error(
+        "the data is from epoch {0}, and clients cannot use a higher one: copy the znodes to an empty ensemble with a client"
+    )]
+    EpochsExhausted(Epoch),
+    /// The requested zxid is below this first zxid of the backup.
+    #[error("the backup begins at zxid {:#x}", .0.0)]
+    BeforeStart(Zxid),
+    /// The requested zxid is above this last zxid of the backup.
+    #[error("the backup ends at zxid {:#x}", .0.0)]
+    AfterEnd(Zxid),
+    /// The state at this zxid is not exact, as happens shortly after a fuzzy snapshot.
+    #[error("the state at zxid {:#x} does not match its digest or includes later changes: choose a later zxid", .0.0)]
+    Inconsistent(Zxid),
+}
+
+fn file_error(path: &Path) -> impl FnOnce(io::Error) -> BackupError {
+    let path = path.to_owned();
+    move |source| BackupError::File { path, source }
+}
+
+/// The range of zxids whose states a backup can restore.
+#[derive(Clone, Copy, Debug)]
+pub struct ZxidRange {
+    /// The zxid of the oldest snapshot that is intact and is followed by a complete log.
+    pub first: Zxid,
+    /// The zxid of the last transaction.
+    pub last: Zxid,
+    /// Whether that transaction is known to be committed.
+    pub is_committed: bool,
+}
+
+/// The files to back up. A [`Layout`] converts to all of its files.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    /// The data directory.
+    pub layout: &'a Layout,
+    /// Whether to include the files that only earlier states need.
+    pub has_history: bool,
+}
+
+impl<'a> From<&'a Layout> for Source<'a> {
+    fn from(layout: &'a Layout) -> Self {
+        Self {
+            layout,
+            has_history: true,
+        }
+    }
+}
+
+/// The verified data that an archive must contain.
+struct Contents<'a> {
+    outline: &'a Storage<Outline>,
+    manifest: Manifest,
+    /// The zxid before which no snapshot is copied.
+    oldest: Zxid,
+    /// The zxid of the newest snapshot to copy. A later one may include changes after the manifest.
+    snapshot: Zxid,
+}
+
+/// A listing of a data directory at one moment.
+struct Files {
+    /// The epoch files and the metadata, with their content.
+    small: Vec<(PathBuf, Vec<u8>)>,
+    snapshots: Vec<(Zxid, PathBuf)>,
+    logs: Vec<(Zxid, PathBuf)>,
+}
+
+impl Files {
+    fn of(layout: &Layout) -> Result<Self, StorageError> {
+        let mut small = Vec::new();
+        if let Some(metadata) = metadata::read(layout)? {
+            small.extend(
+                layout
+                    .metadata()
+                    .map(|path| (path, metadata.for_backup().encode())),
+            );
+        }
+        for path in [layout.accepted_epoch(), layout.current_epoch()] {
+            // A directory from ZooKeeper may have no epoch files.
+            if let Some(bytes) = read_if_exists(&path)? {
+                small.push((path, bytes));
+            }
+        }
+        Ok(Self {
+            small,
+            snapshots: layout.list_snapshots()?,
+            logs: layout.list_logs()?,
+        })
+    }
+
+    /// Returns whether `later` differs from this listing only by additional snapshots and logs.
+    fn are_still_in(&self, later: &Self) -> bool {
+        self.small == later.small
+            && self
+                .snapshots
+                .iter()
+                .all(|own| later.snapshots.contains(own))
+            && self.logs.iter().all(|own| later.logs.contains(own))
+    }
+
+    fn have_changed(&self, layout: &Layout) -> Result<bool, StorageError> {
+        Ok(!self.are_still_in(&Self::of(layout)?))
+    }
+
+    /// Writes the archive. Fails if it lacks a part of `contents`, or if the files have changed by
+    /// the end.
+    fn write(
+        &self,
+        layout: &Layout,
+        contents: &Contents<'_>,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        let Contents {
+            outline,
+            manifest,
+            oldest,
+            snapshot,
+        } = *contents;
+        // Dropping the archive would complete it. After an error it must stay incomplete, so that
+        // `restore` rejects it even if a script has ignored the exit code.
+        let encoder = GzEncoder::new(out, flate2::Compression::fast());
+        let mut archive = ManuallyDrop::new(tar::Builder::new(encoder));
+        let mut append = |name: &Path, length: u64, content: &mut dyn Read| {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(length);
+            header.set_mode(0o600);
+            archive.append_data(&mut header, name, content.take(length))
+        };
+        let text = manifest.encode();
+        append(
+            manifest::NAME.as_ref(),
+            text.len() as u64,
+            &mut text.as_bytes(),
+        )?;
+        let mut add = |path: &Path, length: u64, content: &mut dyn Read| {
+            let name = Path::new("version-2").join(path.file_name().unwrap_or_default());
+            append(&name, length, content)
+        };
+        for (path, bytes) in &self.small {
+            add(path, bytes.len() as u64, &mut &bytes[..])?;
+        }
+        // The outline may include files that are newer than this listing.
+        let current = Self::of(layout).map_err(io::Error::other)?;
+        let base = outline.history.snapshot().zxid;
+        let mut has_base = base == Zxid::ZERO;
+        for (zxid, path) in current
+            .snapshots
+            .iter()
+            .filter(|it| (oldest..=snapshot).contains(&it.0))
+        {
+            let mut file = File::open(path)?;
+            add(path, file.metadata()?.len(), &mut file)?;
+            has_base |= *zxid == base && snapshots::read(&Outline, base, path).is_ok();
+        }
+        let mut has_end = manifest.zxid == snapshot;
+        let mut missing = outline.history.after(base).peekable();
+        let bounds = metadata::log_bounds(layout);
+        let first = current.logs.iter().rposition(|it| it.0 <= oldest);
+        for (index, (_, path)) in current.logs.iter().enumerate().skip(first.unwrap_or(0)) {
+            // Only valid records are copied, because a log may end in an incomplete write.
+            let bounds = bounds.of_log(&current.logs, index);
+            let mut log = LogReader::open(path, &Outline, bounds).map_err(io::Error::other)?;
+            let mut bytes = HEADER.to_vec();
+            while let Some(part) = log.next().map_err(io::Error::other)? {
+                if let Part::Record(record, entry) = part {
+                    bytes.extend_from_slice(log.bytes(record));
+                    has_end |= entry.zxid == manifest.zxid;
+                    missing.next_if_eq(&&entry);
+                }
+            }
+            add(path, bytes.len() as u64, &mut &bytes[..])?;
+        }
+        if self.have_changed(layout).map_err(io::Error::other)? {
+            return Err(io::Error::other("the data directory has changed"));
+        }
+        if !has_base || !has_end || missing.peek().is_some() {
+            return Err(io::Error::other("a file was corrupted during the backup"));
+        }
+        let archive = ManuallyDrop::into_inner(archive);
+        archive.into_inner()?.finish()?.flush()
+    }
+}
+
+/// Writes a backup of a data directory to a new file. A server may be running on the directory.
+///
+/// # Errors
+/// Fails if the directory has no data, is corrupt or keeps changing, or if `file` exists or cannot
+/// be written.
+pub fn backup<'a>(source: impl Into<Source<'a>>, file: &Path) -> Result<ZxidRange, BackupError> {
+    let source @ Source { layout, .. } = source.into();
+    must_be_new(file)?;
+    with_retries(layout, |files, outline| {
+        let (range, contents) = verify(source, outline, &load(layout)?, false)?;
+        write_private(file, |out| files.write(layout, &contents, out)).map(|()| range)
+    })
+}
+
+/// Loads the data as a server would.
+fn load(layout: &Layout) -> Result<Recovered<ZooKeeper>, StorageError> {
+    examine_complete(layout, &ZooKeeperCodec::default())
+}
+
+/// Loads an unpacked archive, and compares it with its manifest.
+fn load_archive(copy: &Layout) -> Result<Recovered<ZooKeeper>, BackupError> {
+    let loaded = load(copy)?;
+    if let Some(recorded) = Manifest::read(&copy.snapshots())? {
+        let found = Manifest::of(&loaded, recorded.zxid);
+        if !recorded.matches(found) {
+            return Err(BackupError::WrongState { recorded, found });
+        }
+    }
+    Ok(loaded)
+}
+
+/// Checks that the loaded data is not empty. Returns the zxids that it covers, and what to copy.
+fn verify<'a>(
+    Source {
+        layout,
+        has_history,
+    }: Source<'_>,
+    outline: &'a Storage<Outline>,
+    found: &Recovered<ZooKeeper>,
+    is_download: bool,
+) -> Result<(ZxidRange, Contents<'a>), BackupError> {
+    if new_ensemble::is_empty(&found.storage.history) {
+        return Err(BackupError::NoData(layout.data_dir.clone()));
+    }
+    let first = if has_history {
+        oldest_state(layout, outline)?
+    } else {
+        found.base.min(outline.history.snapshot().zxid)
+    };
+    let end = match Manifest::read(&layout.snapshots())?.filter(|_| is_download) {
+        Some(sent) => sent,
+        None => Manifest::choose(layout, &found.storage.history)?,
+    };
+    let Manifest {
+        zxid: last,
+        is_committed,
+        ..
+    } = end;
+    let contents = Contents {
+        outline,
+        manifest: Manifest {
+            is_committed,
+            ..Manifest::of(found, last)
+        },
+        oldest: if has_history { Zxid::ZERO } else { first },
+        snapshot: found.base.max(outline.history.snapshot().zxid),
+    };
+    Ok((
+        ZxidRange {
+            first,
+            last,
+            is_committed,
+        },
+        contents,
+    ))
+}
+
+/// Returns whether a directory has snapshots of ZooKeeper but no log. Its logs are then probably in
+/// a separate directory, which ZooKeeper's files do not record.
+///
+/// # Errors
+/// Fails if a directory cannot be listed.
+pub fn may_lack_logs(layout: &Layout) -> Result<bool, StorageError> {
+    let files = Files::of(layout)?;
+    Ok(files.logs.is_empty() && !files.snapshots.is_empty() && metadata::read(layout)?.is_none())
+}
+
+fn must_be_new(file: &Path) -> Result<(), BackupError> {
+    if file.exists() {
+        return Err(BackupError::FileExists(file.to_owned()));
+    }
+    Ok(())
+}
+
+/// Writes a file atomically. Only its owner may read it, because ACLs protect the data in it.
+fn write_private(
+    file: &Path,
+    content: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<(), BackupError> {
+    let private = keepright_platform::fs::private_permissions(false);
+    let hide = || private.map_or(Ok(()), |it| fs::set_permissions(temporary(file), it));
+    let disk = Disk::default().paced(&Default::default(), 1);
+    Ok(disk.write_file(file, |out| hide().and_then(|()| content(out)))?)
+}
+
+/// Like [`backup`], but writes to a stream such as a pipe. There is no retry after the first byte.
+///
+/// # Errors
+/// Fails like [`backup`]. The output is then incomplete, and [`restore`] rejects it.
+pub fn backup_to_stream<'a>(
+    source: impl Into<Source<'a>>,
+    out: &mut dyn Write,
+) -> Result<ZxidRange, BackupError> {
+    let source @ Source { layout, .. } = source.into();
+    with_retries(layout, |files, outline| {
+        let (range, contents) = verify(source, outline, &load(layout)?, false)?;
+        files
+            .write(layout, &contents, out)
+            .map_err(BackupError::Stream)?;
+        Ok(range)
+    })
+}
+
+/// Like [`backup_to_stream`], but does not load the tree. The recipient checks the digests with
+/// [`receive`].
+///
+/// # Errors
+/// Fails if the directory is corrupt or keeps changing, or if `out` cannot be written.
+pub fn send<'a>(source: impl Into<Source<'a>>, out: &mut dyn Write) -> Result<(), BackupError> {
+    let Source {
+        layout,
+        has_history,
+    } = source.into();
+    with_retries(layout, |files, outline| {
+        let snapshot = outline.history.snapshot().zxid;
+        let contents = Contents {
+            outline,
+            manifest: Manifest::choose(layout, &outline.history)?,
+            oldest: if has_history { Zxid::ZERO } else { snapshot },
+            snapshot,
+        };
+        files
+            .write(layout, &contents, out)
+            .map_err(BackupError::Stream)
+    })
+}
+
+/// A backup from another machine that has been checked. It is stored in a temporary directory.
+pub struct Received {
+    archive: PathBuf,
+    /// The states that the backup can restore.
+    pub range: ZxidRange,
+}
+
+/// Stores the output of [`send`] in the empty, private directory `scratch`, and checks that a
+/// server could start from it. `source` is the name of `archive` in error messages.
+///
+/// # Errors
+/// Fails if the archive is incomplete, corrupt or empty, or if `scratch` cannot be written.
+pub fn receive(
+    archive: &mut dyn Read,
+    source: &Path,
+    scratch: &Path,
+) -> Result<Received, BackupError> {
+    let path = scratch.join("backup.tar.gz");
+    let copy = Layout::new(scratch, scratch);
+    fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
+    unpack(archive, &copy.snapshots()).map_err(file_error(source))?;
+    let outline = outline(&copy)?;
+    let (range, contents) = match verify(Source::from(&copy), &outline, &load_archive(&copy)?, true)
+    {
+        Err(BackupError::NoData(_)) => return Err(BackupError::NoData(source.to_owned())),
+        verified => verified?,
+    };
+    // The archive is written again, so that its manifest includes the digest.
+    let files = Files::of(&copy)?;
+    File::create_new(&path)
+        .and_then(|mut stored| files.write(&copy, &contents, &mut stored))
+        .map_err(file_error(&path))?;
+    Ok(Received {
+        archive: path,
+        range,
+    })
+}
+
+impl Received {
+    /// Writes the backup to a new file, like [`backup`].
+    ///
+    /// # Errors
+    /// Fails if `file` exists or cannot be written.
+    pub fn save(&self, file: &Path) -> Result<(), BackupError> {
+        must_be_new(file)?;
+        write_private(file, |out| self.copy(out))
+    }
+
+    /// Writes the backup to a stream.
+    ///
+    /// # Errors
+    /// Fails if `out` cannot be written.
+    pub fn write(&self, out: &mut dyn Write) -> Result<(), BackupError> {
+        self.copy(out).map_err(BackupError::Stream)
+    }
+
+    fn copy(&self, out: &mut dyn Write) -> io::Result<()> {
+        io::copy(&mut File::open(&self.archive)?, out)?;
+        out.flush()
+    }
+}
+
+/// Lists the files, and passes them and their outline to `write`. Starts again after a failure that
+/// a change of the directory can explain.
+fn with_retries<T>(
+    layout: &Layout,
+    mut write: impl FnMut(&Files, &Storage<Outline>) -> Result<T, BackupError>,
+) -> Result<T, BackupError> {
+    let keeps_changing = || BackupError::KeepsChanging(layout.data_dir.clone());
+    let mut attempt = || {
+        if pending_replacement(layout)?.is_some() {
+            return Err(keeps_changing());
+        }
+        let _lock = PurgeLock::for_reading(layout);
+        let files = Files::of(layout)?;
+        let outline = outline(layout).map_err(BackupError::from);
+        match outline.and_then(|outline| write(&files, &outline)) {
+            Err(error @ BackupError::Stream(_)) => Err(error),
+            // An error about a file that has disappeared is not corruption.
+            Err(_) if files.have_changed(layout)? => Err(keeps_changing()),
+            result => result,
+        }
+    };
+    let mut tries = 1..MAX_ATTEMPTS;
+    loop {
+        match attempt() {
+            Err(BackupError::KeepsChanging(_) | BackupError::Storage(_))
+                if tries.next().is_some() =>
+            {
+                sleep(RETRY_DELAY)
+            }
+            result => return result,
+        }
+    }
+}
+
+/// A temporary directory that is removed on drop.
+struct Scratch(PathBuf);
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        // A failure is harmless, because the next restore removes the directory.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// The options of a restore.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct RestorePoint {
+    /// The last transaction to restore. The default is the one in the manifest.
+    pub to: Option<Zxid>,
+    /// The first epoch of the restored ensemble. The default is the backup's epoch plus 100,000.
+    pub epoch: Option<Epoch>,
+}
+
+/// Creates a data directory from a backup, for starting a new ensemble. The same backup and options
+/// always produce the same state, so each server can restore its own copy. `file` is the name of
+/// `archive` in error messages.
+///
+/// # Errors
+/// Fails if the target contains data or is in use, if the backup is corrupt, or if it does not
+/// contain the requested zxid. Also fails if old data next to the target has reached the new epoch,
+/// because servers that still have such data would be mistaken for members of the new ensemble.
+pub fn restore(
+    archive: &mut dyn Read,
+    file: &Path,
+    target: &Layout,
+    start: RestorePoint,
+) -> Result<Summary, BackupError> {
+    // Check this first, so that no error advises moving a directory in use.
+    target.ensure_unused()?;
+    // `Layout::move_aside` leaves only the metadata of a wiped disk.
+    let was_reset =
+        matches!(metadata::read(target), Ok(Some(it)) if it.disk_state == DiskState::Wiped);
+    let is_marker = |entry: fs::DirEntry| was_reset && target.metadata().contains(&entry.path());
+    for dir in [target.snapshots(), target.logs()] {
+        let mut entries = dir.read_dir().into_iter().flatten();
+        if !entries.all(|entry| entry.is_ok_and(is_marker)) {
+            return Err(BackupError::NotEmpty { dir });
+        }
+    }
+    let examined = ExaminedDir::read(target.clone(), ZooKeeperCodec::default())?;
+    let scratch = Scratch(target.data_dir.join(SCRATCH));
+    drop(Scratch(scratch.0.clone()));
+    let copy = Layout::new(&scratch.0, &scratch.0);
+    fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
+    unpack(archive, &copy.snapshots()).map_err(file_error(file))?;
+    let (storage, summary) = restored_state(&copy, file, start)?;
+    let known = epoch_of_data_beside(target);
+    if storage.current_epoch <= known {
+        return Err(BackupError::EpochAlreadyUsed { known });
+    }
+    let mut dir = examined.open()?;
+    new_ensemble::install(&mut dir, storage)?;
+    Ok(summary)
+}
+
+/// Returns the highest accepted epoch in any subdirectory of the target, such as old data that was
+/// moved aside.
+fn epoch_of_data_beside(target: &Layout) -> Epoch {
+    let beside = target.data_dir.read_dir().into_iter().flatten().flatten();
+    let epochs = beside.filter_map(|entry| {
+        let text = fs::read_to_string(entry.path().join("acceptedEpoch")).ok()?;
+        text.lines().next()?.trim().parse().ok() // The second line is a checksum.
+    });
+    Epoch(epochs.max().unwrap_or(0))
+}
+
+/// Extracts the regular files of a backup into `dir`, ignoring their directories in the archive.
+fn unpack(archive: &mut dyn Read, dir: &Path) -> io::Result<()> {
+    let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(archive)));
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let name = entry.path()?.file_name().map(|name| dir.join(name));
+        if let Some(path) = name.filter(|_| entry.header().entry_type().is_file()) {
+            io::copy(&mut entry, &mut File::create_new(path)?)?;
+        }
+    }
+    // Read to the end, so that the trailing gzip checksum is verified.
+    io::copy(&mut archive.into_inner(), &mut io::sink())?;
+    Ok(())
+}
+
+/// Builds the initial state of a new ensemble from the unpacked backup in `copy`.
+fn restored_state(
+    copy: &Layout,
+    file: &Path,
+    RestorePoint { to, epoch }: RestorePoint,
+) -> Result<(Storage<ZooKeeper>, Summary), BackupError> {
+    let snapshots = copy.list_snapshots()?;
+    let is_later = |zxid: &Zxid| to.is_some_and(|to| *zxid > to);
+    if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
+        return Err(BackupError::BeforeStart(*first));
+    }
+    let mut found = load_archive(copy)?.storage;
+    if let Some(to) = to.filter(|to| found.history.snapshot().zxid > *to) {
+        drop(std::mem::take(&mut found.history));
+        found.history = history_around(copy, to)?;
+    }
+    if new_ensemble::is_empty(&found.history) {
+        return Err(BackupError::NotABackup(file.to_owned()));
+    }
+    let end = found.history.last_zxid();
+    // The logs may continue beyond the manifest, with transactions that were never committed.
+    let recorded = Manifest::read(&copy.snapshots())?.map(|it| it.zxid);
+    let to = to.or(recorded).unwrap_or(end);
+    if to > end {
+        return Err(BackupError::AfterEnd(end));
+    }
+    // The digest covers the zxids of all znodes, so the id differs if the data or the epoch does.
+    let old = found.lineage.ensemble().founder.incarnation;
+    new_ensemble::derive(&found, to, epoch, |digest| EpochId {
+        leader: RESTORE_VOTER,
+        incarnation: digest ^ old,
+    })
+}
+
+/// Loads an unpacked backup from the snapshot before `to` to the one after it, and removes the later
+/// files. The transactions of a whole day would not fit into memory.
+fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupError> {
+    let mut snapshots = copy.list_snapshots()?;
+    snapshots.retain(|(zxid, _)| *zxid > to);
+    // ZooKeeper may name a snapshot after the start of an epoch, which is not a transaction.
+    let next = snapshots.iter().map(|it| it.0).find(|it| it.counter() > 0);
+    let next = next.unwrap_or(Zxid(u64::MAX));
+    // One more log remains, so that recovery notices a gap before it.
+    let logs = copy
+        .list_logs()?
+        .into_iter()
+        .filter(|it| it.0 > next)
+        .skip(1);
+    for (_, path) in snapshots.into_iter().chain(logs) {
+        fs::remove_file(&path).map_err(file_error(&path))?;
+    }
+    // The metadata in an archive from another tool would make recovery rebuild the snapshots.
+    Disk::default().overwrite_and_flush(&Files::of(copy)?.small, None)?;
+    let found = examine(copy, &ZooKeeperCodec::default())?;
+    if found.storage.history.last_zxid() < next {
+        found.check(copy, OnCorruption::Fail)?;
+    }
+    Ok(found.storage.history)
+}

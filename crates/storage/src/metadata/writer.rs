@@ -1,0 +1,229 @@
+//! Updates the two copies of the metadata, one after the other.
+
+use super::encoding::encode_head;
+use super::{Copies, Metadata};
+use crate::directory::layout::Layout;
+use crate::directory::pairing;
+use crate::disk::Disk;
+use crate::disk::files::{self, OpenFile};
+use crate::error::StorageError;
+use crate::metadata::epochs::{epoch_file, epoch_files};
+use keepright_types::Zxid;
+use std::path::PathBuf;
+
+/// The indices of the copy next to the logs, and of the copy next to the snapshots.
+const WITH_LOGS: usize = 0;
+const WITH_SNAPSHOTS: usize = 1;
+
+/// The metadata file of a locked directory.
+#[derive(Clone)]
+pub(crate) struct MetadataFile {
+    paths: [PathBuf; 2],
+    content: Metadata,
+    /// The encoded lines of `content` after the durable end.
+    body: String,
+    /// The open copies. An update needs no new descriptor unless a file was replaced.
+    files: [OpenFile; 2],
+    /// Whether both copies are durable and equal to `content`.
+    are_copies_equal: bool,
+    /// The copy whose last write has failed. It may be torn, so it must be written before the
+    /// other.
+    failed: Option<usize>,
+}
+
+impl MetadataFile {
+    /// Creates both copies in a directory that has no valid one.
+    pub(crate) fn create(
+        layout: &Layout,
+        disk: &Disk,
+        mut content: Metadata,
+    ) -> Result<Self, StorageError> {
+        content.pair = pairing::random_id(layout)?;
+        // An earlier process may have created a directory and exited before it flushed the parent.
+        // A power loss would then remove the directory with all later writes.
+        for dir in layout.dirs() {
+            disk.sync_parent(&dir)?;
+        }
+        // Logs with a copy next to snapshots without one can look like the logs of another server.
+        Self::write_both(layout, disk, content, WITH_SNAPSHOTS)
+    }
+
+    /// Makes both copies equal to the newest valid one, if there is one.
+    ///
+    /// That copy is written again first. The previous process may not have flushed it, and
+    /// overwriting it with the same bytes cannot tear it.
+    pub(crate) fn open(
+        layout: &Layout,
+        disk: &Disk,
+        copies: &Copies,
+    ) -> Result<Option<Self>, StorageError> {
+        let Some(newest) = copies.newest() else {
+            return Ok(None);
+        };
+        let first = if copies.0[WITH_LOGS].valid() == Some(newest) {
+            WITH_LOGS
+        } else {
+            WITH_SNAPSHOTS
+        };
+        Self::write_both(layout, disk, newest.clone(), first).map(Some)
+    }
+
+    fn write_both(
+        layout: &Layout,
+        disk: &Disk,
+        content: Metadata,
+        first: usize,
+    ) -> Result<Self, StorageError> {
+        let mut file = Self {
+            paths: layout.metadata(),
+            body: content.encode_body(),
+            content,
+            files: Default::default(),
+            are_copies_equal: true,
+            failed: None,
+        };
+        file.write_copy(disk, first, &[])?;
+        file.write_copy(disk, 1 - first, &[])?;
+        Ok(file)
+    }
+
+    pub(crate) fn content(&self) -> &Metadata {
+        &self.content
+    }
+
+    /// Returns the values that determine the future behavior, for the model checker.
+    #[cfg(any(test, feature = "simulation"))]
+    pub(crate) fn variables(&self) -> impl std::hash::Hash + Eq {
+        (&self.content, self.are_copies_equal, self.failed)
+    }
+
+    /// Fails if a copy or its directory was replaced. A copy may be missing.
+    pub(crate) fn ensure_not_replaced(&self, disk: &Disk) -> Result<(), StorageError> {
+        for (file, path) in self.files.iter().zip(&self.paths) {
+            disk.check_pinned(path)?;
+            if let Err(error) = file.ensure_at(path)
+                && files::exists(path)
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes `next` durable in both copies.
+    pub(crate) fn commit(&mut self, disk: &Disk, next: Metadata) -> Result<(), StorageError> {
+        self.commit_with(disk, next, &[])
+    }
+
+    /// Like [`Self::commit`], but also updates ZooKeeper's file for each epoch that changes. These
+    /// files are flushed concurrently with the second copy.
+    pub(crate) fn commit_with_epochs(
+        &mut self,
+        layout: &Layout,
+        disk: &Disk,
+        next: Metadata,
+    ) -> Result<(), StorageError> {
+        let mut epochs = Vec::new();
+        if next.accepted != self.content.accepted {
+            epochs.push(epoch_file(layout.accepted_epoch(), next.accepted));
+        }
+        if next.current != self.content.current {
+            epochs.push(epoch_file(layout.current_epoch(), next.current));
+        }
+        self.commit_with(disk, next, &epochs)
+    }
+
+    fn commit_with(
+        &mut self,
+        disk: &Disk,
+        mut next: Metadata,
+        others: &[(PathBuf, Vec<u8>)],
+    ) -> Result<(), StorageError> {
+        self.retry_failed(disk)?;
+        if self.are_copies_equal && next == self.content {
+            return Ok(());
+        }
+        next.sequence = self.content.sequence + 1;
+        self.body = next.encode_body();
+        self.content = next;
+        self.are_copies_equal = false;
+        self.write_copy(disk, WITH_LOGS, &[])?;
+        self.write_copy(disk, WITH_SNAPSHOTS, others)?;
+        self.are_copies_equal = true;
+        Ok(())
+    }
+
+    /// Raises the durable end within its file, with one small write and no flush.
+    pub(crate) fn advance(&mut self, disk: &Disk, end: Zxid) -> Result<(), StorageError> {
+        if end <= self.content.end {
+            return Ok(());
+        }
+        self.retry_failed(disk)?;
+        self.content.end = end;
+        self.are_copies_equal = false;
+        let head = encode_head(end, &self.body);
+        disk.write_at(
+            &self.files[WITH_LOGS],
+            &self.paths[WITH_LOGS],
+            0,
+            head.as_bytes(),
+        )
+    }
+
+    /// Makes the last [`Self::advance`] durable in one copy.
+    fn sync_end(&mut self, disk: &Disk) -> Result<(), StorageError> {
+        self.retry_failed(disk)?;
+        if self.are_copies_equal {
+            return Ok(());
+        }
+        disk.sync(&self.files[WITH_LOGS], &self.paths[WITH_LOGS])
+            .inspect_err(|_| self.failed = Some(WITH_LOGS))
+    }
+
+    /// Writes both copies and both epoch files again, because one of them is corrupt.
+    pub(crate) fn rewrite(&mut self, layout: &Layout, disk: &Disk) -> Result<(), StorageError> {
+        self.retry_failed(disk)?;
+        self.write_copy(disk, WITH_LOGS, &[])?;
+        self.write_copy(disk, WITH_SNAPSHOTS, &epoch_files(layout, &self.content))
+    }
+
+    /// Like [`Self::sync_end`], but also records that the history is committed up to `committed`.
+    pub(crate) fn sync_committed(
+        &mut self,
+        disk: &Disk,
+        committed: Zxid,
+    ) -> Result<(), StorageError> {
+        if committed == self.content.committed {
+            return self.sync_end(disk);
+        }
+        self.retry_failed(disk)?;
+        self.content.committed = committed;
+        self.body = self.content.encode_body();
+        self.are_copies_equal = false;
+        self.write_copy(disk, WITH_LOGS, &[])
+    }
+
+    fn retry_failed(&mut self, disk: &Disk) -> Result<(), StorageError> {
+        match self.failed {
+            Some(index) => self.write_copy(disk, index, &[]),
+            None => Ok(()),
+        }
+    }
+
+    /// Durably overwrites one copy and the files `others`.
+    fn write_copy(
+        &mut self,
+        disk: &Disk,
+        index: usize,
+        others: &[(PathBuf, Vec<u8>)],
+    ) -> Result<(), StorageError> {
+        let mut bytes = (encode_head(self.content.end, &self.body) + &self.body).into_bytes();
+        bytes.resize(bytes.len().next_multiple_of(disk.limits.metadata_bytes), 0);
+        self.failed = Some(index);
+        let path = &self.paths[index];
+        self.files[index] = disk.overwrite_unflushed(path, &self.files[index], &bytes)?;
+        disk.overwrite_and_flush(others, Some((&self.files[index], path)))?;
+        self.failed = None;
+        Ok(())
+    }
+}

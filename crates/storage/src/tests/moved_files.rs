@@ -1,0 +1,163 @@
+//! Tests of files and directories that are moved, removed or replaced while a server runs. The
+//! server must not report a save that recovery would not find.
+
+use super::*;
+use crate::disk::identity;
+use std::fs;
+use std::sync::mpsc::{Receiver, channel};
+
+/// A running log writer that has reported two saves.
+struct Running {
+    script: Script,
+    writer: LogWriter<Numbers>,
+    events: Receiver<LogEvent>,
+}
+
+impl Running {
+    fn on(layout: &Layout) -> Self {
+        let (report, events) = channel();
+        let opened = open(layout).unwrap();
+        let writer = LogWriter::spawn(opened, move |event| {
+            let _ = report.send(event);
+        });
+        let script = Script::new();
+        let writer = writer.unwrap();
+        let mut running = Self {
+            script,
+            writer,
+            events,
+        };
+        for op in [Op::Append(2), Op::Append(1)] {
+            assert!(matches!(running.save(op), LogEvent::Saved(1)));
+        }
+        running
+    }
+
+    fn save(&mut self, op: Op) -> LogEvent {
+        let save = self.script.step(op);
+        self.writer.save(save);
+        self.events.recv().unwrap()
+    }
+}
+
+/// A change to the directories of the running server.
+type Change = fn(&Layout);
+
+#[test]
+fn no_save_is_reported_after_the_log_was_moved() {
+    let changes: [(&str, Change); 5] = [
+        ("moved", |layout| {
+            fs::rename(layout.logs(), layout.log_dir.join("elsewhere")).unwrap();
+        }),
+        ("replaced by an empty one", |layout| {
+            fs::rename(layout.logs(), layout.log_dir.join("elsewhere")).unwrap();
+            fs::create_dir(layout.logs()).unwrap();
+        }),
+        ("removed and recreated", |layout| {
+            fs::remove_dir_all(layout.logs()).unwrap();
+            fs::create_dir(layout.logs()).unwrap();
+        }),
+        ("the files are replaced by those of a backup", |layout| {
+            fs::remove_file(layout.list_logs().unwrap().pop().unwrap().1).unwrap();
+            for path in layout.metadata() {
+                fs::copy(&path, layout.incoming()).unwrap();
+                fs::rename(layout.incoming(), path).unwrap();
+            }
+        }),
+        ("only the log file is replaced", |layout| {
+            let (_, file) = layout.list_logs().unwrap().pop().unwrap();
+            let bytes = fs::read(&file).unwrap();
+            fs::remove_file(&file).unwrap();
+            fs::write(&file, bytes).unwrap();
+        }),
+    ];
+    for (name, change) in changes {
+        // These operations append to the open log, start a new file, and write an epoch.
+        for first in [Op::Append(1), Op::Compact(2, 0), Op::AcceptEpoch] {
+            let dir = scratch();
+            let layout = Layout {
+                log_dir: dir.path().join("data"),
+                ..layout(&dir)
+            };
+            let mut running = Running::on(&layout);
+            change(&layout);
+            let mut reported = vec![running.save(first)];
+            if matches!(reported[0], LogEvent::Saved(_)) {
+                // That save wrote nothing, but the next one does.
+                reported.push(running.save(Op::Append(1)));
+            }
+            let failed = reported.pop().unwrap();
+            let LogEvent::Failed(StorageError::Moved { path }) = failed else {
+                panic!("{name}, {first:?}: {failed:?}");
+            };
+            assert!(path.starts_with(&layout.data_dir), "{}", path.display());
+        }
+    }
+}
+
+#[test]
+fn deleted_files_are_written_again_before_a_save_is_reported_or_the_server_stops() {
+    let cases: [&[Op]; 5] = [
+        &[],
+        &[Op::Append(1)],
+        &[Op::Compact(2, 0), Op::Append(1)],
+        &[Op::AcceptEpoch, Op::AdoptEpoch, Op::Append(1)],
+        &[Op::TruncateAndAppend(1, 1)],
+    ];
+    for ops in cases {
+        for prefix in ["log.", ""] {
+            let dir = scratch();
+            let layout = layout(&dir);
+            let mut running = Running::on(&layout);
+            for path in layout
+                .dirs()
+                .iter()
+                .flat_map(|dir| crate::disk::files::list(dir).unwrap())
+            {
+                if crate::directory::layout::file_name(&path).starts_with(prefix) {
+                    fs::remove_file(path).unwrap();
+                }
+            }
+            for op in ops {
+                let event = running.save(*op);
+                assert!(matches!(event, LogEvent::Saved(1)), "{ops:?}: {event:?}");
+            }
+            if ops.is_empty() {
+                drop(running.writer);
+            }
+            let found = crate::recovery::examine_complete(&layout, &Plain).unwrap();
+            assert!(is_found(&found.storage, &running.script.storage), "{ops:?}");
+        }
+    }
+}
+
+#[test]
+fn inaccessible_path_is_not_reported_as_moved() {
+    let dir = scratch();
+    let path = dir.path().join("file");
+    let file = fs::File::create(&path).unwrap();
+    let found = identity::ensure_same_file(&path.join("below"), &file);
+    assert!(matches!(found, Err(StorageError::Io { .. })), "{found:?}");
+}
+
+#[test]
+fn nothing_is_written_to_a_replaced_data_directory() {
+    let dir = scratch();
+    let layout = layout(&dir);
+    let mut running = Running::on(&layout);
+    fs::rename(layout.snapshots(), layout.data_dir.join("elsewhere")).unwrap();
+    fs::create_dir(layout.snapshots()).unwrap();
+    // No save depends on the snapshot, so the log writer continues.
+    assert!(matches!(
+        running.save(Op::Compact(2, 0)),
+        LogEvent::Saved(1)
+    ));
+    let failed = running.save(Op::AcceptEpoch);
+    assert!(matches!(
+        failed,
+        LogEvent::Failed(StorageError::Moved { .. })
+    ));
+    drop(running);
+    let left: Vec<_> = fs::read_dir(layout.snapshots()).unwrap().collect();
+    assert!(left.is_empty(), "{left:?}");
+}

@@ -1,0 +1,108 @@
+//! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on [`keepright_wire::jute`].
+//!
+//! Spec: `spec/server/server.md`.
+
+use crate::log::format::{Apply, Codec, Mismatch};
+use crate::recovery::replay::Replay;
+use crate::snapshots::parallel::parallel_map;
+use keepright_service::ZooKeeper;
+use keepright_service::sessions::secret::Secret;
+use keepright_types::Zxid;
+use keepright_types::version::EnsembleVersion;
+use keepright_wire::jute;
+use keepright_wire::znode::{Tree, Txn, TxnBody};
+use keepright_zab::{Entry, History, Snapshot};
+use std::io::{self, Read, Write};
+use std::sync::Arc;
+
+/// Reads and writes ZooKeeper's file formats.
+#[derive(Clone, Copy, Debug)]
+pub struct ZooKeeperCodec {
+    /// Whether tree digests are written and verified (`digest.enabled`).
+    pub digests: bool,
+}
+
+impl Default for ZooKeeperCodec {
+    fn default() -> Self {
+        Self { digests: true }
+    }
+}
+
+impl Codec<ZooKeeper> for ZooKeeperCodec {
+    fn encode_entry(&self, entry: &Entry<Arc<Txn>>, bytes: &mut Vec<u8>) {
+        jute::append_txn(entry.zxid, &entry.txn, bytes);
+    }
+
+    fn decode_entry(&self, bytes: &[u8]) -> io::Result<Entry<Arc<Txn>>> {
+        let (zxid, txn) = jute::decode_txn(bytes).map_err(io::Error::other)?;
+        let txn = Arc::new(txn);
+        Ok(Entry { zxid, txn })
+    }
+
+    fn changes_nothing(&self, txn: &Arc<Txn>) -> bool {
+        matches!(txn.body, TxnBody::Error(Some(_)))
+    }
+
+    fn write_snapshot(&self, snapshot: &Snapshot<Tree>, writer: &mut dyn Write) -> io::Result<()> {
+        jute::write_snapshot(&snapshot.state, self.digests, writer)
+    }
+
+    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<Tree> {
+        jute::read_snapshot_by(reader, zxid, parallel_map).map_err(io::Error::other)
+    }
+
+    fn verify_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<()> {
+        jute::snapshot::verify_snapshot(reader, zxid).map_err(io::Error::other)
+    }
+
+    fn applier(&self) -> Option<Apply<ZooKeeper>> {
+        Some(apply)
+    }
+
+    fn implies_metadata(&self, history: &History<ZooKeeper>) -> bool {
+        keepright_service::version::of_history(history) > EnsembleVersion::ZOOKEEPER
+    }
+
+    fn checks_digests(&self) -> bool {
+        self.digests
+    }
+
+    fn explains(&self, tree: &Tree, mismatch: &Mismatch, starts_file: bool) -> bool {
+        // ZooKeeper encodes paths in Java's default character set. These two are the common ones.
+        let mut digests = [0x7f, 0xff]
+            .into_iter()
+            .map(|last| tree.digest_in_charset(last));
+        if digests.any(|digest| digest == mismatch.last_written) {
+            return true;
+        }
+        // Only keepright leads an ensemble that has a secret.
+        if mismatch.may_lack_epoch || Secret::of(tree).is_some() {
+            return false;
+        }
+        // A ZooKeeper leader predicts the digest before it applies a transaction, and is wrong for
+        // some valid requests. If the digests of one file stop matching, no file is missing.
+        (mismatch.some_agree && !starts_file) || tree.walk().any(|(path, _)| !path.is_ascii())
+    }
+}
+
+fn apply(tree: &mut Tree, entry: &Entry<Arc<Txn>>) -> Option<(u64, u64)> {
+    // The outcome mattered only to the client that sent the request.
+    let _ = tree.apply_unwatched(entry.zxid, &entry.txn);
+    Some((entry.txn.digest?, tree.digest()))
+}
+
+/// Replays a history up to `to`. Returns the resulting state and, if the last logged digest
+/// is wrong without an explanation, the first transaction from which all digests are wrong.
+pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>, Option<Mismatch>) {
+    let mut replay = Replay::<ZooKeeper>::new(history.snapshot().clone());
+    for entry in history
+        .after(replay.end.zxid)
+        .take_while(|entry| entry.zxid <= to)
+    {
+        replay.step(apply, entry);
+    }
+    let is_explained =
+        |it: &Mismatch| ZooKeeperCodec::default().explains(&replay.end.state, it, false);
+    let mismatch = replay.mismatch.filter(|it| !is_explained(it));
+    (replay.end, mismatch)
+}

@@ -1,0 +1,13 @@
+//! The names that every protocol needs to define its actor, state its properties and describe its
+//! states.
+
+pub use crate::protocols::bounds::Bounds;
+pub use crate::protocols::environment::{Ensemble, Envelope, World, client};
+pub use crate::protocols::kind::Kind;
+pub use crate::protocols::protocol::PropertyKind::{
+    Agreement, Leadership, Progress, Stability, Validity,
+};
+pub use crate::protocols::protocol::{Claim, Describe, Invariant, Protocol, ProtocolInfo, Roles};
+pub use crate::protocols::reachability::all_done;
+pub use keepright_engine::explore::display::svg::LaneRole::{self, Follows, Idle, Leads};
+pub use stateright::actor::{Actor, Id, Out};

@@ -1,0 +1,186 @@
+//! `check run`: runs the planned searches and prints their results.
+
+use super::select::Plan;
+use crate::error::Result;
+use crate::protocols::claims;
+use crate::report::json;
+use clap::ValueEnum;
+use keepright_engine::explore::coverage::Coverage;
+use keepright_engine::explore::display::conclusion::{Conclusion, Verdict};
+use keepright_engine::explore::exploration::Exploration;
+use keepright_engine::explore::output::{OutputFiles, OutputOptions};
+use keepright_engine::explore::run::{Run, interrupted};
+use keepright_engine::explore::summary;
+use keepright_engine::explore::trace::TraceReport;
+use keepright_engine::search::engine::{End, Limits};
+use keepright_platform::console;
+use keepright_platform::{errln, outln};
+use keepright_zab_models::bounded::coverage;
+use serde_json::Value;
+
+/// The search engine.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum Engine {
+    /// keepright's parallel breadth-first search
+    #[default]
+    Check,
+    /// Stateright's search, which is slower and must give the same verdict
+    Stateright,
+}
+
+/// The form of a report.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// No tables. The caller summarizes the results.
+    Overview,
+    /// One row per search and one per invariant.
+    Tables,
+    /// One JSON document.
+    Json,
+}
+
+impl Format {
+    /// Returns the detailed format that `output` selects.
+    pub fn detailed(output: &OutputOptions) -> Self {
+        if output.json {
+            Self::Json
+        } else {
+            Self::Tables
+        }
+    }
+}
+
+/// The results of a [`Plan`].
+pub struct Results {
+    pub runs: Vec<Run>,
+    pub conclusion: Conclusion,
+    planned: usize,
+    claims: Value,
+    format: Format,
+}
+
+impl Results {
+    /// Prints the verdict, or the whole report if it is JSON. Returns whether the check passed.
+    pub fn finish(self) -> bool {
+        if self.format == Format::Json {
+            let mut report = json::runs(&self.runs, self.planned, &self.conclusion);
+            report["claims"] = self.claims;
+            outln!("{report:#}");
+        } else {
+            self.conclusion.print();
+        }
+        self.conclusion.is_passed()
+    }
+
+    /// Returns the kinds of input that the searches of the Zab models exercised.
+    pub fn coverage(&self) -> Coverage {
+        let total = Coverage::new(&coverage::AXES);
+        for coverage in self.runs.iter().filter_map(|run| run.coverage.as_ref()) {
+            total.merge(coverage);
+        }
+        total
+    }
+}
+
+/// Runs the searches of `plan`. If they pass, looks for the known weaknesses of the other
+/// protocols. Prints everything except the verdict and the JSON report, which [`Results::finish`]
+/// prints.
+pub fn run_all(
+    plan: Plan,
+    engine: Engine,
+    limits: Limits,
+    format: Format,
+    files: &OutputFiles,
+) -> Result<Results> {
+    let planned = plan.runs.len();
+    let runs = search_all(plan.runs, engine, limits, format);
+    let mut conclusion = summary::conclusion(&runs, planned, plan.witnesses);
+    let mut claims = Vec::new();
+    if conclusion.is_passed() && !plan.claims.is_empty() {
+        // These searches are small and need full traces, so each process runs them by itself.
+        let local = Limits {
+            workers: None,
+            checkpoint: None,
+            ..limits
+        };
+        claims = claims::try_all(&plan.claims, local);
+        let of_claims = claims::conclusion(&claims, plan.claims.len());
+        conclusion = if runs.is_empty() {
+            of_claims
+        } else {
+            conclusion.and(of_claims)
+        };
+    }
+    let counterexample = runs.iter().find_map(|run| run.counterexample.as_ref());
+    let panicked = claims.iter().find(|claim| claim.outcome.has_panicked());
+    let counterexample = counterexample.or_else(|| panicked?.trace.as_ref());
+    let found = claims.iter().filter(|claim| claim.as_claimed());
+    let claim_traces = found.filter_map(|claim| claim.trace.as_ref());
+    files.write(counterexample.or(claim_traces.clone().next()))?;
+    if format == Format::Tables && planned > 0 {
+        outln!("\n{}", summary::remarks(&runs));
+        outln!(
+            "{}\n{}\n",
+            summary::STATUS_LEGEND,
+            summary::invariant_table(&runs)
+        );
+    }
+    if format != Format::Json {
+        counterexample.into_iter().for_each(TraceReport::print);
+    }
+    if format == Format::Tables {
+        if plan.print_claim_traces {
+            claim_traces.for_each(TraceReport::print);
+        }
+        console::write_stdout(format_args!("{}", claims::table(&claims)));
+    }
+    Ok(Results {
+        conclusion,
+        planned,
+        claims: claims::json(&claims),
+        format,
+        runs,
+    })
+}
+
+/// Searches the models in order, and prints each row when it is known. Stops after a violation, a
+/// failed search or an interrupt.
+fn search_all(
+    models: Vec<Box<dyn Exploration>>,
+    engine: Engine,
+    limits: Limits,
+    format: Format,
+) -> Vec<Run> {
+    let table = summary::runs();
+    if format == Format::Tables && !models.is_empty() {
+        outln!("{}\n{}", summary::BOUNDS_LEGEND, table.header());
+    }
+    let mut runs = Vec::new();
+    for model in models {
+        let run = match engine {
+            Engine::Check => model.run(limits),
+            Engine::Stateright => model.erased().run_by_stateright(limits),
+        };
+        let must_stop = matches!(run.outcome.end, End::Violation | End::Failed) || interrupted();
+        match format {
+            Format::Tables => outln!("{}", table.row(summary::row(&run))),
+            Format::Json => errln!("{}", summary::line(&run)),
+            Format::Overview => {}
+        }
+        runs.push(run);
+        if must_stop {
+            break;
+        }
+    }
+    runs
+}
+
+/// Returns a verdict that passes if every kind of input had an effect in some state.
+pub fn coverage_conclusion(coverage: &Coverage) -> Conclusion {
+    let missing = coverage.missing();
+    if missing.is_empty() {
+        return Conclusion::new(Verdict::Passed, "every kind of input had an effect");
+    }
+    let reason = format!("not covered: {} never had an effect", missing.join(", "));
+    Conclusion::new(Verdict::Failed, reason)
+}

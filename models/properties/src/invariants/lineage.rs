@@ -1,0 +1,125 @@
+//! The invariants for the identity of ensembles and histories.
+//!
+//! Spec: `spec/extensions/lineage.md`, `spec/extensions/bootstrap.md`.
+
+use super::{Ensemble, Recorded, Verdict, Violation, entry, history, whole};
+use keepright_types::Zxid;
+use keepright_zab::Search;
+
+/// Invariant: a transaction that a server committed while it ran standalone stays in its history,
+/// in memory and on disk. Only an operator may discard it.
+pub fn standalone_writes_kept<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, write) in &e.record.alone {
+        for (_, storage, _) in e.stored().filter(|(server, ..)| server == id) {
+            let is_kept = whole(storage).any(|t| t == write);
+            ensure!(
+                is_kept,
+                "server {id} committed {} while standalone, but now has {}",
+                entry::<P>(write),
+                history(storage)
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Witness: a server has rejected a peer because their histories have diverged.
+pub fn peer_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running().any(|(_, state)| !state.diverged().is_empty())
+}
+
+/// Invariant: while a server serves clients, every server that has data belongs to its ensemble.
+/// This also covers a server of the first ensemble that is down or has no quorum.
+pub fn one_ensemble_serves<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running().filter(|(_, state)| state.serving()) {
+        let ours = state.storage().lineage.ensemble();
+        for (other, storage, location) in e.stored().filter(|(_, storage, _)| storage.has_data()) {
+            let theirs = storage.lineage.ensemble();
+            let is_same = ours == theirs;
+            ensure!(
+                is_same,
+                "server {id} serves the ensemble that began with epoch {} ({}); server {other} has \
+                 {} {location}, from the ensemble that began with epoch {} ({})",
+                ours.epoch,
+                ours.founder,
+                history(storage),
+                theirs.epoch,
+                theirs.founder
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Witness: an empty server has found an existing ensemble.
+pub fn ensemble_found<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.running()
+        .any(|(_, state)| matches!(state.search(), Some(Search::Found(_))))
+}
+
+/// Invariant: no server rejects a peer as diverged. This holds in the models in which no server
+/// writes outside its ensemble.
+pub fn member_never_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, state) in e.running() {
+        if let Some((peer, diverged)) = state.diverged().iter().next() {
+            let reason = diverged.divergence.clone();
+            return Err(Violation(format!(
+                "server {id} has rejected server {peer}: {reason}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Witness: a server follows a leader that has forgotten the epoch in which its history ends.
+pub fn member_missed_forgotten_epoch<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    e.epochs().any(|(leader, state, _)| {
+        let gap = state
+            .storage()
+            .lineage
+            .records()
+            .first()
+            .map(|record| record.after);
+        e.running().any(|(_, other)| {
+            let last = other.summary().last_zxid;
+            other.following() == Some(leader) && Zxid::ZERO < last && Some(last) <= gap
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Writes;
+    use crate::invariants::{Record, Server};
+    use crate::testing::{at, set};
+    use keepright_types::ServerId;
+    use keepright_types::quorum::Membership;
+    use keepright_zab::{Config, Storage, Zab};
+
+    #[test]
+    fn losing_a_later_standalone_write_is_a_violation() {
+        let id = ServerId(1);
+        let mut disk = Storage::<Writes>::default();
+        disk.history.append(at(1), 1);
+        disk.history.append(at(2), 2);
+        let writes = disk.history.entries().iter();
+        let record = Record {
+            alone: writes.map(|write| (id, write.clone())).collect(),
+            ..Record::default()
+        };
+        let check = |disk: &Storage<Writes>| {
+            let state = None;
+            let verdict = standalone_writes_kept(&Ensemble {
+                zab: &Zab::new(Config::new(Membership::majority(set(&[1])))),
+                servers: &[Server { id, disk, state }],
+                record: &record,
+            });
+            verdict.map_err(|Violation(description)| description)
+        };
+        assert_eq!(check(&disk), Ok(()));
+        disk.history.truncate(at(1));
+        let lost = "server 1 committed 1.2=w2 while standalone, but now has [1.1=w1]";
+        assert_eq!(check(&disk), Err(lost.to_owned()));
+    }
+}

@@ -1,0 +1,209 @@
+//! The history variables of a run, which record facts about earlier steps for the invariants.
+
+use super::ensemble::{Recorded, delivered};
+use crate::refinement::Unrefined;
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_zab::{
+    Broadcast, Change, Election, Entry, History, Payload, Role, Stage, State, StateSummary,
+};
+use serde::{Deserialize, Serialize};
+
+/// The history variables of a run: facts about earlier steps that only the invariants read.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Record<T> {
+    /// The servers that have been established leaders in each epoch, sorted by epoch.
+    pub leaders: Vec<(Epoch, ServerSet)>,
+    /// The last zxid of each epoch's initial history, for every leader that started the epoch.
+    pub initial: Vec<(Epoch, Zxid)>,
+    /// All transactions that a leader has proposed, sorted by zxid and then by time of proposal.
+    pub proposed: Vec<Entry<T>>,
+    /// The longest sequence of transactions that any server has delivered.
+    pub delivered: Vec<Entry<T>>,
+    /// Whether a server has sent a promise or an acknowledgement that was not durable.
+    pub sent_before_durable: bool,
+    /// Whether a voter has acknowledged an epoch after it promised a later one.
+    pub broke_promise: bool,
+    /// Whether a running server has lowered its commit point.
+    pub commit_decreased: bool,
+    /// Whether a server has served clients before it delivered the initial history of its epoch.
+    pub served_too_early: bool,
+    /// Whether a leader has omitted a message that a follower needs; see
+    /// [`super::leaves_behind`].
+    pub left_behind: bool,
+    /// The first step that the abstract specification does not allow.
+    pub unrefined: Unrefined,
+    /// The transactions that each server committed while it ran standalone.
+    pub alone: Vec<(ServerId, Entry<T>)>,
+    /// Whether a server has won an election although one of its supporters had a better vote.
+    pub lower_vote_won: bool,
+    /// The zxid of each proposed membership, with the leader's synchronized learners at that time.
+    /// See [`Self::observe_reconfiguration`].
+    pub learners_at_proposal: Vec<(Zxid, ServerSet)>,
+}
+
+impl<T> Default for Record<T> {
+    fn default() -> Self {
+        Self {
+            leaders: Vec::new(),
+            initial: Vec::new(),
+            proposed: Vec::new(),
+            delivered: Vec::new(),
+            sent_before_durable: false,
+            broke_promise: false,
+            commit_decreased: false,
+            served_too_early: false,
+            left_behind: false,
+            unrefined: Unrefined::default(),
+            alone: Vec::new(),
+            lower_vote_won: false,
+            learners_at_proposal: Vec::new(),
+        }
+    }
+}
+
+impl<T: Clone + PartialEq> Record<T> {
+    /// Records a step of the server `id`. `others` returns the state of any other running server.
+    pub fn observe<'a, P: Recorded<Txn = T>>(
+        &mut self,
+        id: ServerId,
+        before: Option<&State<P>>,
+        after: &State<P>,
+        others: impl Fn(ServerId) -> Option<&'a State<P>>,
+    ) {
+        // A service may propose in the same step that establishes its leader.
+        let proposes =
+            |before: &&State<P>| before.next_zxid().is_some() || after.next_zxid().is_some();
+        if let Some(before) = before.filter(proposes) {
+            self.observe_proposals(before, after);
+        }
+        if let Some(before) = before
+            && let Some(epoch) = rolled_over_epoch(before, after)
+        {
+            self.observe_proposals(before, after);
+            self.observe_established(id, epoch);
+        }
+        if let Some(broadcast) = after.broadcast() {
+            self.observe_broadcast(id, broadcast);
+        }
+        if after.is_leading()
+            && let Some(Role::Looking(election)) = before.map(State::role)
+        {
+            self.lower_vote_won |= better_supporter(id, after, election, others).is_some();
+        }
+        self.commit_decreased |= before.is_some_and(|it| after.committed() < it.committed());
+        self.served_too_early |= serves_too_early(&self.initial, before, after);
+        let delivered = delivered(after);
+        if delivered.len() > self.delivered.len() {
+            self.delivered = delivered.into_iter().cloned().collect();
+        }
+    }
+
+    /// Records the learners of a leader that proposes a membership in this step. Only the models
+    /// with `strict_reconfig` call this, because the record would multiply the states of the
+    /// others.
+    pub fn observe_reconfiguration<P: Payload>(&mut self, before: &State<P>, after: &State<P>) {
+        let Some(next) = before.next_zxid() else {
+            return;
+        };
+        let mut changes = after.storage().history.changes().iter();
+        if changes.any(|(zxid, change)| *zxid == next && *change != Change::Activate) {
+            self.learners_at_proposal.push((next, before.learners()));
+        }
+    }
+
+    /// Records the transactions that an established leader appended, which are its proposals.
+    fn observe_proposals<P: Recorded<Txn = T>>(&mut self, before: &State<P>, after: &State<P>) {
+        let last = before.storage().history.last_zxid();
+        for entry in after.storage().history.after(last) {
+            if !self.proposed.contains(entry) {
+                let index = self.proposed.partition_point(|t| t.zxid <= entry.zxid);
+                self.proposed.insert(index, entry.clone());
+            }
+        }
+    }
+
+    fn observe_broadcast(&mut self, id: ServerId, broadcast: &Broadcast) {
+        let initial = (broadcast.epoch, broadcast.initial);
+        if let Err(index) = self.initial.binary_search(&initial) {
+            self.initial.insert(index, initial);
+        }
+        if broadcast.established {
+            self.observe_established(id, broadcast.epoch);
+        }
+    }
+
+    fn observe_established(&mut self, id: ServerId, epoch: Epoch) {
+        match self.leaders.binary_search_by_key(&epoch, |(led, _)| *led) {
+            Ok(index) => _ = self.leaders[index].1.insert(id),
+            Err(index) => self.leaders.insert(index, (epoch, ServerSet::of(id))),
+        }
+    }
+}
+
+/// Returns the old epoch if one step both established a leader and made it propose the next epoch.
+/// This happens if a proposal in that step uses the last zxid counter.
+fn rolled_over_epoch<P: Payload>(before: &State<P>, after: &State<P>) -> Option<Epoch> {
+    let broadcast = before.broadcast()?;
+    let proposes_epoch = matches!(after.leading()?.stage, Stage::NewEpoch { .. });
+    (proposes_epoch && !broadcast.established).then_some(broadcast.epoch)
+}
+
+/// Returns a supporter of the election's winner that had a better vote than the winner.
+///
+/// Only servers that currently vote for the winner count. A server that followed the winner before
+/// a restart, or that has moved on since, did not choose it. The check is also skipped if the vote
+/// describes a different history than the winner has, because a crash lost unsaved data after the
+/// vote was cast.
+pub(super) fn better_supporter<'a, P: Payload>(
+    winner: ServerId,
+    state: &State<P>,
+    election: &Election,
+    others: impl Fn(ServerId) -> Option<&'a State<P>>,
+) -> Option<ServerId> {
+    if state.summary() != StateSummary::from(election.vote) {
+        return None;
+    }
+    let rank = |sid, state: &State<P>| (state.summary(), sid);
+    let is_better = |sid: &ServerId| {
+        others(*sid).is_some_and(|other| match other.role() {
+            // A server is not a candidate if its own history excludes it or if it declines
+            // leadership. A server that knows its links may decline because of them, and a penalty
+            // outweighs the history, so such servers are not compared either.
+            Role::Looking(theirs)
+                if theirs.round == election.round && theirs.vote == election.vote =>
+            {
+                let is_candidate = !is_excluded(&other.storage().history, *sid)
+                    && other.search.is_none()
+                    && !other.service_declines
+                    && other.links.is_none()
+                    && other.disk_health == keepright_zab::DiskHealth::Healthy
+                    && !other.yields;
+                is_candidate && rank(*sid, other) >= rank(winner, state)
+            }
+            Role::Looking(_) | Role::Following(_) | Role::Leading(_) => false,
+        })
+    };
+    let mut supporters = election.supporters.iter().filter(|sid| *sid != winner);
+    supporters.find(is_better)
+}
+
+/// Returns whether a step made a server start serving before it delivered the initial history.
+fn serves_too_early<P: Recorded>(
+    initial: &[(Epoch, Zxid)],
+    before: Option<&State<P>>,
+    after: &State<P>,
+) -> bool {
+    after.serving()
+        && !before.is_some_and(State::serving)
+        && initial
+            .iter()
+            .any(|(epoch, zxid)| Some(*epoch) == after.epoch() && *zxid > after.committed())
+}
+
+/// Returns whether a history excludes `server` from the voters, regardless of the configured
+/// membership.
+pub(super) fn is_excluded<P: Payload>(history: &History<P>, server: ServerId) -> bool {
+    let configured = Membership::majority(ServerSet::of(server));
+    !history.voter_config(&configured).votes(server)
+}

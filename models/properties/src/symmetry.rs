@@ -1,0 +1,203 @@
+//! Renaming of servers, for symmetry reduction.
+//!
+//! If elections are external, no handler depends on the order of server ids. A state then behaves
+//! like any copy with permuted ids, and the checker visits only one of them. The renaming must
+//! reach every id in a value; a test compares the steps of both states.
+//!
+//! Spec: `spec/protocol/assumptions.md`.
+
+use crate::invariants::Record;
+use crate::{Envelope, Process};
+use keepright_types::quorum::ServerSet;
+use keepright_types::small::VecMap;
+use keepright_types::{EpochId, ServerId};
+use keepright_zab::lineage::Reason;
+use keepright_zab::{
+    Divergence, EpochRecord, Leader, Lineage, Message, Payload, PeerState, Role, Stage,
+};
+use keepright_zab::{EnsembleId, State, Storage};
+
+/// A function that returns the new id of each server.
+pub type Names<'a> = &'a dyn Fn(ServerId) -> ServerId;
+
+/// A value that contains server ids.
+pub trait Rename: Clone {
+    /// Replaces every server id according to `names`.
+    fn rename(&mut self, names: Names<'_>);
+
+    /// Returns a copy in which every server id is replaced according to `names`.
+    fn renamed(&self, names: Names<'_>) -> Self {
+        let mut copy = self.clone();
+        copy.rename(names);
+        copy
+    }
+}
+
+impl Rename for Process {
+    fn rename(&mut self, names: Names<'_>) {
+        self.saves_mut().for_each(|save| save.rename(names));
+        self.state.iter_mut().for_each(|state| state.rename(names));
+    }
+}
+
+impl Rename for Envelope {
+    fn rename(&mut self, names: Names<'_>) {
+        (self.src, self.dst) = (names(self.src), names(self.dst));
+        self.message.rename(names);
+    }
+}
+
+impl Rename for Record<u8> {
+    fn rename(&mut self, names: Names<'_>) {
+        self.leaders
+            .iter_mut()
+            .for_each(|(_, set)| set.rename(names));
+        self.alone.iter_mut().for_each(|(id, _)| *id = names(*id));
+    }
+}
+
+impl<P: Payload> Rename for State<P> {
+    fn rename(&mut self, names: Names<'_>) {
+        match &mut self.role {
+            Role::Looking(election) => {
+                election.vote.leader = names(election.vote.leader);
+                election.supporters.rename(names);
+            }
+            Role::Following(follower) => follower.leader = names(follower.leader),
+            Role::Leading(leader) => leader.rename(names),
+        }
+        self.storage.rename(names);
+        rename_keys(&mut self.diverged, names);
+        for diverged in self.diverged.values_mut() {
+            diverged.divergence.rename(names);
+        }
+        self.links.iter_mut().for_each(|links| links.rename(names));
+        self.transferring.rename(names);
+        self.congested.rename(names);
+    }
+}
+
+impl<P: Payload> Rename for Storage<P> {
+    fn rename(&mut self, names: Names<'_>) {
+        self.lineage.rename(names);
+    }
+}
+
+impl<P: Payload> Rename for Leader<P> {
+    fn rename(&mut self, names: Names<'_>) {
+        self.active.rename(names);
+        self.own_lineage.rename(names);
+        match &mut self.stage {
+            Stage::Discovery { .. } => {}
+            Stage::NewEpoch { reports, .. } => {
+                rename_keys(reports, names);
+                for report in reports.values_mut() {
+                    report.lineage.rename(names);
+                }
+            }
+            Stage::Broadcast(broadcast) => {
+                rename_keys(&mut broadcast.progress, names);
+                rename_keys(&mut broadcast.acked, names);
+                rename_keys(&mut broadcast.recovering, names);
+                rename_keys(&mut broadcast.incarnations, names);
+            }
+        }
+    }
+}
+
+impl<P: Payload> Rename for Message<P> {
+    fn rename(&mut self, names: Names<'_>) {
+        match self {
+            Self::Notification(notification) => match &mut notification.peer_state {
+                PeerState::Looking(vote) => vote.leader = names(vote.leader),
+                PeerState::Following(leader) => *leader = names(*leader),
+                PeerState::Asking | PeerState::Leading { .. } => {}
+            },
+            Self::NewEpoch(proposal) => {
+                proposal.id.rename(names);
+                proposal.lineage.rename(names);
+            }
+            Self::AckEpoch(ack) => ack.lineage.rename(names),
+            Self::Sync(sync) => sync.lineage.rename(names),
+            Self::NewLeader(new_leader) => new_leader.lineage.rename(names),
+            Self::RepairRequest(request) => request.lineage.rename(names),
+            Self::RepairResponse(response) => response.lineage.rename(names),
+            Self::Reject(rejection) => rejection.divergence.rename(names),
+            Self::FollowerInfo(_)
+            | Self::Notice(_)
+            | Self::Ack(_)
+            | Self::Fetch(_)
+            | Self::Commit(_) => {}
+            Self::Propose(proposal) | Self::Inform(proposal) => {
+                proposal.disks.iter_mut().for_each(|it| it.rename(names));
+            }
+        }
+    }
+}
+
+impl Rename for Lineage {
+    /// Shares the records if they do not change, which is usual when all servers are voters.
+    fn rename(&mut self, names: Names<'_>) {
+        let renamed = self.records().iter().map(|record| EpochRecord {
+            id: record.id.renamed(names),
+            voters: record.voters.renamed(names),
+            ..*record
+        });
+        let ensemble = self.ensemble().renamed(names);
+        if ensemble != self.ensemble() || !renamed.clone().eq(self.records().iter().cloned()) {
+            *self = self.with_records(renamed.collect()).with_ensemble(ensemble);
+        }
+        let disks = self.disks().renamed(names);
+        if disks != *self.disks() {
+            *self = self.with_disks(disks);
+        }
+    }
+}
+
+impl Rename for keepright_zab::DiskTable {
+    fn rename(&mut self, names: Names<'_>) {
+        *self = self.iter().map(|(id, disk)| (names(id), disk)).collect();
+    }
+}
+
+impl Rename for EnsembleId {
+    fn rename(&mut self, names: Names<'_>) {
+        self.founder.rename(names);
+    }
+}
+
+impl Rename for Divergence {
+    fn rename(&mut self, names: Names<'_>) {
+        match &mut self.reason {
+            Reason::DisjointQuorums(one, other) => {
+                one.rename(names);
+                other.rename(names);
+            }
+            Reason::OtherEnsemble(one, other) => {
+                one.rename(names);
+                other.rename(names);
+            }
+            Reason::DuplicateEpoch(_) | Reason::Committed(_) => {}
+        }
+    }
+}
+
+impl Rename for EpochId {
+    fn rename(&mut self, names: Names<'_>) {
+        if *self != Self::NONE {
+            self.leader = names(self.leader);
+        }
+    }
+}
+
+impl Rename for ServerSet {
+    fn rename(&mut self, names: Names<'_>) {
+        *self = self.iter().map(names).collect();
+    }
+}
+
+fn rename_keys<V>(map: &mut VecMap<ServerId, V>, names: Names<'_>) {
+    for (id, value) in std::mem::take(map) {
+        map.insert(names(id), value);
+    }
+}

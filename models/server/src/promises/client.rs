@@ -1,0 +1,793 @@
+//! A simulated ZooKeeper client.
+//!
+//! It encodes and decodes the real wire format, pipelines requests, and reconnects after a lost
+//! connection. It uses the oracle only to check responses and watch events, never to choose its
+//! requests.
+//!
+//! Spec: `spec/promises.md` and `spec/service/service.md`.
+
+use super::oracle::Oracle;
+use crate::promises::{Promise, Violation};
+use bytes::Bytes;
+use keepright_service::ClientOutput;
+use keepright_types::rng::Rng;
+use keepright_types::small::VecMap;
+use keepright_types::{ServerId, Zxid};
+use keepright_wire::jute;
+use keepright_wire::jute::{
+    ConnectRequest, CreateMode, KeeperWrite, Reconfiguration, Request, SetWatches,
+};
+use keepright_wire::znode::{Acl, AuthId, CONFIG, ErrorCode, Perms, SessionId, acl};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+/// The maximum number of outstanding requests of a normal client.
+const WINDOW: u64 = 4;
+/// The maximum number of outstanding requests of a greedy client.
+const GREEDY_WINDOW: u64 = 2000;
+/// The number of requests that a greedy client sends at once.
+const GREEDY_BATCH: u64 = 200;
+/// The reserved xids of watch events, `setWatches` and pings.
+const EVENT: i32 = -1;
+const SET_WATCHES: i32 = -8;
+const PING: i32 = -2;
+/// The number of znodes that all clients share.
+const SHARED_ZNODES: u64 = 4;
+/// A TTL that is long enough for servers to restart before it ends.
+pub const LEASE_MS: i64 = 8000;
+/// The TTLs that clients use. The last one does not end within a run.
+const TTLS_MS: [i64; 3] = [300, LEASE_MS, 1_800_000];
+
+/// A client's next action.
+pub enum Step {
+    /// Do nothing.
+    Idle,
+    /// Open a connection and send this connect request.
+    Connect(Vec<u8>),
+    /// Send these requests.
+    Send(Vec<Vec<u8>>),
+    /// Close the connection, because the server does not respond.
+    Disconnect,
+}
+
+/// The requests that a client generates when it has no planned ones.
+#[derive(Clone, Copy, Debug)]
+pub enum Workload {
+    /// A mix of ZooKeeper's reads and writes.
+    Anything,
+    /// The same mix, with changes of ACLs and with the writes of ClickHouse Keeper.
+    Extended,
+    /// Writes of 1,000 bytes.
+    Writes,
+    /// Writes that grow the data in every way, as from a client with a leak.
+    Growth,
+    /// Only pings, as from a client that holds a lock.
+    Pings,
+}
+
+/// An outstanding request.
+struct Pending {
+    xid: i32,
+    request: Request,
+    /// The latest zxid that any client had seen when the request was sent.
+    floor: Zxid,
+    at: Instant,
+}
+
+/// A one-time watch.
+struct Watch {
+    /// The zxid at which the watch was set.
+    since: Zxid,
+    awaits: WatchKind,
+}
+
+/// The change that triggers a watch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WatchKind {
+    /// The znode is set or deleted.
+    Change,
+    /// The missing znode is created.
+    Creation,
+    /// The znode's list of children changes.
+    Children,
+}
+
+/// The first reply after a session was resumed. A request from an earlier connection must be
+/// committed by `zxid`, or never.
+struct Resumption {
+    session: SessionId,
+    first_xid: i32,
+    zxid: Zxid,
+}
+
+/// A client with one session at a time. Its messages include their length prefix.
+pub struct Client {
+    /// The number that identifies the client in messages and in its paths.
+    pub number: usize,
+    /// The id of its current connection.
+    pub stream: Option<u64>,
+    opened: bool,
+    /// The time at which it began to open the connection.
+    connected_at: Instant,
+    /// The silence after which a client library reports the connection as lost.
+    read_timeout: Duration,
+    /// Whether such a silence has occurred on the connection.
+    has_timed_out: bool,
+    session: SessionId,
+    password: Bytes,
+    /// The session timeout that it requests.
+    pub timeout: Duration,
+    xid: i32,
+    seen: Zxid,
+    waiting: VecDeque<Pending>,
+    /// The time of the last received message or connection attempt.
+    last_contact: Instant,
+    /// The active watches, at most one per path.
+    watches: VecMap<String, Watch>,
+    /// The requests whose error code promises that they had no effect.
+    denied: Vec<(SessionId, i32)>,
+    resumptions: Vec<Resumption>,
+    /// On a resumed session, the xid of the connection's first request until its reply arrives.
+    resumes_with: Option<i32>,
+    /// The number of completed requests.
+    pub completed: u64,
+    /// The send time and the latency of each completed request.
+    pub took: Vec<(Instant, Duration)>,
+    /// Whether the client is excluded from the run.
+    pub is_absent: bool,
+    /// Whether the client sends only pings.
+    pub only_pings: bool,
+    /// The client is paused until this time.
+    pub paused_until: Instant,
+    /// The client reads nothing until this time.
+    pub not_reading_until: Instant,
+    /// The client stalls in the middle of a request until this time.
+    pub stalled_until: Instant,
+    /// The client sends as many reads as it can until this time.
+    pub greedy_until: Instant,
+    /// The number of times that a server has reported its session as expired.
+    pub expirations: u64,
+    /// The reconfiguration that the administrator client requests next.
+    wanted: Option<Reconfiguration>,
+    /// Requests to send before any generated ones.
+    pub plan: VecDeque<Request>,
+    /// Requests to send all at once, regardless of the limit on outstanding requests.
+    pub burst: Vec<Request>,
+    /// The maximum size of the occasional large value.
+    pub max_value_bytes: u64,
+    /// Whether the last response acknowledged a reconfiguration.
+    pub has_reconfigured: bool,
+    /// The requests that it generates.
+    pub workload: Workload,
+    /// The only server to connect to, or `None` for a random server.
+    pub server: Option<u8>,
+    /// Overrides the zxid that the client sends with `setWatches` after reconnecting.
+    pub counts_from: Option<Zxid>,
+}
+
+impl Client {
+    /// Creates a client that will request a session with this timeout.
+    pub fn new(number: usize, timeout: Duration, now: Instant) -> Self {
+        Self {
+            number,
+            stream: None,
+            opened: false,
+            connected_at: now,
+            read_timeout: timeout * 2 / 3,
+            has_timed_out: false,
+            session: SessionId(0),
+            password: Bytes::from_static(&[0; 16]),
+            timeout,
+            xid: 0,
+            seen: Zxid::ZERO,
+            waiting: VecDeque::new(),
+            last_contact: now,
+            watches: VecMap::new(),
+            denied: Vec::new(),
+            resumptions: Vec::new(),
+            resumes_with: None,
+            completed: 0,
+            took: Vec::new(),
+            is_absent: false,
+            only_pings: false,
+            paused_until: now,
+            not_reading_until: now,
+            stalled_until: now,
+            greedy_until: now,
+            expirations: 0,
+            wanted: None,
+            plan: VecDeque::new(),
+            burst: Vec::new(),
+            max_value_bytes: 100_000,
+            has_reconfigured: false,
+            workload: Workload::Anything,
+            server: None,
+            counts_from: None,
+        }
+    }
+
+    /// Returns the current session id, or 0 if there is no session.
+    pub fn session(&self) -> SessionId {
+        self.session
+    }
+
+    /// Returns the number of watches that have not fired.
+    pub fn watch_count(&self) -> usize {
+        self.watches.len()
+    }
+
+    /// Sets the reconfiguration to request next, unless one is already outstanding.
+    pub fn want(&mut self, members: Option<&Reconfiguration>) {
+        let mut waiting = self.waiting.iter();
+        let asks = waiting.any(|pending| matches!(pending.request, Request::Reconfig(_)));
+        self.wanted = members.filter(|_| !asks).cloned();
+    }
+
+    /// Chooses the next action.
+    pub fn act(&mut self, now: Instant, rng: &mut Rng, oracle: &mut Oracle) -> Step {
+        if self.is_absent || now < self.paused_until {
+            return Step::Idle;
+        }
+        if self.stream.is_none() {
+            self.last_contact = now;
+            self.connected_at = now;
+            self.has_timed_out = false;
+            return Step::Connect(self.connect_request());
+        }
+        let waits = !self.opened || !self.waiting.is_empty();
+        let silent_since = self.last_contact.max(self.not_reading_until);
+        if waits && now.saturating_duration_since(silent_since) > self.timeout * 2 / 3 {
+            return Step::Disconnect;
+        }
+        let is_greedy = now < self.greedy_until;
+        let window = if is_greedy { GREEDY_WINDOW } else { WINDOW };
+        let is_full = self.waiting.len() as u64 >= window;
+        // Client libraries send pings also while requests are outstanding.
+        let has_sent = |last: &Pending| now - last.at < self.timeout / 16;
+        if !self.opened || is_full && self.waiting.back().is_some_and(has_sent) {
+            return Step::Idle;
+        }
+        let requests = if self.only_pings || is_full {
+            vec![Request::Ping]
+        } else if !self.burst.is_empty() {
+            std::mem::take(&mut self.burst)
+        } else if is_greedy {
+            let read = |_| Request::GetData {
+                path: format!("/k{}", rng.below(SHARED_ZNODES)),
+                watch: false,
+            };
+            (0..GREEDY_BATCH).map(read).collect()
+        } else {
+            (0..=rng.below(WINDOW - 1))
+                .map(|_| match self.wanted.take() {
+                    Some(members) => Request::Reconfig(members),
+                    None => match self.plan.pop_front() {
+                        Some(request) => request,
+                        None => self.next_request(rng),
+                    },
+                })
+                .collect()
+        };
+        let encode = |request: Request| self.encode_request(now, oracle, request);
+        Step::Send(requests.into_iter().map(encode).collect())
+    }
+
+    fn connect_request(&self) -> Vec<u8> {
+        jute::encode_connect(&ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: self.seen,
+            timeout_ms: self.timeout.as_millis() as i32,
+            session: self.session,
+            password: self.password.clone(),
+            read_only: None,
+        })
+    }
+
+    fn encode_request(&mut self, now: Instant, oracle: &mut Oracle, request: Request) -> Vec<u8> {
+        let xid = match &request {
+            Request::SetWatches(_) => SET_WATCHES,
+            Request::Ping => PING,
+            _ => {
+                self.xid += 1;
+                self.xid
+            }
+        };
+        let bytes = jute::encode_request(xid, &request);
+        oracle.on_request(self.session, xid, &request);
+        self.waiting.push_back(Pending {
+            xid,
+            request,
+            floor: oracle.seen,
+            at: now,
+        });
+        bytes
+    }
+
+    fn next_request(&self, rng: &mut Rng) -> Request {
+        match self.workload {
+            Workload::Extended if rng.one_in(10) => rare_write(rng),
+            Workload::Anything | Workload::Extended => self.random_request(rng),
+            Workload::Writes => Request::SetData {
+                path: "/".to_owned(),
+                data: vec![0; 1000].into(),
+                version: -1,
+            },
+            Workload::Growth => growing_write(rng),
+            Workload::Pings => Request::Ping,
+        }
+    }
+
+    fn random_request(&self, rng: &mut Rng) -> Request {
+        let path = match rng.below(40) {
+            0 => {
+                return Request::GetData {
+                    path: CONFIG.to_owned(),
+                    watch: true,
+                };
+            }
+            _ => format!("/k{}", rng.below(SHARED_ZNODES)),
+        };
+        let length = match rng.below(60) {
+            0 => rng.below(self.max_value_bytes),
+            _ => rng.below(200),
+        };
+        let data = vec![rng.next_u64() as u8; length as usize];
+        let create = |path: String, data: Vec<u8>, mode| Request::Create {
+            path,
+            data: data.into(),
+            acl: acl::open_unsafe().to_vec(),
+            mode,
+            with_stat: matches!(mode, CreateMode::Ttl(_) | CreateMode::Container),
+        };
+        match rng.below(100) {
+            0..25 => Request::SetData {
+                path,
+                data: data.into(),
+                version: rng.below(4) as i32 - 1,
+            },
+            25..40 => create(path, data, CreateMode::Persistent),
+            40..48 => Request::Delete { path, version: -1 },
+            48..64 => Request::GetData {
+                path,
+                watch: rng.below(2) == 0,
+            },
+            64..70 => Request::Exists {
+                path,
+                watch: rng.below(2) == 0,
+            },
+            70..74 => Request::GetChildren {
+                path: "/".to_owned(),
+                watch: rng.below(2) == 0,
+                with_stat: false,
+            },
+            74..82 => create(format!("/e{}", self.number), data, CreateMode::Ephemeral),
+            82..86 => create(path + "/s-", Vec::new(), CreateMode::EphemeralSequential),
+            86..92 => Request::Multi(vec![
+                create(path.clone(), data.clone(), CreateMode::Persistent),
+                Request::SetData {
+                    path,
+                    data: data.into(),
+                    version: 0,
+                },
+            ]),
+            92..95 => Request::Sync { path: Some(path) },
+            95..97 => {
+                let ttl = TTLS_MS[rng.below(3) as usize];
+                create(format!("/t{ttl}"), data, CreateMode::Ttl(ttl))
+            }
+            97..99 => match rng.below(3) {
+                0 => create("/c".to_owned(), data, CreateMode::Container),
+                1 => create("/c/x".to_owned(), data, CreateMode::Persistent),
+                _ => Request::Delete {
+                    path: "/c/x".to_owned(),
+                    version: -1,
+                },
+            },
+            _ => Request::Ping,
+        }
+    }
+
+    /// Ends all injected faults of this client.
+    pub fn end_faults(&mut self, now: Instant) {
+        self.paused_until = self.paused_until.min(now);
+        self.not_reading_until = self.not_reading_until.min(now);
+        self.stalled_until = self.stalled_until.min(now);
+        self.greedy_until = self.greedy_until.min(now);
+        self.burst.clear();
+    }
+
+    /// Handles a lost connection. The outcome of the outstanding requests is unknown.
+    pub fn lose_connection(&mut self) {
+        self.stream = None;
+        self.opened = false;
+        self.waiting.clear();
+        self.resumes_with = None;
+    }
+
+    /// Handles and checks a message from the server. Returns the messages to send in response.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the message is wrong, or if it confirms a session that has expired.
+    pub fn receive(
+        &mut self,
+        now: Instant,
+        message: &[u8],
+        oracle: &mut Oracle,
+    ) -> Result<Vec<Vec<u8>>, Violation> {
+        self.has_timed_out |= self.opened && now - self.last_contact >= self.read_timeout;
+        let messages = self.handle(now, message, oracle);
+        let messages = messages.map_err(|what| Promise::Consistency.violation(what))?;
+        self.check_session(now, oracle).map(|()| messages)
+    }
+
+    /// Returns whether a server has accepted the client's current connection.
+    pub fn is_open(&self) -> bool {
+        self.opened
+    }
+
+    /// Returns whether the connection is open, and the client has had no fault since it began.
+    fn is_responsive(&self) -> bool {
+        let faults = [
+            self.paused_until,
+            self.not_reading_until,
+            self.stalled_until,
+            self.greedy_until,
+        ];
+        self.opened && !self.is_absent && faults.iter().all(|end| *end <= self.connected_at)
+    }
+
+    /// Checks that the client cannot believe in a lock that it has lost. Call it after each commit.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the session has expired, although a client library would report it as connected.
+    pub fn check_session(&self, now: Instant, oracle: &Oracle) -> Result<(), Violation> {
+        let silence = now - self.last_contact;
+        let is_connected =
+            self.is_responsive() && !self.has_timed_out && silence < self.read_timeout;
+        match oracle.expiry_of(self.session) {
+            Some(at) if is_connected => Err(Promise::Sessions.violation(format!(
+                "the session of client {} has expired at {at:?}, but the client is still connected; \
+                 its last response is {silence:?} old, and its read timeout is {:?}",
+                self.number, self.read_timeout
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks the imminent loss of the connection to `server`, which is part of a healthy quorum.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless a fault of the client explains the loss.
+    pub fn check_loss_on_healthy_server(&self, server: ServerId) -> Result<(), Violation> {
+        if !self.is_responsive() {
+            return Ok(());
+        }
+        Err(Promise::Sessions.violation(format!(
+            "client {} loses its connection, although it is responsive and server {server} is part \
+             of a healthy quorum",
+            self.number
+        )))
+    }
+
+    /// Checks the client of a running server, after a healthy quorum has existed for `limit`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server has neither responded nor closed the connection in that time.
+    pub fn check_wait(
+        &self,
+        now: Instant,
+        limit: Duration,
+        server: ServerId,
+    ) -> Result<(), Violation> {
+        if !self.is_responsive() || self.waiting.front().is_none_or(|it| now - it.at < limit) {
+            return Ok(());
+        }
+        Err(Promise::Availability.violation(format!(
+            "server {server} keeps client {} waiting for {limit:?}, although a healthy quorum exists",
+            self.number
+        )))
+    }
+
+    fn handle(
+        &mut self,
+        now: Instant,
+        message: &[u8],
+        oracle: &mut Oracle,
+    ) -> Result<Vec<Vec<u8>>, String> {
+        self.last_contact = now;
+        let malformed = |error: jute::DecodeError| {
+            format!("client {} cannot decode a message: {error}", self.number)
+        };
+        if !self.opened {
+            let response = jute::decode_connect_response(message).map_err(malformed)?;
+            return self.on_connected(now, response, oracle);
+        }
+        let (xid, zxid, _) = jute::decode_reply_header(message).map_err(malformed)?;
+        if xid == EVENT {
+            let event = jute::decode_event(message).map_err(malformed)?;
+            self.on_event(&event.path, oracle)?;
+            return Ok(Vec::new());
+        }
+        let pending = match self.waiting.pop_front() {
+            Some(pending) if pending.xid == xid => pending,
+            awaited => {
+                let awaited = awaited.map(|pending| (pending.xid, pending.request));
+                let number = self.number;
+                return Err(format!(
+                    "client {number} received xid {xid} out of order; it expected {awaited:?}"
+                ));
+            }
+        };
+        let reply = jute::decode_reply(message, &pending.request).map_err(malformed)?;
+        if let Err(ErrorCode::SessionMoved | ErrorCode::SessionExpired) = reply.result {
+            self.denied.push((self.session, xid));
+            return Ok(Vec::new());
+        }
+        if zxid < self.seen {
+            return Err(format!(
+                "client {} has seen zxid {}, but {:?} got the older reply {reply:?}",
+                self.number, self.seen, pending.request
+            ));
+        }
+        self.seen = zxid;
+        if matches!(pending.request, Request::SetWatches(_)) {
+            self.advance_creation_watches(zxid, oracle);
+        }
+        self.check_watches(zxid, oracle)?;
+        let checked = oracle.check_reply(self.session, &pending.request, pending.floor, &reply);
+        checked.map_err(|error| format!("client {}: {error}", self.number))?;
+        if self.resumes_with == Some(xid) {
+            self.resumes_with = None;
+            self.resumptions.push(Resumption {
+                session: self.session,
+                first_xid: xid,
+                zxid,
+            });
+        }
+        self.has_reconfigured =
+            matches!(pending.request, Request::Reconfig(_)) && reply.result.is_ok();
+        let awaits = match (&pending.request, &reply.result) {
+            (Request::GetData { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
+            (Request::Exists { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
+            (Request::Exists { watch: true, .. }, Err(_)) => Some(WatchKind::Creation),
+            (Request::GetChildren { watch: true, .. }, Ok(_)) => Some(WatchKind::Children),
+            _ => None,
+        };
+        if let Request::GetData { path, .. }
+        | Request::Exists { path, .. }
+        | Request::GetChildren { path, .. } = pending.request
+            && let Some(awaits) = awaits
+        {
+            let since = zxid;
+            self.watches.insert(path, Watch { since, awaits });
+        }
+        self.completed += 1;
+        self.took.push((pending.at, now - pending.at));
+        Ok(Vec::new())
+    }
+
+    fn on_connected(
+        &mut self,
+        now: Instant,
+        response: jute::ConnectResponse,
+        oracle: &mut Oracle,
+    ) -> Result<Vec<Vec<u8>>, String> {
+        if response.timeout_ms == 0 {
+            if !oracle.is_over(self.session) {
+                let number = self.number;
+                let session = self.session;
+                return Err(format!(
+                    "client {number} was informed that its open session {session} has expired"
+                ));
+            }
+            self.session = SessionId(0);
+            self.password = Bytes::from_static(&[0; 16]);
+            self.watches.clear();
+            self.expirations += 1;
+            return Ok(Vec::new());
+        }
+        self.opened = true;
+        self.read_timeout =
+            Duration::from_millis(response.timeout_ms.unsigned_abs().into()) * 2 / 3;
+        let resumes = self.session != SessionId(0);
+        self.session = response.session;
+        self.password = response.password;
+        self.resumes_with = resumes.then_some(self.xid + 1);
+        if self.watches.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = |wanted: WatchKind| {
+            let watches = self.watches.iter();
+            let watches = watches.filter(|(_, watch)| watch.awaits == wanted);
+            watches.map(|(path, _)| path.clone()).collect()
+        };
+        let again = Request::SetWatches(SetWatches {
+            relative_zxid: self.counts_from.unwrap_or(self.seen),
+            data: all(WatchKind::Change),
+            exists: all(WatchKind::Creation),
+            children: all(WatchKind::Children),
+            persistent: Vec::new(),
+            recursive: Vec::new(),
+        });
+        Ok(vec![self.encode_request(now, oracle, again)])
+    }
+
+    fn on_event(&mut self, path: &str, oracle: &Oracle) -> Result<(), String> {
+        let is_true = self.watches.remove(path).is_some_and(|watch| {
+            oracle.has_changed(path, watch.awaits, watch.since, oracle.last())
+        });
+        if is_true {
+            return Ok(());
+        }
+        Err(format!(
+            "client {} received an event for {path}, which it does not watch or which has not changed",
+            self.number
+        ))
+    }
+
+    /// Advances creation watches after `setWatches`. A znode that was created and deleted while the
+    /// client was disconnected triggers no event.
+    fn advance_creation_watches(&mut self, zxid: Zxid, oracle: &Oracle) {
+        let tree = oracle.tree(zxid);
+        for (path, watch) in self.watches.iter_mut() {
+            let is_missing = tree.is_some_and(|tree| !tree.contains(path));
+            if watch.awaits == WatchKind::Creation && is_missing {
+                watch.since = zxid;
+            }
+        }
+    }
+
+    /// Checks that the client received every watch event up to `zxid` before it sees that state.
+    fn check_watches(&self, zxid: Zxid, oracle: &Oracle) -> Result<(), String> {
+        let mut watches = self.watches.iter();
+        let missed =
+            watches.find(|(path, watch)| oracle.has_changed(path, watch.awaits, watch.since, zxid));
+        missed.map_or(Ok(()), |(path, Watch { since, awaits })| {
+            Err(format!(
+                "client {} watches {path} since {since} ({awaits:?}), and sees zxid {zxid} without an event",
+                self.number
+            ))
+        })
+    }
+
+    /// Checks at the end of a run that no rejected request was committed, and that no request from
+    /// an earlier connection was committed after the first reply on a resumed session.
+    ///
+    /// # Errors
+    ///
+    /// Fails at the first such request.
+    pub fn check_history(&self, oracle: &Oracle) -> Result<(), Violation> {
+        self.check_commits(oracle)
+            .map_err(|what| Promise::Consistency.violation(what))
+    }
+
+    fn check_commits(&self, oracle: &Oracle) -> Result<(), String> {
+        for (session, xid) in &self.denied {
+            if let Some((_, zxid)) = oracle.requests(*session).find(|(other, _)| other == xid) {
+                let number = self.number;
+                return Err(format!(
+                    "request {xid} of client {number} was rejected, but committed as {zxid}"
+                ));
+            }
+        }
+        for Resumption {
+            session,
+            first_xid,
+            zxid,
+        } in &self.resumptions
+        {
+            let mut requests = oracle.requests(*session);
+            let late = requests.find(|(xid, at)| xid < first_xid && at > zxid);
+            if let Some((xid, at)) = late {
+                let number = self.number;
+                return Err(format!(
+                    "client {number} reconnected and saw zxid {zxid}, but its earlier request {xid} was committed later, as {at}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Encodes a server's output as it would reach the client. `None` closes the connection.
+pub fn encode(output: ClientOutput) -> Option<Vec<u8>> {
+    match output {
+        ClientOutput::Connected(response) => Some(jute::encode_connect_response(&response)),
+        ClientOutput::Reply { reply, .. } => Some(jute::encode_reply(&reply)),
+        ClientOutput::LongRead(read) => Some(jute::encode_reply(&read.respond())),
+        ClientOutput::Events(events) => Some(Vec::from_iter(events.messages()).concat()),
+        ClientOutput::Close => None,
+    }
+}
+
+/// Returns the request that creates a persistent znode with this many bytes of data.
+pub fn persistent_create(path: String, bytes: u64) -> Request {
+    Request::Create {
+        path,
+        data: vec![0; bytes as usize].into(),
+        acl: acl::open_unsafe().to_vec(),
+        mode: CreateMode::Persistent,
+        with_stat: false,
+    }
+}
+
+fn growing_write(rng: &mut Rng) -> Request {
+    let path = format!("/r{}", rng.below(SHARED_ZNODES));
+    let unique = format!("/r{:x}", rng.next_u64());
+    let bytes = rng.below(6000);
+    let version = -1;
+    match rng.below(8) {
+        0 => Request::SetData {
+            path,
+            data: vec![0; bytes as usize].into(),
+            version,
+        },
+        1 => {
+            let who = AuthId::new("digest", "x".repeat(bytes as usize) + "x:y");
+            let mut acl = acl::open_unsafe().to_vec();
+            acl.push(Acl {
+                perms: Perms::READ,
+                who,
+            });
+            Request::SetAcl { path, acl, version }
+        }
+        2 => Request::Multi(vec![
+            Request::Delete { path, version },
+            persistent_create(unique, bytes),
+        ]),
+        3 => Request::Multi(vec![
+            persistent_create(unique.clone(), 0),
+            persistent_create(unique + "/x", 0),
+        ]),
+        4 => persistent_create(path, bytes),
+        _ => persistent_create(unique, bytes),
+    }
+}
+
+fn rare_write(rng: &mut Rng) -> Request {
+    let path = format!("/k{}", rng.below(SHARED_ZNODES));
+    let version = rng.below(3) as i32 - 1;
+    let acl = acl::open_unsafe().to_vec();
+    Request::KeeperWrite(match rng.below(4) {
+        0 => return Request::SetAcl { path, acl, version },
+        1 => KeeperWrite::RemoveRecursive { path, limit: 5 },
+        2 => KeeperWrite::TryRemove { path, version },
+        _ => KeeperWrite::CreateIfNotExists {
+            path,
+            data: vec![1].into(),
+            acl,
+            mode: CreateMode::Persistent,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_requests_survive_encoding_and_decoding() {
+        let client = Client::new(1, Duration::from_secs(1), Instant::now());
+        let mut rng = Rng::new(1);
+        let mut writes = 0;
+        let mut reads = 0;
+        for _ in 0..500 {
+            let request = client.random_request(&mut rng);
+            // Pings require this xid, and the other requests accept any.
+            let xid = PING;
+            let bytes = jute::encode_request(xid, &request);
+            let read = jute::decode_request(&bytes[4..]);
+            assert_eq!(read, Ok((xid, request.clone())));
+            if request.class().is_write() {
+                writes += 1;
+            } else {
+                reads += 1;
+            }
+        }
+        assert!(writes > 100 && reads > 100);
+    }
+}

@@ -1,0 +1,591 @@
+//! The oracle: the sequence of all transactions that any server has committed.
+//!
+//! Every server state and every response is checked against it. A transaction that contradicts it
+//! fails the run.
+//!
+//! Spec: `spec/promises.md`.
+
+use super::client::WatchKind;
+use crate::promises::specification::{Specification, is_denied, is_rejected};
+use crate::promises::{Promise, Violation};
+use keepright_service::replica::State;
+use keepright_service::{ZooKeeper, reconfig};
+use keepright_types::quorum::Membership;
+use keepright_types::small::VecMap;
+use keepright_types::{Epoch, Zxid};
+use keepright_wire::jute::{MultiResult, Reply, Request, Response};
+use keepright_wire::members::Members;
+use keepright_wire::znode::{
+    CONFIG, ErrorCode, Lifetime, SessionId, Tree, TreeEventKind, Txn, TxnBody,
+};
+use keepright_zab::{Broadcast, Change, Entry, History, Payload};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::Excluded;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A committed transaction, with the resulting tree and the simulated time of the commit.
+struct Commit {
+    entry: Entry<Arc<Txn>>,
+    tree: Tree,
+    at: Duration,
+}
+
+/// The committed history of the ensemble.
+#[derive(Default)]
+pub struct Oracle {
+    commits: Vec<Commit>,
+    /// The index of each transaction in `commits`.
+    indices: BTreeMap<Zxid, usize>,
+    /// The last zxid that each server has committed since it started.
+    server_commits: VecMap<u64, Zxid>,
+    /// Each server's history after its last step, including uncommitted transactions.
+    histories: VecMap<u64, History<ZooKeeper>>,
+    leaders: BTreeMap<Epoch, u64>,
+    /// The xid of the last committed request of each session.
+    last_xids: VecMap<SessionId, i32>,
+    /// Whether a new membership has been proposed but not yet activated.
+    changes_members: bool,
+    /// The last two memberships that were committed, latest first. `None` stands for the initial
+    /// one.
+    pub memberships: [Option<Members>; 2],
+    /// The time at which the last transaction of a client was committed.
+    pub last_write: Duration,
+    /// The time at which the leader has last rejected a write because the ensemble was full.
+    pub last_rejection: Duration,
+    /// Whether the history has ended because a backup was restored. Nothing is checked afterwards.
+    pub has_ended: bool,
+    /// For each path, the transactions that created, deleted or set the znode.
+    changes: BTreeMap<String, Vec<Zxid>>,
+    /// For each path, the transactions that changed its list of children.
+    changes_of_children: BTreeMap<String, Vec<Zxid>>,
+    /// The simulated time since the run began.
+    pub now: Duration,
+    /// The first violation that was found while appending a transaction.
+    wrong: Option<String>,
+    /// The latest zxid that any client has seen. A write that is sent later must get a higher zxid.
+    pub seen: Zxid,
+    /// The number of writes whose responses have reached their clients.
+    pub acknowledged: u64,
+    /// The time of the last of those responses.
+    pub last_acknowledged: Duration,
+    /// The time at which each session has expired.
+    expired: VecMap<SessionId, Duration>,
+    /// The ensemble of the first server that has served.
+    ensemble: Option<keepright_zab::EnsembleId>,
+    specification: Option<Specification>,
+}
+
+impl Oracle {
+    /// Creates an oracle that also executes each write on the sequential specification. The history
+    /// must start empty, and all writes must come from a [`Client`](crate::promises::client::Client).
+    pub fn with_specification() -> Self {
+        Self {
+            specification: Some(Specification::default()),
+            ..Self::default()
+        }
+    }
+
+    /// Lets the leader reject writes that need space.
+    pub fn allow_rejections(&mut self) {
+        if let Some(specification) = &mut self.specification {
+            specification.is_limited = true;
+        }
+    }
+
+    /// Records a request that a client sends.
+    pub(crate) fn on_request(&mut self, session: SessionId, xid: i32, request: &Request) {
+        if let Some(specification) = self
+            .specification
+            .as_mut()
+            .filter(|_| request.class().is_write())
+        {
+            specification.on_write(session, xid, request);
+        }
+    }
+
+    /// Returns the time at which a session has expired, if it has.
+    pub(crate) fn expiry_of(&self, session: SessionId) -> Option<Duration> {
+        self.expired.get(&session).copied()
+    }
+
+    /// Returns the number of sessions that have expired.
+    pub fn expiries(&self) -> usize {
+        self.expired.len()
+    }
+
+    /// Returns the memberships of which a commit may need a quorum: the one or two committed ones,
+    /// and those that any of `histories` has logged since.
+    pub fn deciding_memberships<'a>(
+        &self,
+        initial: &Members,
+        histories: impl IntoIterator<Item = &'a History<ZooKeeper>>,
+    ) -> Vec<Membership> {
+        let committed = self
+            .memberships
+            .iter()
+            .take(1 + usize::from(self.changes_members));
+        let committed = committed.map(|members| members.as_ref().unwrap_or(initial).membership());
+        let mut all: Vec<Membership> = committed.cloned().collect();
+        for (zxid, change) in histories.into_iter().flat_map(History::changes) {
+            if let Change::Propose(membership) = change
+                && *zxid > self.last()
+                && !all.contains(membership)
+            {
+                all.push(membership.clone());
+            }
+        }
+        all
+    }
+
+    /// Returns the last committed zxid.
+    pub fn last(&self) -> Zxid {
+        self.commits
+            .last()
+            .map_or(Zxid::ZERO, |commit| commit.entry.zxid)
+    }
+
+    /// Returns whether a transaction was committed strictly between two zxids.
+    pub fn is_between(&self, after: Zxid, before: Zxid) -> bool {
+        let schedule = self.indices.range((Excluded(after), Excluded(before)));
+        schedule.count() > 0
+    }
+
+    /// Returns the epoch and the timestamp, in milliseconds, of the last transaction that has a
+    /// timestamp.
+    pub fn time(&self) -> Option<(Epoch, i64)> {
+        let entries = self.commits.iter().rev().map(|commit| &commit.entry);
+        let mut times = entries.map(|entry| (entry.zxid.epoch(), entry.txn.time));
+        times.find(|(_, time)| *time > 0)
+    }
+
+    /// Describes the last four transactions, for failure messages.
+    pub fn latest(&self) -> String {
+        let latest = self.commits.iter().rev().take(4);
+        let latest = latest.map(|commit| {
+            let txn = &commit.entry.txn;
+            let zxid = commit.entry.zxid;
+            let time = txn.time;
+            format!(
+                "{zxid} at {time} ms of session {}: {}",
+                txn.session, txn.body
+            )
+        });
+        latest.collect::<Vec<_>>().join("; ")
+    }
+
+    /// Returns the latest established epoch.
+    pub fn epoch(&self) -> Epoch {
+        self.leaders
+            .last_key_value()
+            .map_or(Epoch(0), |(epoch, _)| *epoch)
+    }
+
+    /// Returns the leader of the latest established epoch.
+    pub fn leader(&self) -> Option<u64> {
+        self.leaders.values().next_back().copied()
+    }
+
+    /// Returns the size of the transactions that were committed after `zxid`.
+    pub fn bytes_after(&self, zxid: Zxid) -> usize {
+        let entries = self.commits.iter().rev().map(|commit| &commit.entry);
+        let later = entries.take_while(|entry| entry.zxid > zxid);
+        later.map(|entry| ZooKeeper::weight(&entry.txn)).sum()
+    }
+
+    /// Returns the servers that have been leaders.
+    pub fn leaders(&self) -> BTreeSet<u64> {
+        self.leaders.values().copied().collect()
+    }
+
+    /// Resets the record of a server that restarts.
+    pub fn on_restart(&mut self, sid: u64) {
+        self.server_commits.remove(&sid);
+        self.histories.remove(&sid);
+    }
+
+    /// Checks a server after a step against the committed history, and appends its new commits.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the server contradicts that history, or belongs to a second ensemble.
+    pub fn observe(&mut self, sid: u64, state: &State) -> Result<(), Violation> {
+        if self.has_ended {
+            return Ok(());
+        }
+
+        let leadership = self.check_ensemble(sid, state);
+        let commits = self.check_commits(sid, state);
+        commits.map_err(|what| Promise::Consistency.violation(what))?;
+        leadership.map_err(|what| Promise::OneEnsemble.violation(what))
+    }
+
+    /// Checks commits of the leader of `epoch` that no log of a replica shows.
+    /// Each has its index in the history.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they contradict the committed history, or if another server has led that epoch.
+    pub fn observe_commits(
+        &mut self,
+        sid: u64,
+        epoch: Epoch,
+        commits: &[(usize, Entry<Arc<Txn>>)],
+    ) -> Result<(), Violation> {
+        for (index, entry) in commits {
+            match self.commits.get(*index).map(|it| &it.entry) {
+                Some(other) if other == entry => {}
+                Some(other) => {
+                    self.wrong = self.wrong.take().or(Some(format!(
+                        "server {sid} commits {} where others have {}",
+                        entry.zxid, other.zxid
+                    )))
+                }
+                None => self.append(entry),
+            }
+        }
+        if let Some(what) = self.wrong.take() {
+            return Err(Promise::Consistency.violation(what));
+        }
+        self.check_leader(sid, epoch)
+            .map_err(|what| Promise::OneEnsemble.violation(what))
+    }
+
+    fn check_leader(&mut self, sid: u64, epoch: Epoch) -> Result<(), String> {
+        match *self.leaders.entry(epoch).or_insert(sid) {
+            leader if leader == sid => Ok(()),
+            leader => Err(format!(
+                "servers {leader} and {sid} have both led epoch {epoch}"
+            )),
+        }
+    }
+
+    fn check_ensemble(&mut self, sid: u64, state: &State) -> Result<(), String> {
+        let zab = state.zab();
+        // Count only established epochs. A leader that has exhausted its zxid counter keeps serving
+        // while its next epoch is merely proposed.
+        if let Some(Broadcast {
+            epoch,
+            established: true,
+            ..
+        }) = zab.broadcast()
+        {
+            self.check_leader(sid, *epoch)?;
+        }
+        if zab.is_leading()
+            && zab.committed() > Zxid::ZERO
+            && let Some(own) = zab.storage().ensemble()
+            && let first = *self.ensemble.get_or_insert(own)
+            && first != own
+        {
+            return Err(format!(
+                "server {sid} serves a second ensemble, {own}, beside {first}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_commits(&mut self, sid: u64, state: &State) -> Result<(), String> {
+        let zab = state.zab();
+        let committed = zab.committed();
+        let history = &zab.storage().history;
+        let last_committed = self.server_commits.get(&sid).copied().unwrap_or(Zxid::ZERO);
+        let ends = |history: &History<_>| (history.start(), history.last_zxid());
+        let previous = self.histories.get(&sid);
+        if committed == last_committed
+            && previous.is_some_and(|previous| ends(previous) == ends(history))
+        {
+            return Ok(());
+        }
+        let previous = self.histories.insert(sid, history.clone());
+        if committed == last_committed {
+            return Ok(());
+        }
+        let mut after = last_committed;
+        if history.start() > last_committed {
+            // One step can commit transactions and compact them into a snapshot. They may then
+            // exist only in this server's previous history.
+            if let Some(previous) = previous.filter(|previous| previous.covers(self.last())) {
+                let entries = previous.after(self.last());
+                let new = entries.take_while(|entry| entry.zxid <= committed);
+                new.for_each(|entry| self.append(entry));
+            }
+            let snapshot = history.snapshot();
+            after = history.start().max(snapshot.zxid);
+            self.compare(sid, self.last_transaction(after), &snapshot.state)?;
+        }
+        let first = match self.last_transaction(after) {
+            Zxid::ZERO => 0,
+            after => {
+                1 + self.index(after).ok_or_else(|| {
+                    let last = self.last();
+                    let start = history.start();
+                    format!(
+                        "server {sid}, whose history starts after {start}, continues from {after}, but the committed history ends at {last}"
+                    )
+                })?
+            }
+        };
+        let entries = history.after(after);
+        let entries = entries.take_while(|entry| entry.zxid <= committed);
+        for (index, entry) in (first..).zip(entries) {
+            match self.commits.get(index) {
+                Some(commit) if commit.entry == *entry => {}
+                Some(commit) => {
+                    let [own, other] = [entry, &commit.entry].map(|it| {
+                        format!(
+                            "{} ({}, session {}, cxid {})",
+                            it.zxid, it.txn.body, it.txn.session, it.txn.cxid
+                        )
+                    });
+                    return Err(format!(
+                        "server {sid} commits {own} where others have {other}"
+                    ));
+                }
+                None => self.append(entry),
+            }
+        }
+        self.server_commits.insert(sid, committed);
+        let service = state.service();
+        self.compare(sid, service.applied(), service.tree())?;
+        self.wrong.take().map_or(Ok(()), Err)
+    }
+
+    /// Returns whether the latest membership is active, so that no joint configuration remains.
+    pub fn is_membership_active(&self) -> bool {
+        !self.changes_members
+    }
+
+    /// Returns `zxid`, or the transaction before it if it is the start of an epoch. ZooKeeper can give a
+    /// snapshot such a zxid.
+    fn last_transaction(&self, zxid: Zxid) -> Zxid {
+        if zxid.counter() > 0 {
+            return zxid;
+        }
+        let earlier = self.indices.range(..zxid).next_back();
+        earlier.map_or(Zxid::ZERO, |it| *it.0)
+    }
+
+    fn index(&self, zxid: Zxid) -> Option<usize> {
+        self.indices.get(&zxid).copied()
+    }
+
+    fn append(&mut self, entry: &Entry<Arc<Txn>>) {
+        let mut tree = self.tree(self.last()).cloned().unwrap_or_default();
+        let verdict = self.check_order(&entry.txn);
+        if let Err(wrong) = verdict.and(self.check_unused(&entry.txn, &tree)) {
+            self.wrong.get_or_insert(wrong);
+        }
+        for event in tree.apply(entry.zxid, &entry.txn).events {
+            let changes = match event.kind {
+                TreeEventKind::ChildrenChanged => &mut self.changes_of_children,
+                _ => &mut self.changes,
+            };
+            changes.entry(event.path).or_default().push(entry.zxid);
+        }
+        if let Some(specification) = &mut self.specification
+            && let Err(wrong) = specification.on_commit(entry.zxid, &entry.txn, &tree)
+        {
+            self.wrong.get_or_insert(wrong);
+        }
+        if matches!(entry.txn.body, TxnBody::CloseSession { .. }) && entry.txn.cxid <= 0 {
+            self.expired.insert(entry.txn.session, self.now);
+        }
+        match reconfig::change(&entry.txn.body) {
+            Some(Change::Propose(_)) => {
+                self.changes_members = true;
+                self.memberships = [reconfig::agreed(&tree), self.memberships[0].take()];
+            }
+            Some(Change::Activate) => self.changes_members = false,
+            None => {}
+        }
+        if entry.txn.session != SessionId(0) {
+            self.last_write = self.now;
+        }
+        if is_rejected(&entry.txn) {
+            self.last_rejection = self.now;
+        }
+        self.indices.insert(entry.zxid, self.commits.len());
+        let entry = entry.clone();
+        let at = self.now;
+        self.commits.push(Commit { entry, tree, at });
+    }
+
+    /// Checks that the requests of a session are committed at most once and in order.
+    fn check_order(&mut self, txn: &Txn) -> Result<(), String> {
+        let session = txn.session;
+        let xid = txn.cxid;
+        match (xid > 0 && !is_denied(txn)).then(|| self.last_xids.insert(session, xid)) {
+            Some(Some(last)) if last >= xid => Err(format!(
+                "request {xid} of session {session} is committed after its request {last}"
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the leader deletes only expired TTL znodes and containers that have had
+    /// children.
+    fn check_unused(&self, txn: &Txn, tree: &Tree) -> Result<(), String> {
+        let TxnBody::Delete { path } = &txn.body else {
+            return Ok(());
+        };
+        let Some(node) = tree.node(path).filter(|_| txn.session == SessionId(0)) else {
+            return Ok(()); // A client requested the deletion.
+        };
+        let set = self.index(node.mzxid).map(|index| self.commits[index].at);
+        let idle = self.now - set.unwrap_or_default();
+        let is_unused = match node.lifetime() {
+            // Servers count whole milliseconds.
+            Lifetime::Ttl(ttl) => idle.as_millis() + 1 >= ttl.ms() as u128,
+            Lifetime::Container => node.cversion > 0,
+            Lifetime::Persistent | Lifetime::Ephemeral => false,
+        };
+        tracing::info!("deleted unused znode {path}");
+        if is_unused {
+            return Ok(());
+        }
+        Err(format!(
+            "the leader deletes {path} ({:?}), which was set {idle:?} ago",
+            node.lifetime()
+        ))
+    }
+
+    /// Returns the tree after a committed transaction.
+    pub fn tree(&self, zxid: Zxid) -> Option<&Tree> {
+        Some(&self.commits[self.index(zxid)?].tree)
+    }
+
+    fn compare(&self, sid: u64, zxid: Zxid, tree: &Tree) -> Result<(), String> {
+        match self.tree(zxid) {
+            Some(expected) if expected.digest() != tree.digest() => Err(format!(
+                "the tree of server {sid} at {zxid} differs from the committed tree"
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns whether a transaction with `after < zxid <= until` triggers a watch on `path`.
+    pub fn has_changed(&self, path: &str, awaits: WatchKind, after: Zxid, until: Zxid) -> bool {
+        let changes = match awaits {
+            WatchKind::Change | WatchKind::Creation => &self.changes,
+            WatchKind::Children => &self.changes_of_children,
+        };
+        let changes = changes.get(path).map_or(&[][..], Vec::as_slice);
+        let next = changes.partition_point(|zxid| *zxid <= after);
+        changes.get(next).is_some_and(|zxid| *zxid <= until)
+    }
+
+    /// Returns whether a session was closed or never created.
+    pub fn is_over(&self, session: SessionId) -> bool {
+        let mut own = self
+            .commits
+            .iter()
+            .filter(|commit| commit.entry.txn.session == session);
+        let ends = |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CloseSession { .. });
+        let begins =
+            |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CreateSession { .. });
+        // Another server rejects a local session, even if a delayed upgrade commits afterward.
+        let mut while_local = own.clone().take_while(|commit| !begins(commit));
+        let rejected = TxnBody::Error(Some(ErrorCode::SessionExpired));
+        own.clone().any(ends)
+            || !own.any(begins)
+            || while_local.any(|commit| commit.entry.txn.body == rejected)
+    }
+
+    /// Returns the xid and zxid of each committed request of a session.
+    pub fn requests(&self, session: SessionId) -> impl Iterator<Item = (i32, Zxid)> {
+        let own = self.commits.iter().map(|commit| &commit.entry);
+        own.filter(move |entry| {
+            entry.txn.session == session && entry.txn.cxid > 0 && !is_denied(&entry.txn)
+        })
+        .map(|entry| (entry.txn.cxid, entry.zxid))
+    }
+
+    /// Checks a reply against the committed history. `floor` is the latest zxid that any client had
+    /// seen when the request was sent.
+    pub(crate) fn check_reply(
+        &mut self,
+        session: SessionId,
+        request: &Request,
+        floor: Zxid,
+        reply: &Reply,
+    ) -> Result<(), String> {
+        let zxid = reply.zxid;
+        self.seen = self.seen.max(zxid);
+        let wrong = |why: &str| Err(format!("{request:?} got the wrong reply {reply:?}: {why}"));
+        let Some(index) = self.index(zxid) else {
+            return wrong("its zxid is not committed");
+        };
+        let Commit { entry, tree, .. } = &self.commits[index];
+        if matches!(request, Request::Sync { .. }) && zxid < floor {
+            return wrong(&format!("it was sent after a client had seen zxid {floor}"));
+        }
+        if !request.class().is_write() {
+            return match read(tree, request) {
+                Some(expected) if expected != reply.result => {
+                    wrong(&format!("the state at its zxid gives {expected:?}"))
+                }
+                Some(_) | None => Ok(()),
+            };
+        }
+        if (entry.txn.session, entry.txn.cxid) != (session, reply.xid) {
+            if matches!(request, Request::Reconfig(_))
+                && reply.result == Err(ErrorCode::ReconfigDisabled)
+            {
+                return Ok(()); // During a migration, a server can reject it without a transaction.
+            }
+            return wrong(&format!("that transaction is {entry:?}"));
+        }
+        if zxid <= floor {
+            return wrong(&format!("it was sent after a client had seen zxid {floor}"));
+        }
+        if self.leaders.get(&floor.epoch()) != self.leaders.get(&zxid.epoch()) {
+            tracing::info!("a write completes on its connection after an election");
+        }
+        let failed = match &entry.txn.body {
+            TxnBody::Error(error) => error.is_some(),
+            TxnBody::FailedMulti(_) => true,
+            _ => false,
+        };
+        let reported_failure = match &reply.result {
+            Err(_) => true,
+            Ok(Response::Multi(results)) => results
+                .iter()
+                .any(|result| matches!(result, MultiResult::Error(Some(_)))),
+            Ok(_) => false,
+        };
+        if let (Request::Reconfig(_), Ok(_)) = (request, &reply.result) {
+            let path = CONFIG.to_owned();
+            let watch = false;
+            let list = read(tree, &Request::GetData { path, watch });
+            if list.as_ref() != Some(&reply.result) {
+                return wrong(&format!("the members are {list:?}"));
+            }
+        }
+        if let Some(specification) = &mut self.specification
+            && let Some(correct) = specification.results.remove(&zxid)
+            && correct != reply.result
+        {
+            return wrong(&format!("the specification gives {correct:?}"));
+        }
+        self.acknowledged += 1;
+        self.last_acknowledged = self.now;
+        if failed != reported_failure {
+            return wrong(&format!("the committed transaction is {entry:?}"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the expected result of a read, or `None` for other requests.
+fn read(tree: &Tree, request: &Request) -> Option<Result<Response, ErrorCode>> {
+    let found = match request {
+        Request::GetData { path, .. } => tree
+            .node(path)
+            .map(|node| Response::Data(node.data.into(), node.stat())),
+        Request::Exists { path, .. } => tree.stat(path).map(Response::Stat),
+        Request::GetChildren { path, .. } => tree.children(path).map(Response::Children),
+        _ => return None,
+    };
+    Some(found.ok_or(ErrorCode::NoNode))
+}

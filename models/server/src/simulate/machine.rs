@@ -1,0 +1,270 @@
+//! A machine with its disk and its clock, and the process that runs a replica on it.
+
+use crate::simulate::network::{Envelope, Link};
+use crate::simulate::setup::{File, Setup};
+use keepright_engine::explore::display::svg::{LaneRole, LaneState};
+use keepright_properties::refinement::Monitor;
+use keepright_service::clock::Time;
+use keepright_service::migration::Gateway;
+use keepright_service::migration::requests::Translator;
+use keepright_service::replica::{State, Timer};
+use keepright_service::{ClientInput, PeerMsg, Replica, ZooKeeper};
+use keepright_storage::metrics::DiskMonitor;
+use keepright_types::quorum::ServerSet;
+use keepright_types::rng::Rng;
+use keepright_types::small::VecMap;
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_zab::{DiskState, Storage};
+use std::collections::VecDeque;
+use std::mem::discriminant;
+use std::time::Duration;
+
+pub type Disk = Storage<ZooKeeper>;
+
+/// Each field that ends with `until` is the time at which a fault ends.
+pub struct Machine {
+    pub id: ServerId,
+    pub rng: Rng,
+    pub file: File,
+    pub disk: Disk,
+    pub process: Option<Process>,
+    /// The process that runs instead, if the machine runs ZooKeeper.
+    pub zookeeper: Option<crate::mixed::process::Process>,
+    /// The time at which the current flush of that process began.
+    pub flushes_since: Option<Duration>,
+    /// Whether the last process was ZooKeeper.
+    pub runs_zookeeper: bool,
+    /// A firewall drops new TCP connections to the quorum port until this time.
+    pub blocked_until: Duration,
+    /// Whether the operator has set up a server on this machine.
+    pub is_installed: bool,
+    /// Whether the server has reported that it serves since it got its disk.
+    pub has_data: bool,
+    pub booted_at: Duration,
+    /// Whether the host rejects datagrams for a process that has ended, which reveals that at once.
+    pub rejects_datagrams: bool,
+    pub down_until: Duration,
+    pub paused_until: Duration,
+    pub hung_until: Duration,
+    pub slow_until: Duration,
+    pub slow_flush: Duration,
+    pub skewed_until: Duration,
+    pub skew_ms: i64,
+}
+
+pub struct Process {
+    pub incarnation: u64,
+    pub replica: Replica,
+    pub state: Option<State>,
+    pub status: Status,
+    pub started_at: Duration,
+    /// The time by which a clean shutdown ends, if one has begun.
+    pub stops_at: Option<Duration>,
+    pub links: VecMap<usize, Link>,
+    /// The servers whose addresses it knows.
+    pub peers: Vec<ServerId>,
+    /// The saves that are not durable, oldest first, and how many of them the current flush covers.
+    pub pending: VecDeque<Disk>,
+    pub flushing: usize,
+    pub timers: VecMap<Timer, Duration>,
+    /// The events that have arrived during a pause.
+    pub backlog: Vec<ProcessEvent>,
+    pub time: Time,
+    pub disk_monitor: DiskMonitor,
+    pub refinement: Option<Monitor<ZooKeeper>>,
+    /// The gateway in a mixed ensemble. It is absent while it takes a step.
+    pub gateway: Option<Box<Gateway<ZooKeeper>>>,
+    pub translator: Translator,
+    /// The peers that run ZooKeeper, and the service's messages for them.
+    pub zookeeper_servers: ServerSet,
+    pub for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
+}
+
+/// An event that waits while its process is paused.
+pub enum ProcessEvent {
+    Message(Box<Envelope>),
+    Requests(u64, Vec<ClientInput>),
+    Timer(Timer),
+    Flushed,
+    /// The periodic poll of the gateway.
+    Poll,
+}
+
+/// The state of a server as an operator sees it.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Status {
+    pub leader: Option<ServerId>,
+    pub serves: bool,
+    /// Whether the protocol allows the server to serve. It changes at the same time as `serves`.
+    pub may_serve: bool,
+    pub epochs: (Epoch, Epoch),
+    pub disk_state: DiskState,
+    pub is_corrupt: bool,
+    /// The last change of the membership in its history.
+    pub last_change: Zxid,
+}
+
+impl Process {
+    pub fn state(&self) -> &State {
+        self.state.as_ref().expect("the process has started")
+    }
+
+    /// Summarizes the state without ids and counters, so that it is comparable between runs.
+    pub fn kind_of_state(&self) -> impl std::hash::Hash + use<> {
+        self.state.as_ref().map(|state| {
+            let zab = state.zab();
+            let config = self.replica.zab().voter_config(zab);
+            (
+                discriminant(zab.role()),
+                zab.leading().map(|leader| discriminant(&leader.stage)),
+                zab.storage().disk_state,
+                [
+                    zab.serving(),
+                    zab.repair().is_some(),
+                    state.service().is_holding(),
+                ],
+                [
+                    config.next.is_some(),
+                    config.votes(self.replica.config().sid),
+                ],
+            )
+        })
+    }
+}
+
+impl Machine {
+    pub fn new(id: ServerId, setup: &Setup, seed: u64) -> Self {
+        let is_installed = setup.initial.servers().contains_key(&id);
+        let mut disk = empty_disk(setup);
+        if is_installed && !setup.autocreates {
+            disk.disk_state = DiskState::Intact; // The operator has created the file `initialize`.
+        }
+        Self {
+            id,
+            rng: Rng::new(seed),
+            file: File {
+                members: setup.initial.clone(),
+                seed: setup.file_seed,
+                lists: None,
+            },
+            disk,
+            process: None,
+            zookeeper: None,
+            flushes_since: None,
+            runs_zookeeper: false,
+            blocked_until: Duration::ZERO,
+            is_installed,
+            has_data: false,
+            booted_at: Duration::ZERO,
+            rejects_datagrams: false,
+            down_until: Duration::ZERO,
+            paused_until: Duration::ZERO,
+            hung_until: Duration::ZERO,
+            slow_until: Duration::ZERO,
+            slow_flush: Duration::ZERO,
+            skewed_until: Duration::ZERO,
+            skew_ms: 0,
+        }
+    }
+
+    /// Returns the process, unless it is paused.
+    pub fn awake(&self, now: Duration) -> Option<&Process> {
+        self.process.as_ref().filter(|_| self.paused_until <= now)
+    }
+
+    /// Returns whether a process of either kind exists.
+    pub fn is_up(&self) -> bool {
+        self.process.is_some() || self.zookeeper.is_some()
+    }
+
+    pub fn is_awake(&self, now: Duration) -> bool {
+        self.is_up() && self.paused_until <= now
+    }
+
+    /// Returns the leader that the process has chosen.
+    pub fn leader(&self) -> Option<ServerId> {
+        match &self.zookeeper {
+            Some(process) => process.leader(),
+            None => self.process.as_ref()?.state.as_ref()?.zab().leader(self.id),
+        }
+    }
+
+    pub fn is_healthy(&self, now: Duration) -> bool {
+        self.is_responsive(now) && self.disk.corruption.is_none()
+    }
+
+    /// Returns whether the process and its disk work, even if the history is corrupt.
+    pub fn is_responsive(&self, now: Duration) -> bool {
+        let is_running =
+            self.is_awake(now) && self.process.as_ref().is_none_or(|it| it.stops_at.is_none());
+        is_running && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
+    }
+
+    pub fn serves(&self) -> bool {
+        self.process.as_ref().is_some_and(|it| it.status.serves)
+            || self.zookeeper.as_ref().is_some_and(|it| it.serves())
+    }
+
+    /// Returns the label of the machine in a diagram, and a line that describes it.
+    pub fn describe(&self, now: Duration) -> (LaneState, String) {
+        let id = self.id;
+        let state = self.process.as_ref().and_then(|it| it.state.as_ref());
+        let (role, mut label) = match self.is_up().then(|| self.leader()) {
+            None => (LaneRole::Down, "down".to_owned()),
+            Some(None) => (LaneRole::Idle, "LOOKING".to_owned()),
+            Some(Some(leader)) if leader == id => (LaneRole::Leads, "LEADING".to_owned()),
+            Some(Some(leader)) => (LaneRole::Follows, format!("FOLLOWING {leader}")),
+        };
+        if now < self.paused_until {
+            label += ", paused";
+        } else if self.disk.corruption.is_some() {
+            label += ", corrupt";
+        } else if self.serves() {
+            label += ", serving";
+        }
+        if let Some(process) = &self.zookeeper {
+            label = format!("ZooKeeper {label}");
+            let (current, accepted) = process.epochs();
+            let lists = process
+                .lists()
+                .into_iter()
+                .flat_map(|it| [&it.active].into_iter().chain(&it.next));
+            let voters =
+                Vec::from_iter(lists.map(|it| format!("{:?}", it.members.membership().voters)));
+            let line = format!(
+                "server {id}: {label}; epochs {current}/{accepted}; log to {}; voters {}",
+                process.last_zxid(),
+                voters.join(" and ")
+            );
+            return (LaneState::new(role, label), line);
+        }
+        let disk = state.map_or(&self.disk, |state| state.zab().storage());
+        let config = disk.history.voter_config(self.file.members.membership());
+        let voters: Vec<_> = config
+            .memberships()
+            .map(|it| format!("{:?}", it.voters))
+            .collect();
+        let line = format!(
+            "server {id}: {label}; epochs {}/{}; log to {}; disk {:?}; voters {}",
+            disk.current_epoch,
+            disk.accepted_epoch,
+            disk.history.last_zxid(),
+            disk.disk_state,
+            voters.join(" and "),
+        );
+        (LaneState::new(role, label), line)
+    }
+}
+
+/// Returns what a server recovers from an empty directory.
+pub fn empty_disk(setup: &Setup) -> Disk {
+    let disk_state = if setup.autocreates {
+        DiskState::New
+    } else {
+        DiskState::Wiped
+    };
+    Disk {
+        disk_state,
+        ..Disk::default()
+    }
+}

@@ -1,0 +1,82 @@
+//! The differences between a model and a real server, for the report of a search.
+//!
+//! Spec: `spec/protocol/assumptions.md`.
+
+use super::model::{Disks, Environment};
+use keepright_engine::explore::differences::Differences;
+use keepright_zab::Config;
+
+impl Environment {
+    /// Returns how the model differs from a server with default settings.
+    pub(super) fn differences(&self) -> Differences {
+        let config = &self.zab.config;
+        let server = Config::new(config.membership.clone());
+        Differences::between(config, &server, self.simplifications().collect())
+    }
+
+    /// Returns the simplifications of the environment, which the configuration does not show.
+    fn simplifications(&self) -> impl Iterator<Item = &'static str> {
+        let setting = self.setting;
+        let all = [
+            (true, "A transaction has one byte."),
+            (
+                setting.whole_phases,
+                "One step runs a whole phase, with one order of messages.",
+            ),
+            (
+                setting.disks == Disks::Intact,
+                "New disks count as intact, and epochs have no ids.",
+            ),
+            (true, "Disks have no ids."),
+            (
+                true,
+                "Saves are durable at once, unless the bounds include \"pending\".",
+            ),
+            (
+                setting.delays,
+                "The timers of flow control fire together, once for each link failure.",
+            ),
+            (
+                !setting.links,
+                "No links, congestion or summaries of peers are reported.",
+            ),
+            (!setting.health, "No slow disks or transfers are reported."),
+        ];
+        all.into_iter()
+            .filter_map(|(applies, text)| applies.then_some(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bounded::bounds::Bounds;
+    use crate::bounded::catalogue;
+    use std::time::Duration;
+
+    #[test]
+    fn lists_exactly_the_fields_that_differ() {
+        let membership = Bounds::new(3, 0, 0, 0).membership();
+        let server = Config::new(membership);
+        let mut config = server.clone();
+        config.bootstrap = None;
+        config.heartbeat = Duration::from_secs(1);
+        config.flow_control.as_mut().unwrap().max_fetch_ticks = 1;
+        let found = Differences::between(&config, &server, Vec::new());
+        assert_eq!(found.features, ["bootstrap=off (on)"]);
+        assert_eq!(
+            found.limits,
+            [
+                "flow_control.max_fetch_ticks=1 (200)",
+                "heartbeat=1s (100ms)"
+            ]
+        );
+    }
+
+    #[test]
+    fn model_fresh_lacks_no_feature_except_consultation() {
+        let spec = catalogue::find("fresh").unwrap();
+        let found = spec.unmodified(spec.bounds[0]).differences();
+        assert_eq!(found.features, ["consultation_wait=off (1s)"]);
+    }
+}

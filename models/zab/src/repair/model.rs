@@ -1,0 +1,312 @@
+//! The transitions of the repair model, and their descriptions.
+
+use super::bounds::Bounds;
+use super::ensemble::{Code, Ensemble, SERVERS, groups, subsets};
+use super::invariants::Invariant;
+use keepright_engine::explore::checked::{Checked, ModelInfo, StateLine};
+use keepright_engine::explore::differences::Differences;
+use keepright_engine::explore::display::svg::{Diagram, LaneRole, LaneState, Mark};
+use keepright_engine::explore::properties::{self, IndexedProperties};
+use keepright_engine::explore::trace;
+use keepright_engine::search::engine::Expand;
+use keepright_properties::Writes;
+use keepright_types::quorum::ServerSet;
+use keepright_types::{ServerId, Zxid};
+use keepright_zab::{RepairResponse, Role};
+use serde_json::Value;
+use stateright::{Model as _, Property};
+
+/// The name of the model on the command line.
+pub const NAME: &str = "repair";
+
+pub struct Model {
+    pub bounds: Bounds,
+    pub code: Code,
+    pub mutant: Option<&'static str>,
+    pub invariants: Vec<&'static Invariant>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct State {
+    ensemble: Ensemble,
+    /// The responses that stay in the network, each with its recipient and its sender.
+    late: Vec<(ServerId, ServerId, Box<RepairResponse<Writes>>)>,
+    left: Bounds,
+}
+
+/// A step of one server, in which others may take part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    Lead {
+        group: ServerSet,
+        completes: bool,
+    },
+    Write(ServerSet),
+    Snapshot,
+    Corruption {
+        loses_snapshot: bool,
+        lost: Vec<Zxid>,
+    },
+    Crash,
+    Ask {
+        peer: ServerId,
+        is_late: bool,
+    },
+    /// The late response with this index arrives.
+    Receive(usize),
+}
+
+type Action = (ServerId, Step);
+
+impl State {
+    /// Returns the steps that a server can take.
+    fn steps(&self, code: &Code, id: ServerId) -> Vec<Step> {
+        let server = self.ensemble.server(id);
+        let left = self.left;
+        let mut steps = Vec::new();
+        if server.is_corrupt() {
+            for peer in SERVERS.into_iter().filter(|peer| *peer != id) {
+                let ask = |is_late| Step::Ask { peer, is_late };
+                steps.push(ask(false));
+                steps.extend((left.late_responses > 0).then(|| ask(true)));
+            }
+            let late = (0..self.late.len()).filter(|index| self.late[*index].0 == id);
+            steps.extend(late.map(Step::Receive));
+            steps.extend((left.crashes > 0).then_some(Step::Crash));
+            return steps;
+        }
+        for group in code
+            .quorums()
+            .filter(|group| left.timeouts > 0 && group.contains(id))
+        {
+            steps.extend([true, false].map(|completes| Step::Lead {
+                group: group.clone(),
+                completes,
+            }));
+        }
+        if left.writes > 0 && server.state.next_zxid().is_some() {
+            steps.extend(groups().filter(|it| it.contains(id)).map(Step::Write));
+        }
+        let snapshot = server.disk.history.snapshot().zxid;
+        if left.snapshots > 0 && server.state.committed > snapshot {
+            steps.push(Step::Snapshot);
+        }
+        if left.corruptions > 0 {
+            let records = server.disk.history.after(snapshot).map(|entry| entry.zxid);
+            for lost in subsets(&Vec::from_iter(records)) {
+                let corrupt = |loses_snapshot| Step::Corruption {
+                    loses_snapshot,
+                    lost: lost.clone(),
+                };
+                steps.extend((!lost.is_empty()).then(|| corrupt(false)));
+                steps.extend((snapshot > Zxid::ZERO).then(|| corrupt(true)));
+            }
+        }
+        steps
+    }
+
+    fn lane(&self, id: ServerId) -> LaneState {
+        let server = self.ensemble.server(id);
+        match server.state.role() {
+            _ if server.is_corrupt() => LaneState::new(LaneRole::Down, "corrupt"),
+            Role::Looking(_) => LaneState::new(LaneRole::Idle, "LOOKING"),
+            Role::Following(_) => LaneState::new(LaneRole::Follows, "FOLLOWING"),
+            Role::Leading(_) => LaneState::new(LaneRole::Leads, "LEADING"),
+        }
+    }
+
+    fn describe(&self, id: ServerId) -> String {
+        let server = self.ensemble.server(id);
+        let records = server.logged.iter().map(|entry| {
+            let note = if server.has_copy(entry.zxid) {
+                ""
+            } else {
+                " unreadable"
+            };
+            format!("{}{note}", entry.zxid)
+        });
+        format!(
+            "s{id} {}, epochs {}/{}, snapshot {}, [{}]",
+            self.lane(id).label,
+            server.disk.accepted_epoch,
+            server.disk.current_epoch,
+            server.disk.history.snapshot().zxid,
+            Vec::from_iter(records).join(", "),
+        )
+    }
+}
+
+impl stateright::Model for Model {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        vec![State {
+            ensemble: Ensemble::new(&self.code),
+            late: Vec::new(),
+            left: self.bounds,
+        }]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        for id in SERVERS {
+            actions.extend(
+                state
+                    .steps(&self.code, id)
+                    .into_iter()
+                    .map(|step| (id, step)),
+            );
+        }
+    }
+
+    fn next_state(&self, state: &State, (id, step): Action) -> Option<State> {
+        let code = &self.code;
+        let mut next = state.clone();
+        let State {
+            ensemble,
+            late,
+            left,
+        } = &mut next;
+        match step {
+            Step::Lead { group, completes } => {
+                left.timeouts -= 1;
+                ensemble.elect(code, id, &group, completes);
+            }
+            Step::Write(group) => {
+                left.writes -= 1;
+                ensemble.write(code, id, &group, self.bounds.writes - left.writes);
+            }
+            Step::Snapshot => {
+                left.snapshots -= 1;
+                ensemble.take_snapshot(code, id);
+            }
+            Step::Corruption {
+                loses_snapshot,
+                lost,
+            } => {
+                left.corruptions -= 1;
+                ensemble.corrupt_disk(code, id, loses_snapshot, &lost);
+            }
+            Step::Crash => {
+                left.crashes -= 1;
+                ensemble.restart(code, id);
+            }
+            Step::Ask { peer, is_late } => {
+                let response = ensemble.ask(code, id, peer)?;
+                let mut after = ensemble.clone();
+                after.respond(code, id, peer, response.clone());
+                if after.server(id).gaps() == ensemble.server(id).gaps() {
+                    left.empty_responses = left.empty_responses.checked_sub(1)?;
+                }
+                if is_late {
+                    left.late_responses -= 1;
+                    late.push((id, peer, response));
+                } else {
+                    *ensemble = after;
+                }
+            }
+            Step::Receive(index) => {
+                let (_, peer, response) = late[index].clone();
+                ensemble.respond(code, id, peer, response);
+            }
+        }
+        (next.ensemble != state.ensemble || next.late != state.late).then_some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let ids = self.invariants.iter().map(|it| it.ids);
+        properties::all(ids.enumerate(), self.mutant.is_none())
+    }
+
+    fn format_action(&self, (id, step): &Action) -> String {
+        let text = match step {
+            Step::Lead { group, completes } => {
+                let note = if *completes {
+                    ""
+                } else {
+                    ", but NewLeader is lost"
+                };
+                format!("is elected by {group:?}{note}")
+            }
+            Step::Write(group) => format!("proposes a write, which reaches {group:?}"),
+            Step::Snapshot => "takes a snapshot".to_owned(),
+            Step::Corruption {
+                loses_snapshot,
+                lost,
+            } => {
+                let mut parts = Vec::from_iter(loses_snapshot.then(|| "its snapshot".to_owned()));
+                parts.extend(lost.iter().map(Zxid::to_string));
+                format!("restarts and cannot read {}", parts.join(", "))
+            }
+            Step::Crash => "crashes and restarts".to_owned(),
+            Step::Ask { peer, is_late } => {
+                let note = if *is_late {
+                    ", whose response is late"
+                } else {
+                    ""
+                };
+                format!("requests a repair from server {peer}{note}")
+            }
+            Step::Receive(index) => format!("receives late response {}", index + 1),
+        };
+        format!("server {id} {text}")
+    }
+}
+
+impl IndexedProperties for Model {
+    fn holds(&self, index: usize, state: &State) -> bool {
+        (self.invariants[index].check)(&self.code, &state.ensemble).is_none()
+    }
+
+    fn is_witness(&self, index: usize, state: &State) -> bool {
+        (self.invariants[index].is_witness)(&self.code, &state.ensemble)
+    }
+}
+
+impl Expand for Model {
+    type Memory = ();
+}
+
+impl Checked for Model {
+    fn info(&self) -> ModelInfo {
+        let config = &self.code.zab.config;
+        let server = keepright_zab::Config::new(config.membership.clone());
+        let notes = vec!["One step runs a whole election or write, with one order of messages."];
+        ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
+            .with_differences(Some(Differences::between(config, &server, notes)))
+            .with_invariants(self.invariants.iter().map(|it| it.ids))
+            .with_optional_mutant(self.mutant)
+    }
+
+    fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
+        let describe = |state: &State| SERVERS.map(|id| state.describe(id));
+        StateLine::compare(before.map(describe), describe(state))
+    }
+
+    fn sent(&self, _: &State, _: &State) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn action_to_json(&self, action: &Action) -> Value {
+        self.format_action(action).into()
+    }
+
+    fn explain(&self, id: &str, _: Option<(&State, &Action)>, state: &State) -> Option<String> {
+        let invariant = self.invariants.iter().find(|it| it.ids.id == id)?;
+        (invariant.check)(&self.code, &state.ensemble)
+    }
+
+    fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
+        let lanes = SERVERS.map(|id| format!("server {id}")).to_vec();
+        trace::diagram(self, path, lanes, |row, state, taken| {
+            row.states.extend(SERVERS.map(|id| state.lane(id)));
+            row.marks.extend(taken.map(|(_, (id, step))| {
+                let mark = match step {
+                    Step::Corruption { .. } | Step::Crash => Mark::Fault,
+                    _ => Mark::Step,
+                };
+                (id.0 as usize - 1, mark)
+            }));
+        })
+    }
+}

@@ -1,0 +1,67 @@
+//! The actor and its timers.
+//!
+//! Spec: `spec/protocol/assumptions.md`.
+
+use crate::config::Config;
+use crate::history::Payload;
+#[cfg(feature = "mutants")]
+use crate::hooks::Hooks;
+use keepright_types::ServerId;
+use serde::{Deserialize, Serialize};
+use std::marker::PhantomData;
+
+/// The commands that one step of [`Zab`] gives to its runtime: messages, timers and saves.
+pub type Out<P> = stateright::actor::Out<Zab<P>>;
+
+/// The Zab actor, which replicates transactions of the payload type `P`.
+///
+/// The actor is immutable. Everything that changes is in the [`State`](crate::State) that the
+/// runtime passes to each handler.
+#[derive(Clone, Debug)]
+pub struct Zab<P: Payload> {
+    /// The membership, timeouts and limits.
+    pub config: Config,
+    /// Deliberate bugs for the model checker. With `None`, the protocol is unmodified.
+    #[cfg(feature = "mutants")]
+    pub hooks: Option<&'static dyn Hooks<P>>,
+    payload: PhantomData<fn() -> P>,
+}
+
+impl<P: Payload> Zab<P> {
+    /// Creates an actor that runs the unmodified protocol.
+    pub fn new(config: Config) -> Self {
+        Self {
+            config,
+            #[cfg(feature = "mutants")]
+            hooks: None,
+            payload: PhantomData,
+        }
+    }
+}
+
+/// The timers of a server. Safety depends on none of them: the model checker fires any timer at any
+/// time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    /// Fires every [`Config::heartbeat`]. The server repeats its status.
+    Heartbeat,
+    /// Fires when a quorum has supported the server's vote for [`Config::finalize_wait`].
+    Finalize,
+    /// Fires when discovery and synchronization have taken [`Config::establish_timeout`].
+    Establish,
+    /// Fires when this peer has sent nothing for [`Config::peer_timeout`].
+    Peer(ServerId),
+    /// Fires immediately after a message has shown that the server's role cannot succeed.
+    Abandon,
+    /// Fires [`Config::finalize_wait`] after the server has won an election.
+    Overdue,
+    /// Fires every [`Config::disk_timeout`] while a leader's disk is stalled, and once if it is
+    /// slow at a counter rollover.
+    Disk,
+    /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
+    Commit,
+    /// Fires [`probe_delay`](crate::FlowControl::probe_delay) after the last broadcast message of a burst.
+    Probe,
+    /// Fires every [`fetch_tick`](crate::FlowControl::fetch_tick) while a learner has a gap.
+    Fetch,
+}

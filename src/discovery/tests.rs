@@ -1,0 +1,303 @@
+//! Tests of discovery rules that the small models do not exercise.
+
+use super::*;
+use crate::testing::{
+    ACTIVATE, Numbers, PROPOSE_9, PROPOSE_123, TestServer, at, history, record, set,
+};
+use crate::{DiskState, DurableMark, EpochRecord, Snapshot, SyncStep};
+use keepright_types::EpochId;
+use keepright_types::quorum::Membership;
+
+const LEADER: ServerId = ServerId(2);
+
+/// Returns the proposal of a leader with an empty history.
+fn new_epoch(epoch: u32, current: u32) -> NewEpoch {
+    NewEpoch {
+        epoch: Epoch(epoch),
+        id: EpochId::NONE,
+        current_epoch: Epoch(current),
+        last_zxid: Zxid::ZERO,
+        lineage: Lineage::default(),
+    }
+}
+
+/// Makes the server follow [`LEADER`] and delivers the proposal.
+fn join(server: &mut TestServer, proposal: NewEpoch) -> StepOutcome {
+    server.step().follow(LEADER, Round::default());
+    server.step().on_new_epoch(LEADER, proposal)
+}
+
+fn with_epochs(accepted: u32, current: u32) -> TestServer {
+    let mut server = TestServer::new();
+    let storage = &mut server.state.to_mut().storage;
+    storage.accepted_epoch = Epoch(accepted);
+    storage.current_epoch = Epoch(current);
+    server
+}
+
+#[test]
+fn epoch_is_promised_only_once() {
+    let promises = |epoch, accepted| {
+        let mut server = with_epochs(accepted, 1);
+        assert_eq!(join(&mut server, new_epoch(epoch, 1)), StepOutcome::Handled);
+        assert_eq!(server.state.storage.accepted_epoch, Epoch(epoch));
+        server.step().follower().promised
+    };
+    assert!(promises(3, 2));
+    // The server may have promised this epoch to another leader before a restart.
+    assert!(!promises(2, 2));
+}
+
+#[test]
+fn non_voter_does_not_return_to_an_epoch_before_its_current_one() {
+    let follows = |epoch| {
+        let mut server = with_epochs(2, 2);
+        server.zab.config.membership = Membership::majority(set(&[2, 3, 4]));
+        let outcome = join(&mut server, new_epoch(epoch, 2));
+        (server.state.epoch().is_some(), outcome)
+    };
+    let ignored = StepOutcome::Ignored(Ignored::LaterEpochAccepted);
+    assert_eq!(follows(1), (false, ignored));
+    assert_eq!(follows(2), (true, StepOutcome::Handled));
+}
+
+/// Returns the report of a learner that has `txns` from the epoch 1 with this incarnation id. The
+/// leader has the transactions up to `common`.
+fn report(txns: &[u8], incarnation: u64, common: Zxid) -> Report<Numbers> {
+    let mut first = record(1, Zxid::ZERO, &[]);
+    first.id.incarnation = incarnation;
+    let last_zxid = at(txns.len() as u32);
+    let difference = history(txns).difference(common, last_zxid);
+    Report {
+        promised: true,
+        current_epoch: Epoch(1),
+        last_zxid,
+        lineage: Lineage::of(vec![first]),
+        disk_state: DiskState::Intact,
+        incarnation: 0,
+        newer: difference.map(Box::new),
+        disk_id: crate::history::DiskId::NONE,
+    }
+}
+
+/// Concludes discovery on a leader of `size` voters that has one transaction and these reports.
+/// Returns the length of the initial history, or `None` if the epoch does not start. `durable`
+/// selects whether the leader's own promise is durable.
+fn initial_length(size: u64, reports: &[(u64, Report<Numbers>)], durable: bool) -> Option<usize> {
+    let voters: ServerSet = (1..=size).map(ServerId).collect();
+    let mut server = with_epochs(2, 1);
+    server.zab.config.membership = Membership::majority(voters.clone());
+    let state = server.state.to_mut();
+    let own = report(&[1], 7, at(1));
+    state.storage.history = history(&[1]);
+    state.storage.lineage = own.lineage.clone();
+    state.durable = DurableMark::from(&state.storage);
+    if !durable {
+        state.durable.accepted_epoch = Epoch(1);
+    }
+    let reports = reports.iter().cloned();
+    state.role = Role::Leading(Leader {
+        round: Round::default(),
+        active: voters,
+        serving: false,
+        own_summary: own.summary(),
+        own_lineage: own.lineage,
+        is_overdue: false,
+        stage: Stage::NewEpoch {
+            epoch: Epoch(2),
+            reports: reports
+                .map(|(peer, report)| (ServerId(peer), report))
+                .collect(),
+        },
+    });
+    server.step().conclude_discovery();
+    server.state.broadcast()?;
+    Some(server.state.storage.history.entries().len())
+}
+
+#[test]
+fn epoch_starts_only_when_the_leaders_promise_is_durable() {
+    let same = || [(2, report(&[1], 7, at(1)))];
+    assert_eq!(initial_length(3, &same(), true), Some(1));
+    assert_eq!(initial_length(3, &same(), false), None);
+}
+
+#[test]
+fn leader_adopts_the_most_recent_history_that_is_compatible_with_a_quorum() {
+    let same = || report(&[1], 7, at(1));
+    let longer = [(2, report(&[1, 2, 3], 7, at(1))), (3, same())];
+    assert_eq!(initial_length(5, &longer, true), Some(3));
+    let [first, second] = [&[1, 2, 3][..], &[1, 2]].map(|txns| report(txns, 7, at(1)));
+    let three = [(2, first), (3, second), (4, same())];
+    assert_eq!(initial_length(5, &three, true), Some(3));
+    // Server 2 has a history from a different epoch with the same number.
+    let foreign = [
+        (2, report(&[8, 9, 9], 8, Zxid::ZERO)),
+        (3, same()),
+        (4, same()),
+    ];
+    assert_eq!(initial_length(5, &foreign, true), Some(1));
+}
+
+#[test]
+fn leader_waits_for_the_voters_of_the_most_recent_history() {
+    let reconfigured = report(&[1, PROPOSE_9], 7, at(1));
+    let reports = [(2, reconfigured), (3, report(&[1], 7, at(1)))];
+    assert_eq!(
+        initial_length(3, &reports, true),
+        None,
+        "server 9 is needed"
+    );
+}
+
+#[test]
+fn history_of_a_non_voter_is_adopted_only_if_it_makes_that_server_a_voter() {
+    let may_adopt = |peer, txns: &[u8]| {
+        let report = report(txns, 7, Zxid::ZERO);
+        TestServer::new().step().may_adopt(ServerId(peer), &report)
+    };
+    assert!(may_adopt(3, &[1]) && !may_adopt(9, &[1]));
+    assert!(may_adopt(9, &[PROPOSE_9]) && !may_adopt(8, &[PROPOSE_123]));
+    // This history removes server 3, but it is still a voter in the leader's membership.
+    assert!(may_adopt(3, &[PROPOSE_9, ACTIVATE]));
+}
+
+#[test]
+fn leader_source_has_the_leaders_summary() {
+    let summary = StateSummary {
+        current_epoch: Epoch(3),
+        last_zxid: at(4),
+    };
+    assert_eq!(Source::<Numbers>::Leader(summary).summary(), summary);
+}
+
+#[test]
+fn reported_lineage_omits_epochs_without_transactions() {
+    let [first, next] = [record(1, Zxid::ZERO, &[1]), record(2, at(2), &[1])];
+    let storage = crate::Storage {
+        history: history(&[1, 2]),
+        lineage: Lineage::of(vec![first.clone(), next]),
+        ..Default::default()
+    };
+    assert_eq!(storage.known_lineage().records(), [first]);
+}
+
+/// Joins epoch 1 and delivers a snapshot at transaction 7, with `records` as the leader's lineage.
+fn receive_snapshot(server: &mut TestServer, records: &[EpochRecord]) {
+    let lineage = Lineage::of(records.to_vec());
+    let proposal = NewEpoch {
+        lineage: lineage.clone(),
+        ..new_epoch(1, 0)
+    };
+    assert_eq!(join(server, proposal), StepOutcome::Handled);
+    // The leader has served for a while and has compacted its initial history.
+    let snapshot = Snapshot {
+        zxid: at(7),
+        state: 3,
+    }
+    .into();
+    let epoch = Epoch(1);
+    let entries = Vec::new();
+    let step = Difference::Snap { snapshot, entries };
+    let outcome = server.step().on_sync(
+        LEADER,
+        SyncStep {
+            epoch,
+            step,
+            lineage,
+        },
+    );
+    assert_eq!(outcome, StepOutcome::Handled);
+}
+
+#[test]
+fn learner_does_not_return_the_data_that_its_leader_sent() {
+    let mut server = TestServer::new();
+    receive_snapshot(&mut server, &[]);
+    let pending = server.state.pending_saves();
+    assert_eq!(server.step().on_saved(pending), StepOutcome::Handled);
+    let reported = server.sent().find_map(|message| match message {
+        Message::AckEpoch(ack) => Some((ack.last_zxid, ack.newer.is_some())),
+        _ => None,
+    });
+    assert_eq!(reported, Some((at(7), false)));
+}
+
+#[test]
+fn learner_stores_the_record_of_an_epoch_only_after_adopting_it() {
+    let records = [record(0, Zxid::ZERO, &[1]), record(1, at(7), &[1])];
+    let stored = |current| {
+        let mut server = with_epochs(1, current);
+        receive_snapshot(&mut server, &records);
+        server.state.storage.lineage.records().len()
+    };
+    assert_eq!((stored(0), stored(1)), (1, 2));
+}
+
+/// The learner received a snapshot in this epoch, left before it adopted the epoch, and returns.
+/// Its current epoch is old, so the leader's history from before the epoch looks more recent
+/// although it is shorter. That must not count as a divergence.
+#[test]
+fn learner_with_transactions_of_the_proposed_epoch_is_compatible() {
+    let zxid = |epoch, counter| Zxid::new(Epoch(epoch), counter);
+    let previous = record(2, at(3), &[1, 2, 3]);
+    let proposed = record(3, zxid(2, 4), &[1, 2, 3]);
+    let snapshot = Snapshot {
+        zxid: zxid(3, 5),
+        state: 3,
+    };
+    let mut server = with_epochs(0, 1);
+    let state = server.state.to_mut();
+    state.committed = snapshot.zxid;
+    state.storage.history = History::from_snapshot(snapshot);
+    state.storage.lineage = Lineage::of(vec![previous.clone(), proposed.clone()]);
+    let proposal = NewEpoch {
+        id: proposed.id,
+        last_zxid: zxid(2, 4),
+        lineage: Lineage::of(vec![previous]),
+        ..new_epoch(3, 2)
+    };
+    assert_eq!(join(&mut server, proposal), StepOutcome::Handled);
+    assert!(server.state.diverged.is_empty());
+}
+
+#[test]
+fn observer_forces_a_later_epoch_only_if_it_considers_itself_a_voter() {
+    let proposed = |is_voter| {
+        let mut server = TestServer::new();
+        server.zab.config.membership = Membership::majority(set(&[1])).with_observers(set(&[3]));
+        server.step().lead(Round::default());
+        let info = FollowerInfo {
+            is_voter,
+            ..FollowerInfo::new(Epoch(5))
+        };
+        let _ = server.step().on_follower_info(ServerId(3), info);
+        server.state.epoch()
+    };
+    assert_eq!(proposed(false), Some(Epoch(1)));
+    assert_eq!(proposed(true), Some(Epoch(6)));
+}
+
+#[test]
+fn leader_notifies_a_voter_that_only_a_reported_history_lists() {
+    let mut server = TestServer::new();
+    server.step().lead(Round::default());
+    let info = FollowerInfo::new(Epoch(1));
+    let _ = server.step().on_follower_info(ServerId(2), info);
+    let _ = server.step().on_saved(1);
+    let newer = history(&[PROPOSE_9, ACTIVATE]);
+    let report = AckEpoch {
+        epoch: Epoch(2),
+        current_epoch: Epoch(1),
+        last_zxid: newer.last_zxid(),
+        promise: true,
+        lineage: Lineage::default(),
+        disk_state: DiskState::Intact,
+        incarnation: 0,
+        newer: Some(Box::new(newer.whole())),
+        disk_id: crate::history::DiskId::NONE,
+    };
+    let _ = server.step().on_ack_epoch(ServerId(2), report);
+    server.step().notify_rivals();
+    assert_eq!(server.sent().count(), 2, "the servers 3 and 9");
+}

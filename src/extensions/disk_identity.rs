@@ -1,0 +1,142 @@
+//! Disk identity: a replaced server that returns with its old disk does not count as its successor.
+//!
+//! The old disk appears intact, but it lacks what its successor has promised and acknowledged under
+//! the same server id. Together with a lagging server, it could form a quorum that loses committed
+//! transactions. Therefore:
+//!
+//! 1. The leader records the disk of each server that joins it in the [`DiskTable`].
+//! 2. A learner saves a changed table before any transaction that was proposed after the change. A
+//!    successor [counts](super::recovering) only once such a transaction is committed without it,
+//!    so every later discovery selects a history whose table has the change.
+//! 3. A disk that differs from the table counts neither in discovery nor for a commit. Its server
+//!    marks it as wiped, and can then recover like a server with an empty disk.
+//!
+//! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
+
+use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
+use crate::message::{Message, Notice};
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::State;
+use crate::step::Step;
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId, Zxid};
+
+/// The disk of a server that could take part in a discovery.
+pub(crate) struct Disk {
+    pub(crate) server: ServerId,
+    pub(crate) id: DiskId,
+    pub(crate) state: DiskState,
+    pub(crate) history: StateSummary,
+}
+
+/// Returns the servers among `disks` that discovery must not count, because `table` has another
+/// disk for them.
+pub(crate) fn replaced_disks(disks: &[Disk], table: &DiskTable, voters: &ServerSet) -> ServerSet {
+    let disk_of = |voter| {
+        let disk = disks.iter().find(|disk| disk.server == voter)?;
+        Some((disk.id, disk.history))
+    };
+    // An operator has copied one data directory to all voters, or to a standalone server.
+    let first = voters.iter().next().and_then(disk_of);
+    if first.is_some() && voters.iter().all(|voter| disk_of(voter) == first) {
+        return ServerSet::EMPTY;
+    }
+    // A disk that has never adopted an epoch is a successor. The rules for empty disks apply to it.
+    let used = disks
+        .iter()
+        .filter(|disk| disk.history.current_epoch > Epoch(0));
+    let replaced = used.filter(|disk| table.is_replaced(disk.server, disk.id));
+    replaced.map(|disk| disk.server).collect()
+}
+
+impl<P: Payload> State<P> {
+    /// Describes the disk of the server `me`, which has this state.
+    pub(crate) fn own_disk(&self, me: ServerId) -> Disk {
+        Disk {
+            server: me,
+            id: self.storage.disk_id,
+            state: self.storage.disk_state,
+            history: self.summary(),
+        }
+    }
+
+    /// Returns the table that this leader must send with the transactions that follow `after`.
+    pub(crate) fn disks_to_send(&self, after: Zxid) -> Option<DiskTable> {
+        let has_changed = after <= self.broadcast()?.disks_changed_after?;
+        has_changed.then(|| self.storage.lineage.disks().clone())
+    }
+}
+
+/// The leader's side.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Returns whether this server's table has another disk than `disk` for `server`.
+    pub(crate) fn is_replaced(&self, server: ServerId, disk: DiskId) -> bool {
+        self.state.storage.lineage.disks().is_replaced(server, disk)
+    }
+
+    /// Records the disk of a server. Returns whether the table has changed and must be saved.
+    ///
+    /// A replaced disk must be durably marked as wiped first. Otherwise it would count again after
+    /// a crash, without having recovered.
+    pub(crate) fn record_disk(&mut self, server: ServerId, disk: DiskId) -> bool {
+        let disks = self.state.storage.lineage.disks();
+        if disk == DiskId::NONE || disks.get(server) == Some(disk) {
+            return false;
+        }
+        let disks = disks.iter().chain([(server, disk)]).collect();
+        self.adopt_disks(Some(disks));
+        let last = self.state.storage.history.last_zxid();
+        if let Some(broadcast) = self.state.to_mut().broadcast_mut() {
+            broadcast.disks_changed_after = Some(last);
+        }
+        true
+    }
+
+    /// Responds to a report or an acknowledgement from a replaced disk.
+    pub(crate) fn reject_disk(&mut self, peer: ServerId, disk: DiskId) -> StepOutcome {
+        let last = self.state.storage.history.last_zxid();
+        let notice = Notice::Replaced(self.broadcast().epoch, disk, last);
+        self.send(peer, Message::Notice(notice));
+        StepOutcome::Ignored(Ignored::ReplacedDisk)
+    }
+}
+
+/// The learner's side.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Replaces the table, if there is a new one. The caller must save it.
+    pub(crate) fn adopt_disks(&mut self, disks: Option<DiskTable>) {
+        if let Some(disks) = disks {
+            let storage = self.storage_mut();
+            storage.lineage = storage.lineage.with_disks(disks);
+        }
+    }
+
+    /// Returns whether the leader of `epoch` had this disk in its table when it proposed a
+    /// transaction after `zxid`. A notice from before that proposal must not undo the recovery.
+    pub(crate) fn is_recorded_after(&self, epoch: Epoch, zxid: Zxid) -> bool {
+        let storage = &self.state.storage;
+        storage.current_epoch == epoch
+            && storage.history.last_zxid() > zxid
+            && !self.is_replaced(self.me, storage.disk_id)
+    }
+
+    /// Marks this disk as wiped, and reports that to the leader of `epoch`. The leader repeats its
+    /// notice until it has the report.
+    pub(crate) fn on_disk_replaced(&mut self, epoch: Epoch) {
+        self.mark_disk_wiped();
+        self.report_wiped_disk(epoch);
+    }
+
+    /// Records that this disk may lack promises of its server.
+    pub(crate) fn mark_disk_wiped(&mut self) {
+        if self.state.storage.disk_state != DiskState::Wiped {
+            self.storage_mut().disk_state = DiskState::Wiped;
+            self.save();
+        }
+    }
+
+    /// Returns whether this disk would be marked as wiped after any crash.
+    pub(crate) fn is_durably_wiped(&self) -> bool {
+        self.state.durable.is_wiped && self.state.pending.iter().all(|mark| mark.is_wiped)
+    }
+}

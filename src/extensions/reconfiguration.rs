@@ -1,0 +1,143 @@
+//! Reconfiguration: replacing the membership while the ensemble runs.
+//!
+//! A membership is replaced by two transactions, as in Raft's joint consensus:
+//!
+//! 1. [`Change::Propose`] names the next membership. From then on, every decision needs a quorum of
+//!    the old membership and a quorum of the new one.
+//! 2. When that transaction is committed, the leader proposes [`Change::Activate`]. From then on,
+//!    the new membership decides alone.
+//!
+//! The service learns of the change only when both transactions are committed
+//! ([`Zab::deliverable`]).
+//!
+//! A server always uses the membership at the end of its own history, whether that is committed or
+//! not. The configured membership applies only until the history contains one.
+//!
+//! Spec: `spec/extensions/reconfiguration.md`. Departs from ZooKeeper: D44 in
+//! `spec/deviations.toml`.
+
+use crate::actor::{Out, Zab};
+use crate::history::{Change, ExternalConfig, History, Payload, VoterConfig};
+use crate::mutant;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::State;
+use crate::step::Step;
+use keepright_types::{ServerId, Zxid};
+use std::borrow::Cow;
+use std::sync::Arc;
+
+impl<P: Payload> Zab<P> {
+    /// Returns the voter configuration that a server uses in this state.
+    pub fn voter_config<'a>(&'a self, state: &'a State<P>) -> VoterConfig<'a> {
+        self.voter_config_of(&state.storage.history)
+    }
+
+    /// Returns the voter configuration that a server with this history uses.
+    pub(crate) fn voter_config_of<'a>(&'a self, history: &'a History<P>) -> VoterConfig<'a> {
+        let voters = history.voter_config(&self.config.membership);
+        mutant!(self.hooks, voters = voter_config());
+        voters
+    }
+
+    /// Replaces the configured membership. The runtime must repeat this after each start.
+    pub fn configure(
+        &self,
+        me: ServerId,
+        state: &mut Cow<State<P>>,
+        external: ExternalConfig,
+        out: &mut Out<P>,
+    ) -> StepOutcome {
+        let before: Vec<_> = self.voter_config(state).memberships().cloned().collect();
+        let history = &mut state.to_mut().storage.history;
+        history.set_external_config(Some(Arc::new(external)));
+        let after = self.voter_config(state);
+        let is_known = after.memberships().all(|it| before.contains(it));
+        let is_same = is_known
+            && before
+                .iter()
+                .all(|old| after.memberships().any(|it| it == old));
+        let mut step = Step::new(self, me, state, out);
+        if step.state.is_leading() && !step.is_voter(me) {
+            return step.step_down(ElectionReason::Removed);
+        }
+        if step.state.is_leading() && !is_known {
+            // No quorum of the new membership has promised this epoch.
+            return step.step_down(ElectionReason::Unsupported);
+        }
+        if step.state.leader(me).is_none() && !is_same {
+            step.look_for_leader(step.state.role.round());
+        }
+        StepOutcome::Handled
+    }
+
+    /// Returns the last zxid that the service may apply and acknowledge. This is the commit point,
+    /// except that a proposed membership is held back until its activation is committed.
+    ///
+    /// Until then, an election may still need a quorum of the old membership. An operator who
+    /// stopped the old servers after an earlier acknowledgement could leave the ensemble without a
+    /// leader. The activation follows the commit of the proposal at once, so the delay is short.
+    pub fn deliverable(&self, state: &State<P>) -> Zxid {
+        let history = &state.storage.history;
+        let committed = state.committed;
+        let voters = history.voter_config_at(&self.config.membership, committed);
+        let before_proposal = |(proposed, _): (Zxid, _)| history.floor(Zxid(proposed.0 - 1));
+        voters.next.and_then(before_proposal).unwrap_or(committed)
+    }
+}
+
+impl<P: Payload> Step<'_, '_, P> {
+    /// Returns the voter configuration at the end of this server's history.
+    pub fn voter_config(&self) -> VoterConfig<'_> {
+        self.zab.voter_config(self.state)
+    }
+
+    pub(crate) fn is_voter(&self, server: ServerId) -> bool {
+        self.voter_config().votes(server)
+    }
+
+    /// Returns the reason if the service must not submit `txn` now. Only one reconfiguration may be
+    /// in flight, and only the leader itself activates it.
+    pub(crate) fn check_membership_change(&self, txn: &P::Txn) -> Result<(), Ignored> {
+        let is_changing = || self.voter_config().next.is_some();
+        match P::change(txn) {
+            Some(Change::Activate) => Err(Ignored::MembershipChanging),
+            Some(Change::Propose(_)) if is_changing() => Err(Ignored::MembershipChanging),
+            Some(Change::Propose(next)) if !self.is_ready_for(&next) => {
+                Err(Ignored::VotersNotReady)
+            }
+            Some(Change::Propose(_)) | None => Ok(()),
+        }
+    }
+
+    /// Leader: continues a reconfiguration after a commit. It activates a committed membership, and
+    /// steps down once a membership in which it has no vote is active and committed.
+    pub(crate) fn advance_reconfiguration(&mut self) -> StepOutcome {
+        let history = &self.state.storage.history;
+        let committed = self.state.committed;
+        let voters = history.voter_config(&self.zab.config.membership);
+        if let Some((proposed, _)) = voters.next {
+            let is_committed = proposed <= committed;
+            if is_committed && let Some(activation) = P::activation() {
+                self.propose(activation);
+            }
+            return StepOutcome::Handled;
+        }
+        let is_committed = history.changes().iter().all(|(zxid, _)| *zxid <= committed);
+        if is_committed && !voters.now.voters.contains(self.me) {
+            return self.step_down(ElectionReason::Removed);
+        }
+        StepOutcome::Handled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::testing::{PROPOSE_9, at, history};
+    use keepright_types::Zxid;
+
+    #[test]
+    fn last_change_ignores_ordinary_transactions() {
+        assert_eq!(history(&[1, PROPOSE_9, 3]).last_change(), at(2));
+        assert_eq!(history(&[1]).last_change(), Zxid::ZERO);
+    }
+}

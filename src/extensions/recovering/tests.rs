@@ -1,0 +1,289 @@
+//! Tests of the recovery of voters that have lost their disks.
+
+use super::*;
+use crate::Config;
+use crate::testing::{Numbers, PROPOSE_123, TestServer, at, history, record, set};
+use crate::{Ack, Broadcast, DurableMark, EpochRecord, Leader, Role, StateSummary, StepOutcome};
+use keepright_types::Round;
+use keepright_types::quorum::Membership;
+use keepright_types::small::VecMap;
+use stateright::actor::Command;
+
+fn disks(intact: &[u64], bootstrapping: &[u64], new: &[u64], wiped: &[u64]) -> DiskGroups {
+    DiskGroups {
+        intact: set(intact),
+        bootstrapping: set(bootstrapping),
+        new: set(new),
+        wiped: set(wiped),
+    }
+}
+
+/// Returns the recovering voters of an epoch, or `None` if the counted servers are not a quorum.
+fn recovering_voters(
+    zab: &Zab<Numbers>,
+    history: &History<Numbers>,
+    lineage: &Lineage,
+    disks: DiskGroups,
+) -> Option<ServerSet> {
+    let counted = zab.counted_disks(history, lineage, disks.clone());
+    let is_quorum = zab.is_quorum(zab.voter_config_of(history), &counted);
+    is_quorum.then(|| disks.empty().difference(&counted))
+}
+
+/// Returns the recovering voters of an epoch with three voters, or `None` if it cannot start.
+fn recovering(txns: &[u8], records: &[EpochRecord], disks: DiskGroups) -> Option<ServerSet> {
+    let zab = TestServer::new().zab;
+    let lineage = Lineage::of(records.to_vec());
+    recovering_voters(&zab, &history(txns), &lineage, disks)
+}
+
+fn report(disk_state: DiskState, epoch: u32) -> Report<Numbers> {
+    Report {
+        promised: true,
+        current_epoch: Epoch(epoch),
+        last_zxid: Zxid::ZERO,
+        lineage: Lineage::default(),
+        disk_state,
+        incarnation: 1,
+        newer: None,
+        disk_id: crate::history::DiskId::NONE,
+    }
+}
+
+fn leader_in(stage: Stage<Numbers>) -> TestServer {
+    let mut server = TestServer::new();
+    server.state.to_mut().role = Role::Leading(Leader {
+        round: Round::default(),
+        active: set(&[2, 3]),
+        serving: true,
+        own_summary: StateSummary::default(),
+        own_lineage: Lineage::default(),
+        is_overdue: false,
+        stage,
+    });
+    server
+}
+
+/// Returns an established leader with one transaction and one recovering voter.
+fn established(voter: u64, caught_up_at: Zxid) -> TestServer {
+    let mut server = leader_in(Stage::Broadcast(Broadcast {
+        epoch: Epoch(1),
+        initial: Zxid::ZERO,
+        acked: VecMap::new(),
+        progress: VecMap::new(),
+        recovering: VecMap::from([(ServerId(voter), caught_up_at)]),
+        incarnations: VecMap::new(),
+        unconfirmed: Default::default(),
+        established: true,
+        disks_changed_after: None,
+    }));
+    let storage = &mut server.state.to_mut().storage;
+    storage.accepted_epoch = Epoch(1);
+    storage.current_epoch = Epoch(1);
+    storage.history = history(&[1]);
+    storage.disk_state = DiskState::New;
+    server
+}
+
+fn last_zxid(server: &TestServer) -> Zxid {
+    server.state.storage.history.last_zxid()
+}
+
+#[test]
+fn servers_are_grouped_by_disk_state() {
+    let reports = VecMap::from([
+        (ServerId(2), report(DiskState::New, 1)),
+        (ServerId(3), report(DiskState::New, 0)),
+        (ServerId(4), report(DiskState::Wiped, 1)),
+    ]);
+    let found = TestServer::new()
+        .step()
+        .group_by_disk_state(&Lineage::default(), reports.iter());
+    let groups = (found.intact, found.bootstrapping, found.new, found.wiped);
+    assert_eq!(groups, (set(&[1]), set(&[2]), set(&[3]), set(&[4])));
+}
+
+#[test]
+fn leader_reports_the_empty_disks_that_block_discovery() {
+    let blocking = |own, theirs: Option<_>| {
+        let reports = theirs.map(|theirs| (ServerId(3), report(theirs, 0)));
+        let epoch = Epoch(2);
+        let reports = reports.into_iter().collect();
+        let mut server = leader_in(Stage::NewEpoch { epoch, reports });
+        server.state.to_mut().storage.disk_state = own;
+        server.step().blocking_empty_disks()
+    };
+    let intact = DiskState::Intact;
+    let new = DiskState::New;
+    let wiped = DiskState::Wiped;
+    assert_eq!(blocking(intact, Some(new)), Some(set(&[3])));
+    assert_eq!(blocking(wiped, Some(new)), Some(set(&[1, 3])));
+    assert_eq!(blocking(intact, Some(intact)), None);
+    assert_eq!(blocking(intact, None), None, "no learner has reported");
+}
+
+#[test]
+fn bootstrap_counts_new_disks_and_counts_wiped_disks_only_if_all_voters_take_part() {
+    let start = |disks| recovering(&[], &[], disks);
+    assert_eq!(start(disks(&[], &[], &[1, 2], &[])), Some(set(&[])));
+    assert_eq!(start(disks(&[], &[1], &[2], &[])), Some(set(&[])));
+    assert_eq!(start(disks(&[], &[], &[1], &[2])), None);
+    assert_eq!(start(disks(&[], &[], &[1, 2], &[3])), Some(set(&[])));
+    assert_eq!(start(disks(&[], &[], &[], &[1, 2, 3])), None);
+    // Server 1 knows that an epoch was established, so this is not a bootstrap.
+    assert_eq!(start(disks(&[1], &[], &[2, 3], &[])), None);
+}
+
+#[test]
+fn empty_disks_do_not_count_once_there_is_data() {
+    let start = |disks| recovering(&[1], &[record(1, Zxid::ZERO, &[1, 2, 3])], disks);
+    assert_eq!(start(disks(&[1, 2], &[], &[3], &[])), Some(set(&[3])));
+    assert_eq!(start(disks(&[1], &[2], &[], &[3])), Some(set(&[3])));
+    assert_eq!(start(disks(&[1], &[], &[2, 3], &[])), None);
+}
+
+#[test]
+fn new_disks_count_when_the_configured_voters_change() {
+    let alone = record(1, Zxid::ZERO, &[1]);
+    let start = |disks| recovering(&[1], std::slice::from_ref(&alone), disks);
+    let two_new = disks(&[1], &[], &[2, 3], &[]);
+    assert_eq!(start(two_new.clone()), Some(set(&[])));
+    assert_eq!(start(disks(&[1], &[], &[2], &[3])), Some(set(&[])));
+    assert_eq!(start(disks(&[1], &[], &[], &[3])), None);
+    assert_eq!(start(disks(&[], &[], &[2, 3], &[1])), None);
+    // The voters of an epoch without transactions are irrelevant.
+    let idle = [record(1, Zxid::ZERO, &[1, 2, 3]), record(2, at(1), &[1])];
+    assert_eq!(recovering(&[1], &idle, two_new.clone()), None);
+    // So are the configured voters if the history contains a membership.
+    assert_eq!(recovering(&[PROPOSE_123], &[alone], two_new), None);
+}
+
+#[test]
+fn wiped_disks_count_in_the_first_epoch_after_a_forced_recovery() {
+    let lineage = Lineage::new_ensemble(record(1, Zxid(5), &[1]));
+    let zab = TestServer::new().zab;
+    let disks = disks(&[1], &[], &[], &[2]);
+    let recovering = recovering_voters(&zab, &history(&[1]), &lineage, disks);
+    assert_eq!(recovering, Some(set(&[])));
+}
+
+#[test]
+fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
+    let start = |previous: &[u64], voters: &[u64], disks| {
+        let zab = Zab::new(Config::new(Membership::majority(set(voters))));
+        let lineage = Lineage::of(vec![record(1, Zxid::ZERO, previous)]);
+        recovering_voters(&zab, &history(&[1]), &lineage, disks)
+    };
+    let two = &[1, 2];
+    let four = &[1, 2, 3, 4];
+    let all_count = Some(set(&[]));
+    assert_eq!(start(two, two, disks(&[1], &[], &[], &[2])), all_count);
+    assert_eq!(start(four, four, disks(&[1, 2], &[], &[3], &[])), all_count);
+    assert_eq!(
+        start(four, four, disks(&[1, 2, 3], &[], &[4], &[])),
+        Some(set(&[4]))
+    );
+    assert_eq!(start(four, four, disks(&[1], &[], &[2, 3, 4], &[])), None);
+    // Servers 2 and 3 were a quorum before the configuration changed.
+    assert_eq!(start(&[1, 2, 3], two, disks(&[1], &[], &[2], &[])), None);
+}
+
+#[test]
+fn noop_is_proposed_only_for_a_waiting_voter() {
+    let proposes = |caught_up_at| {
+        let mut server = established(2, caught_up_at);
+        server.step().propose_noop_if_needed();
+        last_zxid(&server) > at(1)
+    };
+    assert!(proposes(at(1)));
+    assert!(!proposes(NOT_CAUGHT_UP));
+    assert!(!proposes(Zxid::ZERO), "a later proposal is in flight");
+}
+
+#[test]
+fn noop_is_proposed_after_catching_up_and_after_a_commit() {
+    let mut server = established(2, NOT_CAUGHT_UP);
+    server.step().on_caught_up(ServerId(2));
+    assert_eq!(last_zxid(&server), at(2));
+
+    // The commit reaches the voter's zxid but does not pass it.
+    let mut server = established(2, at(1));
+    server.state.to_mut().durable = DurableMark::from(&server.state.storage);
+    server
+        .step()
+        .broadcast_mut()
+        .acked
+        .insert(ServerId(3), at(1));
+    assert_eq!(server.step().advance_commit(), StepOutcome::Handled);
+    assert_eq!(last_zxid(&server), at(2));
+}
+
+#[test]
+fn recovering_voter_receives_the_noop_once() {
+    let mut server = established(2, NOT_CAUGHT_UP);
+    let epoch = Epoch(1);
+    let zxid = at(1);
+    let _ = server.step().on_ack(ServerId(2), Ack::new(epoch, zxid));
+    let proposals = server
+        .sent()
+        .filter(|message| matches!(message, Message::Propose(_)));
+    assert_eq!(proposals.count(), 1);
+}
+
+#[test]
+fn duplicate_report_does_not_restart_the_recovery() {
+    let mut server = established(3, NOT_CAUGHT_UP);
+    let progress = [7, 7, 8].map(|incarnation| {
+        let report = Report {
+            incarnation,
+            ..report(DiskState::Wiped, 0)
+        };
+        let mut step = server.step();
+        step.check_for_lost_disk(ServerId(2), &report);
+        step.broadcast_mut().recovering.insert(ServerId(2), at(1))
+    });
+    assert_eq!(progress, [NOT_CAUGHT_UP, at(1), NOT_CAUGHT_UP].map(Some));
+}
+
+#[test]
+fn recovering_voter_is_not_up_to_date() {
+    let mut server = established(2, NOT_CAUGHT_UP);
+    server.step().broadcast_mut().acked = [2, 3].map(|id| (ServerId(id), at(1))).into();
+    let up_to_date = server.zab.up_to_date_servers(&server.state, ServerId(1));
+    assert_eq!(up_to_date, set(&[1, 3]));
+}
+
+#[test]
+fn recovering_leader_marks_its_disk_as_wiped() {
+    let disk_state = |recovering: &[u64]| {
+        let mut server = established(2, NOT_CAUGHT_UP);
+        server
+            .step()
+            .begin_synchronization(Epoch(2), set(recovering), VecMap::new());
+        server.state.storage.disk_state
+    };
+    assert_eq!(disk_state(&[1]), DiskState::Wiped);
+    assert_eq!(disk_state(&[2]), DiskState::New);
+}
+
+#[test]
+fn leader_marks_its_disk_as_intact_once_as_soon_as_it_counts() {
+    let readmit = |voter, disk_state| {
+        let mut server = established(voter, NOT_CAUGHT_UP);
+        server.state.to_mut().storage.disk_state = disk_state;
+        server.step().readmit_recovered();
+        let saved = server.out.iter().filter_map(|command| match command {
+            Command::Save(storage) => Some(storage.disk_state),
+            _ => None,
+        });
+        let saved: Vec<_> = saved.collect();
+        let caught_up_at = server.step().broadcast().recovering[&ServerId(voter)];
+        (server.state.storage.disk_state, saved, caught_up_at)
+    };
+    let new = DiskState::New;
+    let intact = DiskState::Intact;
+    assert_eq!(readmit(2, new), (intact, vec![intact], NOT_CAUGHT_UP));
+    assert_eq!(readmit(2, intact), (intact, vec![], NOT_CAUGHT_UP));
+    // A recovering leader has the whole history, so it has caught up.
+    assert_eq!(readmit(1, new), (new, vec![], at(1)));
+}

@@ -1,0 +1,260 @@
+//! The leader's record of each learner's progress, and the log that it keeps for learners.
+//!
+//! A learner with a hung disk still repeats its last Ack on every heartbeat, so contact does not
+//! prove health. The leader therefore tracks whether each learner's Acks *advance*:
+//!
+//! | the learner is | condition | the leader sends |
+//! | --- | --- | --- |
+//! | inactive | no contact for `peer_timeout`, or no link | nothing |
+//! | synchronizing | no Ack in this epoch | one synchronization step per report |
+//! | streaming | its Acks advance, or it lacks nothing | every proposal and commit |
+//! | stalled | no new Ack for `stall_timeout` | heartbeats, and the ranges that it fetches |
+//!
+//! A stalled learner streams again as soon as it acknowledges anything new. The record affects only
+//! which messages the leader sends and how much log it keeps, so safety does not depend on it.
+//!
+//! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D135 in `spec/deviations.toml`.
+
+use crate::actor::Zab;
+use crate::extensions::recovering::NOT_CAUGHT_UP;
+use crate::history::{History, Payload, Snapshot, retained};
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::{Progress, Role, State};
+use crate::step::Step;
+use keepright_types::quorum::ServerSet;
+use keepright_types::{ServerId, Zxid};
+use std::time::Duration;
+
+impl<P: Payload> State<P> {
+    /// Returns this leader's healthy learners. They are streaming and are not waiting for a DIFF or
+    /// a snapshot. The set is empty in any other role.
+    pub fn learners(&self) -> ServerSet {
+        let is_synchronized = |peer: &ServerId| self.progress(*peer).sync_target.is_none();
+        self.streaming().iter().filter(is_synchronized).collect()
+    }
+
+    /// Returns the learners to which this leader sends every new proposal and commit. They are
+    /// active, have acknowledged the epoch, and are not stalled.
+    pub fn streaming(&self) -> ServerSet {
+        let (Some(leader), Some(broadcast)) = (self.leading(), self.broadcast()) else {
+            return ServerSet::EMPTY;
+        };
+        let mut streaming = broadcast.synchronized().intersection(&leader.active);
+        for (peer, progress) in &broadcast.progress {
+            if progress.is_stalled {
+                streaming.remove(*peer);
+            }
+        }
+        streaming
+    }
+
+    /// Returns this leader's record of a learner, or the default if it has none.
+    pub fn progress(&self, peer: ServerId) -> Progress {
+        let progress = self.broadcast().and_then(|it| it.progress.get(&peer));
+        progress.copied().unwrap_or_default()
+    }
+
+    /// Returns the servers with which this server exchanges transactions and histories. The runtime
+    /// may drop the messages that it has queued for any other server.
+    pub fn partners(&self) -> ServerSet {
+        match &self.role {
+            Role::Looking(_) => ServerSet::EMPTY,
+            Role::Following(follower) => ServerSet::of(follower.leader),
+            // A rejected peer still receives NewEpoch, because its history may have been replaced.
+            Role::Leading(leader) => leader.active.union(&self.rejected_peers()),
+        }
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns those of the `candidates` without which the leader `me` keeps committing at its
+    /// current speed. The runtime may briefly delay their proposals.
+    ///
+    /// The remaining servers that have the last committed transaction on disk are a quorum. If one
+    /// of them falls behind, a spare follower completes the next commit, and thus takes its place.
+    pub fn spare_followers(
+        &self,
+        me: ServerId,
+        state: &State<P>,
+        candidates: ServerSet,
+    ) -> ServerSet {
+        let Some(broadcast) = state.broadcast().filter(|_| !candidates.is_empty()) else {
+            return ServerSet::EMPTY;
+        };
+        let counted = state.counted_servers(me);
+        let acks = broadcast.acked.iter().map(|(peer, zxid)| (*peer, *zxid));
+        let acks = acks.chain([(me, state.durable.last_zxid)]);
+        let current = acks.filter(|(id, zxid)| *zxid >= state.committed && counted.contains(*id));
+        let mut quorum: ServerSet = current.map(|(id, _)| id).collect();
+        let voters = self.voter_config(state);
+        let mut spare = ServerSet::EMPTY;
+        for candidate in candidates.iter() {
+            let others = quorum.difference(&ServerSet::of(candidate));
+            if self.is_quorum(voters, &others) {
+                quorum = others;
+                spare.insert(candidate);
+            }
+        }
+        spare
+    }
+
+    /// Returns the maximum size in bytes of the transactions up to `snapshot` that a leader keeps
+    /// for its learners.
+    ///
+    /// The limit includes the size of the snapshot. A learner can catch up only if its link is
+    /// faster than the writes. In that case, fewer bytes are written during the transfer of a
+    /// snapshot than the snapshot has, so one snapshot is always enough.
+    pub fn learner_log_limit(&self, snapshot: &Snapshot<P::Snapshot>) -> usize {
+        let size = P::snapshot_weight(&snapshot.state);
+        self.config.learner_log_bytes.saturating_add(size)
+    }
+}
+
+/// The leader's updates of the record. Without flow control the record stays empty.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Counts a learner as active. If the leader had dropped it, sends it what it missed.
+    pub(crate) fn activate(&mut self, peer: ServerId) {
+        if self.leader().active.contains(peer) {
+            return;
+        }
+        self.leader_mut().active.insert(peer);
+        self.bring_up_to_date(peer);
+    }
+
+    /// Records that a learner has acknowledged `zxid`, which it had not acknowledged before.
+    pub(crate) fn record_advance(&mut self, peer: ServerId, zxid: Zxid) {
+        self.update_progress(peer, |progress| {
+            *progress = Progress {
+                sync_target: progress.sync_target.filter(|target| *target > zxid),
+                catch_up_target: progress.catch_up_target,
+                has_advanced: true,
+                ..Progress::default()
+            };
+        });
+    }
+
+    /// Returns whether a recovering voter catches up by acknowledging `zxid`.
+    ///
+    /// The target does not move. While clients keep writing, a learner that is slower than the
+    /// quorum may never reach the latest commit point.
+    pub(crate) fn catches_up(&mut self, peer: ServerId, zxid: Zxid) -> bool {
+        if self.broadcast().recovering.get(&peer) != Some(&NOT_CAUGHT_UP) {
+            return false;
+        }
+        let target = self.state.progress(peer).catch_up_target;
+        let target = target.unwrap_or(self.state.committed);
+        let remaining = (zxid < target).then_some(target);
+        self.update_progress(peer, |progress| progress.catch_up_target = remaining);
+        remaining.is_none()
+    }
+
+    /// Records that the leader has sent a learner a DIFF or snapshot that ends at `target`.
+    pub(crate) fn record_sync(&mut self, peer: ServerId, target: Zxid) {
+        if self.broadcast().acked.get(&peer) >= Some(&target) {
+            return; // The leader has responded to a delayed report.
+        }
+        // Any of the messages that the leader has sent may be the one that arrives, so the oldest
+        // target stays.
+        self.update_progress(peer, |progress| {
+            progress.sync_target = Some(progress.sync_target.map_or(target, |old| old.min(target)));
+        });
+    }
+
+    /// Counts a heartbeat for each synchronized, active learner, and detects those that have
+    /// stalled.
+    pub(crate) fn detect_stalls(&mut self) {
+        let config = &self.zab.config;
+        let (Some(flow), Some(broadcast)) = (config.flow_control, self.state.broadcast()) else {
+            return;
+        };
+        let learners = broadcast.synchronized().intersection(&self.leader().active);
+        for peer in learners.iter() {
+            let is_behind = self.broadcast().acked[&peer] < self.last_for(peer);
+            self.update_progress(peer, |progress| {
+                if !is_behind {
+                    progress.idle = Duration::ZERO;
+                } else if !progress.is_stalled {
+                    progress.idle += config.heartbeat;
+                }
+                progress.is_stalled = progress.idle > flow.stall_timeout;
+            });
+        }
+    }
+
+    /// Returns whether a learner has acknowledged anything new since the previous call.
+    pub(crate) fn take_advance(&mut self, peer: ServerId) -> bool {
+        let has_advanced = self.state.progress(peer).has_advanced;
+        self.update_progress(peer, |progress| progress.has_advanced = false);
+        has_advanced
+    }
+
+    fn update_progress(&mut self, peer: ServerId, update: impl FnOnce(&mut Progress)) {
+        if self.zab.config.flow_control.is_some() {
+            update(self.broadcast_mut().progress.entry(peer).or_default());
+        }
+    }
+}
+
+/// Log compaction, in any role.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Stores the service's snapshot and drops older transactions, except for the last
+    /// `Config::retain`. A leader also keeps those that its learners need, up to a limit.
+    pub(crate) fn on_snapshot(&mut self, snapshot: Snapshot<P::Snapshot>) -> StepOutcome {
+        let config = &self.zab.config;
+        let history = &self.state.storage.history;
+        // A snapshot records one membership, so it cannot be taken during a reconfiguration.
+        let voters = history.voter_config_at(&config.membership, snapshot.zxid);
+        let is_usable = snapshot.zxid > history.snapshot().zxid
+            && snapshot.zxid <= self.state.committed
+            && voters.next.is_none()
+            && history.contains(snapshot.zxid);
+        if !is_usable {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        let latest = history.newest_first(snapshot.zxid);
+        let retain = retained::<P>(latest, config.retain, config.retain_bytes);
+        let keep_after = self.oldest_needed(&snapshot);
+
+        let history = &mut self.storage_mut().history;
+        history.compact(snapshot, retain, keep_after);
+        let start = history.start();
+        if let Some(broadcast) = self.state.to_mut().broadcast_mut() {
+            for progress in broadcast.progress.values_mut() {
+                // This learner needs another snapshot, which then becomes its target.
+                progress.sync_target.take_if(|target| *target < start);
+            }
+        }
+        self.save();
+        StepOutcome::Handled
+    }
+
+    /// Returns the zxid after which the log must be kept for learners when `snapshot` is stored.
+    ///
+    /// A learner whose transactions exceed the limit gets none of them, because it needs a snapshot
+    /// even if only the first one is missing.
+    fn oldest_needed(&self, snapshot: &Snapshot<P::Snapshot>) -> Zxid {
+        let Some(broadcast) = self.state.broadcast() else {
+            return snapshot.zxid;
+        };
+        let active = self.leader().active.clone();
+        let history = &self.state.storage.history;
+        let acked = broadcast.acked.iter();
+        let acked = acked.filter_map(|(peer, zxid)| active.contains(*peer).then_some(*zxid));
+        // The target of an inactive learner counts too. A learner sends nothing while it saves a
+        // snapshot, which can take longer than the peer timeout.
+        let targets = broadcast.progress.values().filter_map(|it| it.sync_target);
+
+        let limit = self.zab.learner_log_limit(snapshot);
+        let needed = acked.chain(targets);
+        let fitting = needed.filter(|after| fits(history, *after, snapshot.zxid, limit));
+        fitting.min().unwrap_or(snapshot.zxid)
+    }
+}
+
+/// Returns whether `history` has all transactions after `after`, and those up to `end` have at most
+/// `limit` bytes.
+fn fits<P: Payload>(history: &History<P>, after: Zxid, end: Zxid, limit: usize) -> bool {
+    let mut needed = history.after(after).take_while(|entry| entry.zxid <= end);
+    let left = needed.try_fold(limit, |left, entry| left.checked_sub(P::weight(&entry.txn)));
+    after >= history.start() && left.is_some()
+}

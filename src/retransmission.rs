@@ -1,0 +1,306 @@
+//! Retransmission, which replaces the paper's reliable channels.
+//!
+//! A server keeps no queue of unacknowledged messages. On each heartbeat it derives from its state
+//! what its peers may lack, and sends that again. Receivers recognize duplicates.
+//!
+//! With [`FlowControl`](crate::FlowControl), the leader repeats transactions only to a learner that
+//! makes no [`progress`](crate::progress), and it responds to a learner's [`Fetch`].
+//!
+//! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
+
+use crate::actor::Timer;
+use crate::history::{Batch, Payload};
+use crate::message::{Fetch, Message, Msg, Proposal, SyncStep};
+use crate::mutant;
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::{Role, Stage};
+use crate::step::Step;
+use keepright_types::quorum::ServerSet;
+use keepright_types::{ServerId, Zxid};
+
+/// The limits on the transactions that a leader sends to one learner at once.
+#[derive(Clone, Copy)]
+pub(crate) struct Window {
+    /// The last zxid to send.
+    through: Zxid,
+    /// The maximum number of transactions.
+    count: usize,
+    /// The size in bytes at which sending ends. The last transaction may exceed it.
+    bytes: usize,
+}
+
+impl Window {
+    pub(crate) const ALL: Self = Self {
+        through: Zxid(u64::MAX),
+        count: usize::MAX,
+        bytes: usize::MAX,
+    };
+}
+
+impl<P: Payload> Step<'_, '_, P> {
+    /// Repeats this server's status. The messages also show its peers that it is alive.
+    pub(crate) fn on_heartbeat_timeout(&mut self) -> StepOutcome {
+        self.set_timer(Timer::Heartbeat);
+        self.advance_search();
+        self.advance_consultation();
+        self.advance_repair();
+        self.detect_stalls();
+        match self.state.role {
+            Role::Looking(_) => self.notify_voters(),
+            Role::Following(_) => self.send_status(),
+            Role::Leading(_) => {
+                self.repeat_to_learners();
+                self.notify_rivals();
+            }
+        }
+        StepOutcome::Handled
+    }
+
+    /// Starts or restarts the timer that reveals the loss of the broadcast message just sent.
+    pub(crate) fn schedule_probe(&mut self) {
+        if self.zab.config.flow_control.is_some() {
+            self.set_timer(Timer::Probe);
+        }
+    }
+
+    /// Repeats the status of the broadcast phase after a burst of messages, without waiting for the
+    /// next heartbeat.
+    pub(crate) fn on_probe_timeout(&mut self) -> StepOutcome {
+        if let Some(follower) = self.state.follower()
+            && follower.epoch == Some(self.state.storage.current_epoch)
+        {
+            self.send_status();
+        }
+        for peer in self.state.streaming().iter() {
+            // One transaction is enough to reveal a gap. Probes are frequent, so whole windows
+            // could fill a narrow link with duplicates.
+            let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
+            if !is_in_transit && self.broadcast().acked[&peer] < self.last_for(peer) {
+                self.announce_last_proposal(peer);
+            }
+            self.repeat_commit(peer);
+        }
+        StepOutcome::Handled
+    }
+
+    /// Records the peers to which the runtime is still sending earlier data.
+    pub(crate) fn on_congested(&mut self, peers: ServerSet) -> StepOutcome {
+        self.state.to_mut().congested = peers;
+        StepOutcome::Handled
+    }
+
+    /// Learner: sends the leader the message that matches this learner's progress, which is
+    /// FollowerInfo, AckEpoch or Ack.
+    ///
+    /// # Panics
+    /// Panics if this server is not FOLLOWING.
+    pub fn send_status(&mut self) {
+        let storage = &self.state.storage;
+        match self.follower().epoch {
+            Some(epoch) if storage.current_epoch < epoch => self.ack_epoch(epoch),
+            Some(epoch) if !self.has_promised_later_epoch(epoch) => self.acknowledge(epoch),
+            // Either the learner does not know the epoch yet, or it joined as a non-voter despite
+            // its promise for a later epoch and has since become a voter. In that case an Ack would
+            // break the promise. Reporting the accepted epoch makes the leader step down, which
+            // leads to a later epoch.
+            Some(_) | None => self.send_follower_info(),
+        }
+    }
+
+    /// Leader: sends each active learner what it may lack according to its last status.
+    fn repeat_to_learners(&mut self) {
+        let Some(broadcast) = self.state.broadcast() else {
+            return self.repeat_new_epoch();
+        };
+        let synchronized = broadcast.synchronized();
+        for peer in self.leader().active.iter() {
+            if synchronized.contains(peer) {
+                self.repeat_to(peer);
+            } else {
+                // The learner responds with AckEpoch, which triggers the next synchronization step.
+                self.announce_epoch(ServerSet::of(peer));
+            }
+        }
+    }
+
+    /// Leader: sends a synchronized learner the commit point, and the next transactions unless they
+    /// are probably in transit.
+    fn repeat_to(&mut self, peer: ServerId) {
+        let config = &self.zab.config;
+        let progress = self.state.progress(peer);
+        // `idle` stops growing at a stall, which a short timeout causes on the first heartbeat.
+        let has_advanced = config.flow_control.is_some()
+            && !progress.is_stalled
+            && progress.idle <= config.heartbeat;
+        let is_in_transit = has_advanced || self.state.congested.contains(peer);
+        let acked = self.broadcast().acked[&peer];
+        if !is_in_transit && !progress.is_stalled {
+            let bytes = config.flow_control.map(|it| it.min_window_bytes);
+            let window = Window {
+                count: config.repeat_window,
+                bytes: bytes.unwrap_or(usize::MAX),
+                ..Window::ALL
+            };
+            self.send_entries(peer, acked, window);
+        } else if !is_in_transit && acked >= self.state.committed {
+            // The commit point cannot reveal this learner's gap, and a quorum may need the learner.
+            self.announce_last_proposal(peer);
+        }
+        self.repeat_commit(peer);
+    }
+
+    fn repeat_commit(&mut self, peer: ServerId) {
+        if self.broadcast().established {
+            self.send_commit(peer, self.state.committed);
+        }
+    }
+
+    /// Leader: sends NewEpoch to the learners that have not responded to it yet.
+    pub(crate) fn repeat_new_epoch(&mut self) {
+        let leader = self.leader();
+        if let Stage::NewEpoch { reports, .. } = &leader.stage {
+            let responded: ServerSet = reports.keys().copied().collect();
+            self.announce_epoch(leader.active.difference(&responded));
+        }
+    }
+
+    /// Leader: handles an Ack that reports no progress. It is a heartbeat or a delayed message, or
+    /// the learner's disk was replaced. The learner may be stuck at a gap, so the leader resends
+    /// the next transaction, unless the learner is stalled or congested.
+    pub(crate) fn on_duplicate_ack(&mut self, peer: ServerId, zxid: Zxid) {
+        if !self.state.progress(peer).is_stalled && !self.state.congested.contains(peer) {
+            let window = Window {
+                count: 1,
+                ..Window::ALL
+            };
+            self.send_entries(peer, zxid, window);
+        }
+    }
+
+    /// Leader: sends a learner the range that it requests, or the snapshot if that range has been
+    /// compacted.
+    pub(crate) fn on_fetch(&mut self, peer: ServerId, fetch: Fetch) -> StepOutcome {
+        let broadcast = self.state.broadcast().filter(|it| it.epoch == fetch.epoch);
+        if !broadcast.is_some_and(|it| it.acked.contains_key(&peer)) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        // The request may precede the learner's last Ack. That does not make it obsolete, because
+        // the learner may have restarted from an older copy of its data.
+        if !self.leader().active.contains(peer) {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        let history = &self.state.storage.history;
+        let flow = self.zab.config.flow_control;
+        let Some(flow) = flow.filter(|_| history.covers(fetch.after)) else {
+            return StepOutcome::Ignored(Ignored::Malformed);
+        };
+        if fetch.after >= history.start() {
+            let window = Window {
+                through: fetch.through,
+                bytes: fetch.window_bytes.min(flow.max_window_bytes),
+                ..Window::ALL
+            };
+            self.send_entries(peer, fetch.after, window);
+        } else if !self.state.congested.contains(peer) {
+            self.send_snapshot(peer);
+        }
+        StepOutcome::Handled
+    }
+
+    /// Leader: sends a learner the transactions after its last Ack. With flow control it sends one
+    /// window, and the learner fetches the rest.
+    pub(crate) fn send_missed_proposals(&mut self, peer: ServerId) {
+        mutant!(self.hooks, return skip_missed_proposals());
+        let acked = self.broadcast().acked[&peer];
+        let Some(flow) = self.zab.config.flow_control else {
+            self.send_entries(peer, acked, Window::ALL);
+            return;
+        };
+        let window = Window {
+            bytes: flow.max_window_bytes,
+            ..Window::ALL
+        };
+        let sent = self.send_entries(peer, acked, window);
+        if sent < self.last_for(peer) {
+            self.announce_last_proposal(peer);
+        }
+    }
+
+    /// Leader: sends a follower the last proposal, so that it notices if it lacks any. This is not
+    /// needed once that proposal is committed, because the commit point then reveals the gap.
+    fn announce_last_proposal(&mut self, peer: ServerId) {
+        let history = &self.state.storage.history;
+        let last = self.last_for(peer);
+        if last > self.state.committed {
+            let previous = history.newest_first(last).nth(1);
+            let after = previous.map_or(history.start(), |entry| entry.zxid);
+            self.send_entries(peer, after, Window::ALL);
+        }
+    }
+
+    /// Leader: returns the last zxid that a learner should have. An observer receives only
+    /// committed transactions.
+    pub(crate) fn last_for(&self, peer: ServerId) -> Zxid {
+        if self.voter_config().observers().contains(peer) {
+            self.state.committed
+        } else {
+            self.state.storage.history.last_zxid()
+        }
+    }
+
+    /// Leader: sends a synchronized learner the transactions after `from` that fit in `window`. A
+    /// follower gets them as Propose, and an observer as Inform. Returns the last zxid sent, or
+    /// `from` if there is none.
+    pub(crate) fn send_entries(&mut self, peer: ServerId, from: Zxid, window: Window) -> Zxid {
+        if from < self.state.storage.history.start() {
+            // Only the snapshot can close this gap. With flow control the learner must request it,
+            // because an Ack does not show whether the learner already has it in memory.
+            if self.zab.config.flow_control.is_none() {
+                self.send_snapshot(peer);
+            }
+            return from;
+        }
+        let epoch = self.broadcast().epoch;
+        let through = window.through.min(self.last_for(peer));
+        let kind = if self.voter_config().observers().contains(peer) {
+            Message::Inform
+        } else {
+            Message::Propose
+        };
+        let mut after = from;
+        let mut bytes = 0;
+        let entries = self.state.storage.history.after(from).take(window.count);
+        let entries = entries.take_while(|entry| {
+            let fits = entry.zxid <= through && bytes < window.bytes;
+            bytes += P::weight(&entry.txn);
+            fits
+        });
+        for batch in Batch::split::<P>(entries.cloned(), self.zab.config.max_batch_bytes) {
+            let zxid = batch.last_zxid();
+            let proposal = Proposal {
+                epoch,
+                after,
+                batch,
+                disks: self.state.disks_to_send(after),
+            };
+            self.out.send(peer.into(), Msg::Peer(kind(proposal)));
+            after = zxid;
+        }
+        after
+    }
+
+    /// Leader: sends its snapshot to a synchronized learner, and keeps the later transactions for
+    /// it.
+    fn send_snapshot(&mut self, peer: ServerId) {
+        mutant!(self.hooks, return skip_snapshot());
+        let history = &self.state.storage.history;
+        let target = history.snapshot().zxid;
+        let sync = SyncStep {
+            epoch: self.broadcast().epoch,
+            step: history.up_to_snapshot(),
+            lineage: self.state.storage.lineage.clone(),
+        };
+        self.send(peer, Message::Sync(sync));
+        self.record_sync(peer, target);
+    }
+}

@@ -1,0 +1,315 @@
+//! Phase 2, synchronization: the leader brings each learner to the initial history of the epoch.
+//!
+//! | paper | action | handler |
+//! | --- | --- | --- |
+//! | l.2.1 | The leader sends the initial history and NEWLEADER. | `synchronize` |
+//! | f.2.1 | The learner adopts the history and the epoch. | `on_sync`, `on_new_leader` |
+//! | l.2.2 | The leader commits when a quorum has acknowledged. | `on_ack` |
+//! | f.2.2 | The learner delivers the initial history. | `on_commit` |
+//!
+//! The last two steps use the same cumulative Ack and Commit as [broadcast](crate::broadcast), so
+//! their handlers are in that module.
+//!
+//! The paper sends the whole history, and the learner adopts history and epoch atomically. Like
+//! ZooKeeper, we send only a [`Difference`], and the learner saves twice. **It must save the
+//! history before the current epoch.** Otherwise a crash could leave the new epoch with an old
+//! history. That server could win the next discovery, and committed transactions would be lost.
+//!
+//! Spec: `spec/protocol/synchronization.md`.
+
+use crate::actor::{Timer, Zab};
+use crate::extensions::recovering::NOT_CAUGHT_UP;
+use crate::history::{Difference, DiskState, EpochRecord, History, Payload};
+use crate::message::{Message, NewLeader, SyncStep};
+use crate::mutant;
+use crate::outcome::{Ignored, StepOutcome};
+use crate::state::{Broadcast, Stage};
+use crate::step::Step;
+use keepright_types::quorum::ServerSet;
+use keepright_types::small::VecMap;
+use keepright_types::{Epoch, ServerId, Zxid};
+
+/// The leader's side of synchronization.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Makes the leader's history the initial history of `epoch`, and adopts the epoch.
+    pub(crate) fn begin_synchronization(
+        &mut self,
+        epoch: Epoch,
+        recovering: ServerSet,
+        incarnations: VecMap<ServerId, u64>,
+    ) {
+        let storage = &self.state.storage;
+        let initial = storage.history.last_zxid();
+        let record = EpochRecord {
+            epoch,
+            id: storage.epoch_id(self.me),
+            after: initial,
+            voters: if storage.history.has_membership() {
+                ServerSet::EMPTY
+            } else {
+                self.voter_config().voters()
+            },
+        };
+        self.leader_mut().stage = Stage::Broadcast(Broadcast {
+            epoch,
+            initial,
+            acked: VecMap::new(),
+            progress: VecMap::new(),
+            recovering: recovering.iter().map(|id| (id, NOT_CAUGHT_UP)).collect(),
+            incarnations,
+            disks_changed_after: None,
+            unconfirmed: ServerSet::EMPTY,
+            established: false,
+        });
+        let is_recovering = recovering.contains(self.me);
+        let whole = self.state.storage.lineage.begin(record);
+        let lineage = whole.newest(self.zab.config.remembered_epochs);
+        let storage = self.storage_mut();
+        storage.lineage = lineage;
+        if is_recovering {
+            storage.disk_state = DiskState::Wiped;
+        }
+        // If the leader adopted a learner's history, it has already requested that save. Saves
+        // become durable in order, so the history is durable before the epoch.
+        storage.current_epoch = epoch;
+        self.save();
+    }
+
+    /// Step l.2.1: sends the next step toward the initial history, followed by NewLeader, to a
+    /// learner whose history ends at `last`.
+    ///
+    /// The learner reports again after each step, and the leader computes the next step from that
+    /// report. It keeps the transactions that the learner will need after the step.
+    ///
+    /// Departs from ZooKeeper: D07, D08 in `spec/deviations.toml`.
+    pub(crate) fn synchronize(&mut self, peer: ServerId, last: Zxid) {
+        mutant!(self.hooks, return skip_synchronization(self, peer));
+        let Broadcast { epoch, initial, .. } = *self.broadcast();
+        let history = &self.state.storage.history;
+        let lineage = self.state.storage.lineage.clone();
+
+        // A snapshot from this epoch may already have taken the learner past the initial history.
+        let is_prefix = history.contains(last);
+        mutant!(self.hooks, is_prefix = leader_has_zxid(history, last));
+        let mut last_zxid = initial.max(if is_prefix { last } else { Zxid::ZERO });
+
+        let step = history.difference(last, initial);
+        mutant!(self.hooks, step = sync_step(self.state, last, initial));
+        // A learner repeats its report while a long step is in transit. Another copy would only
+        // delay it.
+        let is_congested = self.state.congested.contains(peer);
+        if let Some(mut step) = step {
+            match &mut step {
+                Difference::Diff { .. } => {}
+                // Transactions after the initial history are sent later, as proposals.
+                Difference::Trunc { to, .. } => *to = initial.min(*to),
+                Difference::Snap { snapshot, .. } => last_zxid = initial.max(snapshot.zxid),
+            }
+            let sync = SyncStep {
+                epoch,
+                step,
+                lineage: lineage.clone(),
+            };
+            if !is_congested {
+                self.send(peer, Message::Sync(sync));
+            }
+        }
+        if !is_congested {
+            self.record_sync(peer, last_zxid);
+        }
+        let new_leader = NewLeader {
+            epoch,
+            last_zxid,
+            lineage,
+            counts: self.state.counts_toward_quorum(peer),
+        };
+        self.send(peer, Message::NewLeader(new_leader));
+    }
+}
+
+/// The learner's side of synchronization.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Step f.2.1, first half: applies a DIFF, TRUNC or SNAP to the history.
+    ///
+    /// Departs from ZooKeeper: D09 in `spec/deviations.toml`.
+    pub(crate) fn on_sync(&mut self, peer: ServerId, sync: SyncStep<P>) -> StepOutcome {
+        let epoch = sync.epoch;
+        let step = sync.step;
+        let lineage = sync.lineage;
+        if !self.follows_in(peer, epoch) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        let last = self.state.storage.history.last_zxid();
+        let current_epoch = self.state.storage.current_epoch;
+        // Once the learner has adopted the epoch, a delayed step could remove transactions that it
+        // has acknowledged. The only safe step is a snapshot beyond its whole history. The leader
+        // sends one when it has compacted the transactions that the learner lacks.
+        let is_ahead = matches!(&step, Difference::Snap { snapshot, .. } if snapshot.zxid > last);
+        if current_epoch > epoch || (current_epoch == epoch && !is_ahead) {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        self.set_timer(Timer::Peer(peer));
+        if current_epoch == epoch && self.is_disk_behind() {
+            return StepOutcome::Ignored(Ignored::DiskBehind);
+        }
+        if let Err(divergence) = self.check_truncation(&lineage) {
+            return self.reject_leader(peer, epoch, divergence);
+        }
+        let own = &self.state.storage.history;
+        let Some(history) = own.apply(&step, self.state.committed) else {
+            // The step does not start where this history ends, or it is malformed or would remove a
+            // committed transaction.
+            return StepOutcome::Ignored(Ignored::Gap);
+        };
+        if history.last_zxid().epoch() > epoch {
+            return StepOutcome::Ignored(Ignored::Malformed);
+        }
+        if history.last_zxid() == last {
+            // Two histories with the same last zxid are equal.
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+
+        // The lineage includes the record of this epoch only after the epoch is adopted.
+        self.storage_mut().lineage = if current_epoch == epoch {
+            lineage
+        } else {
+            lineage.up_to(history.last_zxid())
+        };
+        self.replace_history(epoch, history);
+        // The next AckEpoch must not return to the leader what the leader has just sent.
+        let summary = self.state.summary();
+        let follower = self.follower_mut();
+        follower.leader_summary = follower.leader_summary.max(summary);
+        if current_epoch == epoch {
+            self.on_snapshot_received();
+        }
+        self.send_status();
+        StepOutcome::Handled
+    }
+
+    /// Step f.2.1, second half: adopts the epoch if the history is complete. The learner sends Ack
+    /// when the new current epoch is durable.
+    pub(crate) fn on_new_leader(&mut self, peer: ServerId, new_leader: NewLeader) -> StepOutcome {
+        let NewLeader {
+            epoch,
+            last_zxid,
+            lineage,
+            counts,
+        } = new_leader;
+        if self.state.following() == Some(peer)
+            && let Some(record) = lineage.last()
+            && let Err(divergence) = self.check_epoch_id(epoch, record.id, last_zxid)
+        {
+            return self.reject_leader(peer, epoch, divergence);
+        }
+        if !self.follows_in(peer, epoch) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        self.set_timer(Timer::Peer(peer));
+        if self.state.storage.current_epoch >= epoch {
+            // NewLeader is a response to our own report, so `counts` refers to our present disk.
+            // See `on_commit_while_recovering`.
+            let is_wiped = self.state.storage.disk_state == DiskState::Wiped;
+            if counts && is_wiped && self.state.serving() {
+                self.mark_disk_intact();
+                return StepOutcome::Handled;
+            }
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        // NewLeader may overtake the Sync before it, or more steps may be needed.
+        let is_complete = self.reported_summary().last_zxid == last_zxid;
+        mutant!(
+            self.hooks,
+            is_complete = history_is_complete(self.state, last_zxid)
+        );
+        if !is_complete {
+            // The leader may need longer than initLimit to prepare a large snapshot.
+            self.set_timer(Timer::Establish);
+            return StepOutcome::Ignored(Ignored::Gap);
+        }
+        if let Err(divergence) = self.check_truncation(&lineage) {
+            return self.reject_leader(peer, epoch, divergence);
+        }
+
+        let has_promised = self.follower().promised;
+        let storage = self.storage_mut();
+        storage.current_epoch = epoch;
+        storage.lineage = lineage;
+        if !counts {
+            storage.disk_state = DiskState::Wiped;
+        } else if has_promised && storage.disk_state == DiskState::Wiped {
+            // The leader has counted this disk's promise, so the epoch may depend on it. If the
+            // disk stayed wiped and the leader failed now, no later epoch could start.
+            storage.disk_state = DiskState::New;
+        }
+        self.save_synchronized();
+        mutant!(self.hooks, epoch_adopted(self, peer, last_zxid));
+        self.send_status();
+        StepOutcome::Handled
+    }
+
+    /// Returns whether this server follows `leader` in `epoch`.
+    fn follows_in(&self, leader: ServerId, epoch: Epoch) -> bool {
+        let follower = self.state.follower();
+        follower.is_some_and(|follower| follower.leader == leader && follower.epoch == Some(epoch))
+    }
+
+    /// Returns whether this server follows `leader` in `epoch` and has adopted that epoch.
+    pub fn is_synchronized(&self, leader: ServerId, epoch: Epoch) -> bool {
+        self.follows_in(leader, epoch) && self.state.storage.current_epoch == epoch
+    }
+
+    /// Replaces and saves the history. A leader also uses this to adopt a learner's history.
+    ///
+    /// # Panics
+    /// Panics if `history` lacks a committed transaction. [`History::apply`] never returns such a
+    /// history, and stopping is better than losing an acknowledged write.
+    pub(crate) fn replace_history(&mut self, epoch: Epoch, history: History<P>) {
+        let committed = self.state.committed;
+        let last = history.last_zxid();
+        let keeps_committed = history.covers(committed) && committed <= last;
+        mutant!(self.hooks, keeps_committed = assertion());
+        assert!(
+            keeps_committed,
+            "a history that ends at {last} would lose the committed transaction {committed}"
+        );
+
+        let state = self.state.to_mut();
+        state.committed = committed.max(self.zab.committed_by_snapshot(&history));
+        let old = std::mem::replace(&mut state.storage.history, history);
+        mutant!(self.hooks, history_replaced(self, old, epoch));
+        self.save_synchronized();
+    }
+
+    fn save_synchronized(&mut self) {
+        mutant!(self.hooks, return skip_sync_save());
+        self.save();
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns the commit point that the snapshot of `history` proves. Our own snapshots contain
+    /// only committed transactions.
+    pub(crate) fn committed_by_snapshot(&self, history: &History<P>) -> Zxid {
+        if self.config.provisional_snapshots {
+            Zxid::ZERO
+        } else {
+            history.snapshot().zxid
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestServer, at};
+
+    #[test]
+    #[should_panic(expected = "would lose the committed transaction")]
+    fn replacing_a_committed_transaction_panics() {
+        let mut server = TestServer::new();
+        server.step().replace_history(Epoch(1), History::default());
+        server.state.to_mut().committed = at(1);
+        server.step().replace_history(Epoch(1), History::default());
+    }
+}
