@@ -32,8 +32,10 @@ jobs:
           python-version: "3.13"
       - name: Install Rust
         run: rustup toolchain install stable --profile minimal --no-self-update
-      - name: Build the programs and the tests
+      - name: Build the checkers and the tests
         run: cargo +stable test --locked --no-run
+      - name: Build the server
+        run: cargo +stable build --locked -p keepright
       - name: Run the smoke test
         run: python tests/smoke.py target/debug
       - name: Check the models

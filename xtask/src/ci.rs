@@ -12,6 +12,7 @@ const STEPS: &[Step] = &[
     Step::new("build", |sh, _| {
         Ok(cmd!(sh, "cargo test --locked --no-run").run()?)
     }),
+    Step::new("server", |sh, _| tools::build_server(sh)),
     // Installations mostly wait, so they run during the build.
     Step::new("install", install).starts_with("clippy"),
     Step::new("book", |sh, _| tools::book_pages(sh)),
@@ -57,8 +58,8 @@ fn is_summary(line: &str) -> bool {
     line.starts_with("test result") && !line.contains(" 0 passed; 0 failed")
 }
 
-/// Returns the directory with the three programs. By default, they come from the test build,
-/// because a separate build would enable other features and compile the dependencies again.
+/// Returns the directory with the three programs. By default, the checkers come from the test
+/// build, and the server from its own build with the features of a release package.
 fn programs(sh: &Shell, options: &Options) -> PathBuf {
     options
         .programs

@@ -49,9 +49,9 @@ fn type_check(sh: &Shell, target: &str) -> Result<()> {
 fn arm(sh: &Shell, _: &Options) -> Result<()> {
     const TARGET: &str = "aarch64-unknown-linux-gnu";
     tools::install(sh, "debian", "aarch64")?;
-    cargo(sh, "build", TARGET)?
-        .args(["--bin", "check", "--bin", "keepright"])
-        .run()?;
+    for package in ["keepright-check", "keepright"] {
+        cargo(sh, "build", TARGET)?.args(["-p", package]).run()?;
+    }
     let programs = directory(sh, TARGET).join(TARGET).join("debug");
     let test = cmd!(sh, "python3 tests/smoke.py {programs} qemu-aarch64")
         .env("QEMU_LD_PREFIX", "/usr/aarch64-linux-gnu")

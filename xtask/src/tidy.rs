@@ -51,6 +51,10 @@ fn features(sh: &Shell, _: &Options) -> Result<()> {
         }
         Ok(())
     };
+    let defaults = cmd!(sh, "cargo tree --locked --depth 0").read()?;
+    if defaults.lines().any(|line| line.starts_with("keepright ")) {
+        bail!("keepright is a default member, so a plain build gives it the checker's features");
+    }
     forbid(
         "the server contains test code",
         &["keepright", "--all-features"],

@@ -54,6 +54,12 @@ pub fn tee(command: Cmd, output: &mut String) -> Result<()> {
     Ok(())
 }
 
+/// Builds `target/debug/keepright` alone, so that it has exactly the features of a release package.
+pub fn build_server(sh: &Shell) -> Result<()> {
+    let features = "--features=kerberos,opentelemetry";
+    Ok(cmd!(sh, "cargo build --locked -p keepright {features}").run()?)
+}
+
 pub fn pytest(sh: &Shell, arguments: &[&str]) -> Result<()> {
     let bin = install(sh, "python", "system")?;
     let _directory = sh.push_dir("tests/system");
@@ -151,6 +157,7 @@ fn generate_reference(sh: &Shell) -> Result<()> {
     cmd!(sh, "cargo test --locked --quiet --tests book_tables_")
         .env("BOOK_TABLES", &directory)
         .run()?;
+    build_server(sh)?;
     for name in ["check", "check-server", "keepright"] {
         let program = target(sh).join("debug").join(name);
         let help = cmd!(sh, "python3 docs/command-help.py {program}").read()?;

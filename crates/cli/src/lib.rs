@@ -1,4 +1,4 @@
-//! The `keepright` program: the server, a local test cluster, and the tools for operators.
+//! The commands of `keepright`: the server, a local test cluster, and the tools for operators.
 
 mod bench;
 mod cluster;

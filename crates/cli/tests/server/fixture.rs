@@ -34,7 +34,7 @@ const DEFAULT_KEYS: [(&str, &str); 7] = [
 
 /// Returns the path of the server's executable.
 pub fn executable() -> &'static str {
-    env!("CARGO_BIN_EXE_keepright")
+    env!("CARGO_BIN_EXE_keepright-under-test")
 }
 
 /// Returns a command for the server's executable.

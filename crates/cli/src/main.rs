@@ -1,5 +1,0 @@
-//! The `keepright` program.
-
-fn main() -> std::process::ExitCode {
-    keepright_cli::main()
-}
