@@ -7,6 +7,9 @@
 //! * [`process`] starts it on a real machine. Its entry point is [`run`]. [`embedded`] runs the
 //!   same server on a thread of a test process.
 //!
+//! The event loop serves clients through [`port`], other servers through [`peer`], and operators
+//! through [`admin`]. [`config`] reads ZooKeeper's configuration file.
+//!
 //! Spec: `spec/server/server.md`.
 
 pub mod admin;

@@ -15,8 +15,8 @@
 //! ```
 //!
 //! [`ExaminedDir`] recovers the directory at startup, and [`LogWriter`] then writes to it. The
-//! module documentation in `store.rs` explains the order of writes, including the replacement of a
-//! whole history (SNAP).
+//! module documentation in `log/store.rs` explains the order of writes, including the replacement
+//! of a whole history (SNAP).
 //!
 //! Spec: `spec/server/server.md`.
 

@@ -2,7 +2,6 @@
 
 use keepright_engine::explore;
 use keepright_engine::explore::display::unknown::unknown;
-use keepright_engine::search;
 use keepright_zab_models::bounded::bounds::BoundsError;
 use std::io;
 use std::path::PathBuf;
@@ -40,7 +39,7 @@ pub enum Error {
     /// The workers of a distributed search cannot start.
     #[cfg(feature = "distributed")]
     #[error(transparent)]
-    Distributed(#[from] search::distributed::Error),
+    Distributed(#[from] keepright_engine::search::distributed::Error),
 }
 
 impl Error {

@@ -1,5 +1,6 @@
 //! The parts of the protocol's verification that depend on its data types: invariants, mutants,
-//! torn saves and state reductions, and the simulated server that the models share.
+//! torn saves and state reductions, and the simulated server that the models share. [`proof`] has
+//! the abstract specification and its proof.
 //!
 //! The model checker, the simulator and the tests use this crate. No server depends on it.
 //!

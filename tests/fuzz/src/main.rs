@@ -3,6 +3,7 @@
 //! The variable `FUZZ_TARGET` selects the target. Its seed inputs are written to
 //! `target/corpus/NAME` at startup.
 
+#![allow(clippy::disallowed_macros)] // Only tests and fuzzers print here.
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]

@@ -1,5 +1,7 @@
 //! Runs the targets without libFuzzer, on deterministic random mutations of their seed inputs.
 
+#![allow(clippy::disallowed_macros)] // Only tests and fuzzers print here.
+
 use super::ALL;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};

@@ -103,7 +103,7 @@ impl Operator {
             .spawn()
             .unwrap();
         // Four-letter commands precede the session, and each has its own connection.
-        loop {
+        let client = loop {
             let (client, _) = proxy.accept().unwrap();
             let mut upstream = server.connect().unwrap();
             let [mut source, mut sink] = [&upstream, &client].map(|it| it.try_clone().unwrap());
@@ -112,9 +112,10 @@ impl Operator {
                 sink.shutdown(Shutdown::Write)
             });
             if io::copy(&mut (&client).take(250_000), &mut upstream).unwrap() == 250_000 {
-                return (undo, client);
+                break client;
             }
-        }
+        };
+        (undo, client)
     }
 
     /// Creates a queue that needs six batches, and deletes it. Returns the state before that.

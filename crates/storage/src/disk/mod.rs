@@ -2,7 +2,7 @@
 //!
 //! Each method returns only after its change is durable, unless its documentation states otherwise.
 //! Every change is a single [`Call`], so tests can make any call fail or complete partially, and
-//! can compute the states that a power loss may leave (`tests/file_system.rs`).
+//! can compute the states that a power loss may leave (`testing/file_system.rs`).
 //!
 //! The methods fail if a data directory or an open file was moved or replaced. See
 //! [`crate::disk::identity`].

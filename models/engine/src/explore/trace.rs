@@ -3,8 +3,8 @@
 //! A trace lists every step, the state after it, and the invariant that the last state violates.
 
 use super::checked::{Checked, StateLine};
-use super::explorer::{self, step};
-use crate::explore::display::style::{Palette, wrapped};
+use super::explorer::step;
+use crate::explore::display::style::{Palette, explorer_instructions, wrapped};
 use crate::explore::display::svg::{Diagram, Row};
 use crate::explore::display::table::counted;
 use crate::search::engine::Path;
@@ -181,7 +181,7 @@ impl TraceReport {
 
     /// Returns the instructions that open the last state in stateright's explorer.
     pub fn instructions(&self) -> String {
-        explorer::instructions(&self.command, &self.address)
+        explorer_instructions(&self.command, &self.address)
     }
 }
 

@@ -138,8 +138,11 @@ fn check_families(extra_length: usize) {
             };
             start.search(family.ops, family.length + extra_length, &mut counts);
         }
-        println!("{}: {counts:?}", family.name);
-        assert!(counts.snapshots > 2 * counts.histories);
+        assert!(
+            counts.snapshots > 2 * counts.histories,
+            "{}: {counts:?}",
+            family.name
+        );
         low_pzxids += counts.low_pzxids;
     }
     assert!(low_pzxids > 0, "the documented limit of 3.5 is not reached");

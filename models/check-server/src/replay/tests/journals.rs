@@ -141,10 +141,10 @@ impl Ensemble {
 
 #[test]
 fn journal_may_end_at_any_record_before_a_restart() {
-    for index in 0..3 {
+    for (index, id) in IDS.into_iter().enumerate() {
         let mut ensemble = Ensemble::start();
         ensemble.restart(index);
-        let timer = Timer::Zab(keepright_zab::Timer::Peer(IDS[index]));
+        let timer = Timer::Zab(keepright_zab::Timer::Peer(id));
         for other in (0..3).filter(|other| *other != index) {
             ensemble.run(other, Input::Timeout(timer));
         }
@@ -160,7 +160,7 @@ fn journal_may_end_at_any_record_before_a_restart() {
                     file[last].truncate(bytes);
                 };
                 let run = ensemble.replay(index, cut).unwrap();
-                let server = &run.servers[&IDS[index]];
+                let server = &run.servers[&id];
                 assert_eq!(server.lost, None, "{index}, {last}");
                 assert!(
                     run.conclusion().is_passed(),

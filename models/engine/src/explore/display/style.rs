@@ -89,6 +89,15 @@ pub(super) fn lines_of(columns: usize, start: &str, indent: usize, text: &str) -
     lines
 }
 
+/// Returns the instructions that open the path at `address`. `command` starts the explorer.
+pub fn explorer_instructions(command: &str, address: &str) -> String {
+    format!(
+        "To step through it in stateright's explorer, run\n{}\nthen open\n  \
+         http://localhost:3000/stateright#/steps/{address}",
+        self::command(command)
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

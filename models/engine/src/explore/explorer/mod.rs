@@ -13,7 +13,7 @@ use super::checked::Checked;
 use super::erased::AnyModel;
 use super::error::Error;
 use super::guarded::Guarded;
-use crate::explore::display::{page, style};
+use crate::explore::display::page;
 use crate::search::engine::Limits;
 use full_search::FullSearch;
 use keepright_platform::outln;
@@ -38,15 +38,6 @@ pub enum Start<'a> {
     /// The playground, which replaces our page of the model. The function maps each JSON request of
     /// the playground to its JSON response.
     Playground(&'a (dyn Fn(&str) -> String + Sync)),
-}
-
-/// Returns the instructions that open the path at `address`. `command` starts the explorer.
-pub fn instructions(command: &str, address: &str) -> String {
-    format!(
-        "To step through it in stateright's explorer, run\n{}\nthen open\n  \
-         http://localhost:3000/stateright#/steps/{address}",
-        style::command(command)
-    )
 }
 
 /// The state that all requests share.
