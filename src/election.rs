@@ -183,8 +183,8 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Handled;
         }
         if let Err(reason) = self.check_vote(peer, &vote) {
-            // The peer ignores votes from earlier rounds. If this server stayed in its round, neither
-            // would ever consider the other's candidate.
+            // The peer ignores votes from earlier rounds. If this server stayed in its round,
+            // neither would ever consider the other's candidate.
             if round > own_round && self.is_voter(peer) && self.may_cooperate_with(peer) {
                 self.change_vote(round, own_vote);
                 return StepOutcome::Handled;
@@ -285,8 +285,8 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Does nothing until a quorum supports this server's vote. Then ends the election at once if
     /// all reachable servers except observers support the vote, and the candidate's last membership
-    /// change is the same as this server's. Otherwise starts [`Timer::Finalize`] to wait for a better
-    /// vote.
+    /// change is the same as this server's. Otherwise starts [`Timer::Finalize`] to wait for a
+    /// better vote.
     pub(crate) fn check_support(&mut self) {
         let election = self.election();
         let round = election.round;

@@ -6,8 +6,8 @@
 //! `models/properties`. A server is built without the feature `mutants`, and so
 //! contains neither.
 //!
-//! Hooks exist for the historical bugs and for the mutants that the book explains. Add any other bug
-//! as a patch in `tests/regressions/faults.toml`, which needs no change to this crate.
+//! Hooks exist for the historical bugs and for the mutants that the book explains. Add any other
+//! bug as a patch in `tests/regressions/faults.toml`, which needs no change to this crate.
 //!
 //! You do not need this module to understand the protocol.
 

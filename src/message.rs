@@ -53,8 +53,8 @@ pub enum Msg<P: Payload> {
     /// actor repeats no transactions and no histories to them.
     Congested(ServerSet),
     /// Reports the latest summary of a connected peer, if the server
-    /// [needs](crate::State::needs_summary) it. The first one should precede the peer's link and its
-    /// messages.
+    /// [needs](crate::State::needs_summary) it. The first one should precede the peer's link and
+    /// its messages.
     Summary(ServerId, Box<PeerSummary>),
 }
 
@@ -90,7 +90,8 @@ pub enum Message<P: Payload> {
     Notice(Notice),
     /// Repair extension, to any server: asks for the unreadable parts of the sender's history.
     RepairRequest(RepairRequest),
-    /// Repair extension, to a repairing server: provides one such part, or states that there is none.
+    /// Repair extension, to a repairing server: provides one such part, or states that there is
+    /// none.
     RepairResponse(Box<RepairResponse<P>>),
 }
 

@@ -323,8 +323,8 @@ impl<P: Payload> State<P> {
         }
     }
 
-    /// Returns whether the protocol allows this server to accept clients and to report that it does.
-    /// It must be [serving](Self::serving), and the next leader must be able to count it. An
+    /// Returns whether the protocol allows this server to accept clients and to report that it
+    /// does. It must be [serving](Self::serving), and the next leader must be able to count it. An
     /// operator who sees that all voters are ready may therefore stop any minority.
     pub fn is_ready(&self) -> bool {
         let is_recovering = self.durable.is_wiped || self.storage.disk_state == DiskState::Wiped;

@@ -32,7 +32,8 @@ use keepright_types::{ServerId, Zxid};
 use std::time::Duration;
 
 impl PeerSummary {
-    /// Returns false if the two servers have data of different ensembles, whose zxids are unrelated.
+    /// Returns false if the two servers have data of different ensembles, whose zxids are
+    /// unrelated.
     pub fn is_comparable_to(&self, other: &Self) -> bool {
         let ensembles = self.ensemble.zip(other.ensemble);
         ensembles.is_none_or(|(one, other)| one == other)

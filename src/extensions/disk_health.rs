@@ -36,8 +36,8 @@ use keepright_types::quorum::ServerSet;
 
 impl<P: Payload> Zab<P> {
     /// Returns whether a server should leave leadership to others because of its disk. That
-    /// is pointless if the other voters are not a quorum: any leader would have to wait for the same
-    /// disk. Voters without a link to this server count, because they may reach each other.
+    /// is pointless if the other voters are not a quorum: any leader would have to wait for the
+    /// same disk. Voters without a link to this server count, because they may reach each other.
     pub(crate) fn declines_for_disk(&self, me: ServerId, state: &State<P>) -> bool {
         let is_blocked = match state.disk_health {
             DiskHealth::Healthy => false,

@@ -151,8 +151,8 @@ impl<P: Payload> Step<'_, '_, P> {
         self.exclude(peer, summary, divergence)
     }
 
-    /// Ignores a vote for a rejected `candidate`. If the candidate itself has sent the vote, repeats
-    /// the rejection, which the candidate may have missed or lost in a restart.
+    /// Ignores a vote for a rejected `candidate`. If the candidate itself has sent the vote,
+    /// repeats the rejection, which the candidate may have missed or lost in a restart.
     pub(crate) fn on_vote_for_rejected(&mut self, peer: ServerId, candidate: ServerId) {
         if peer == candidate {
             let divergence = self.state.diverged[&peer].divergence.clone();

@@ -140,7 +140,8 @@ impl<P: Payload> Step<'_, '_, P> {
             (Role::Looking(_), Notice::Leading { .. }) if !self.is_voter(peer) => {
                 self.send(peer, self.notification());
             }
-            // Two prospective leaders may have split the voters, and may have no link to each other.
+            // Two prospective leaders may have split the voters, and may have no link to each
+            // other.
             (Role::Following(follower), Notice::Leading { .. })
                 if follower.epoch.is_none()
                     && follower.leader != peer

@@ -216,8 +216,9 @@ impl<P: Payload> Step<'_, '_, P> {
                 .is_ok()
     }
 
-    /// Returns whether `peer` cannot acknowledge anything in the current epoch of `own` after sending
-    /// `response`. Either the leader of that epoch has stopped, or `peer` has accepted a later one.
+    /// Returns whether `peer` cannot acknowledge anything in the current epoch of `own` after
+    /// sending `response`. Either the leader of that epoch has stopped, or `peer` has accepted a
+    /// later one.
     fn has_left_epoch(
         &self,
         peer: ServerId,
@@ -258,8 +259,8 @@ impl<P: Payload> Step<'_, '_, P> {
         Some(storage)
     }
 
-    /// Adds the received parts to the durable history, if no connected peer has more. The epochs and
-    /// the end stay as they are, so this save is as safe as a disk that has lost fewer records.
+    /// Adds the received parts to the durable history, if no connected peer has more. The epochs
+    /// and the end stay as they are, so this save is as safe as a disk that has lost fewer records.
     fn save_received_parts(&mut self) {
         let Some(repair) = self.state.repair().filter(|it| it.has_unsaved_parts) else {
             return;
@@ -361,8 +362,8 @@ impl<P: Payload> Step<'_, '_, P> {
         (is_committed && is_compacted).then(|| history.up_to_snapshot())
     }
 
-    /// Returns a DIFF that starts with the first intact transaction of `storage` in one of `gaps`. It
-    /// continues through the later gaps, so that they do not need a round trip each. Its size is
+    /// Returns a DIFF that starts with the first intact transaction of `storage` in one of `gaps`.
+    /// It continues through the later gaps, so that they do not need a round trip each. Its size is
     /// limited to one window, or to one batch without flow control.
     fn missing_entries(&self, storage: &Storage<P>, gaps: &[Gap]) -> Option<Difference<P>> {
         let config = &self.zab.config;
@@ -410,8 +411,9 @@ impl RepairRequest {
                 is_shared(last) && self.gaps.iter().any(has_first)
             }),
             // A snapshot is committed. If it is beyond the corrupt history, it therefore includes
-            // every transaction of that history that can ever be committed. If it is from an earlier
-            // epoch, that history includes it, even if the lineages no longer have a common epoch.
+            // every transaction of that history that can ever be committed. If it is from an
+            // earlier epoch, that history includes it, even if the lineages no longer have a common
+            // epoch.
             Difference::Snap { snapshot, .. } => {
                 let zxid = snapshot.zxid;
                 let is_needed = self.gaps.first().is_some_and(|gap| gap.after < zxid);
@@ -452,8 +454,8 @@ impl RepairRequest {
 }
 
 impl<P: Payload> RepairResponse<P> {
-    /// Returns the result of applying the step to a corrupt storage, or `None` if it does not apply.
-    /// The response may be for an earlier request, so this checks all conditions again.
+    /// Returns the result of applying the step to a corrupt storage, or `None` if it does not
+    /// apply. The response may be for an earlier request, so this checks all conditions again.
     fn apply_to(&self, corrupt: &Storage<P>, committed: Zxid) -> Option<Storage<P>> {
         let mut source = self.clone();
         let step = source.step.take()?;

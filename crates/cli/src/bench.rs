@@ -60,7 +60,8 @@ pub struct Options {
     /// Print the results as JSON.
     #[arg(long)]
     json: bool,
-    /// Make each write create a persistent znode. The znodes remain, so this is only for benchmarks.
+    /// Make each write create a persistent znode. The znodes remain, so this is only for
+    /// benchmarks.
     #[arg(long, hide = true)]
     creates: bool,
     #[command(flatten)]

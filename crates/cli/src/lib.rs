@@ -112,7 +112,8 @@ enum Command {
     /// renames the version-2 directory and deletes nothing. The server does not count toward a
     /// quorum until a leader has synchronized it.
     ResetData(data_dir::Directory),
-    /// Start a new ensemble from the data of one stopped server, after a quorum is permanently lost.
+    /// Start a new ensemble from the data of one stopped server, after a quorum is permanently
+    /// lost.
     #[command(after_help = force_new_cluster::HELP)]
     ForceNewCluster(force_new_cluster::Options),
     /// Generate a secret key with which servers authenticate each other and encrypt their traffic.

@@ -48,7 +48,8 @@ impl Process {
         format!("/proc/{}/{name}", self.pid).into()
     }
 
-    /// Returns one of `files` that the process has open for writing in its first `limit` descriptors.
+    /// Returns one of `files` that the process has open for writing in its first `limit`
+    /// descriptors.
     pub fn writes<'a>(&self, files: &'a [PathBuf], limit: usize) -> Option<&'a PathBuf> {
         let descriptors = self.entry("fd").read_dir().ok()?.flatten();
         descriptors.take(limit).find_map(|descriptor| {

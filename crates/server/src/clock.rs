@@ -26,9 +26,9 @@ impl Clock {
         }
     }
 
-    /// Creates a clock whose monotonic time starts at the boot of this machine, so that a later process
-    /// can compute how much time has passed. If the operating system does not report the boot, the time
-    /// starts at zero.
+    /// Creates a clock whose monotonic time starts at the boot of this machine, so that a later
+    /// process can compute how much time has passed. If the operating system does not report the
+    /// boot, the time starts at zero.
     pub fn since_boot() -> Self {
         let (boot_id, uptime) = keepright_platform::system::boot().unwrap_or_default();
         Self {

@@ -162,8 +162,8 @@ impl Obstacle {
         }
     }
 
-    /// Returns the first cause that applies. Any sign that the ensemble lives elsewhere comes first,
-    /// because `force-new-cluster` would then be harmful advice.
+    /// Returns the first cause that applies. Any sign that the ensemble lives elsewhere comes
+    /// first, because `force-new-cluster` would then be harmful advice.
     fn find<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>, links: &Links) -> Self {
         Self::of_corruption(me, zab, state)
             .or_else(|| Self::of_this_server(state, links))
@@ -376,8 +376,8 @@ impl Obstacle {
             .clone()
             .any(|(_, it)| it.history.last_zxid > keepright_types::Zxid::ZERO);
         let empty = empty.map(|(id, _)| *id).collect();
-        // In some cases, empty disks count. Only a server with data knows that, or one that has begun
-        // to receive the data.
+        // In some cases, empty disks count. Only a server with data knows that, or one that has
+        // begun to receive the data.
         let empty_disks_count = if state.storage().has_data() {
             config.is_quorum(&zab.expected_promises(me, state))
         } else {
@@ -460,8 +460,8 @@ impl Obstacle {
 
 /// Returns the cause of a rejected connection and its fix, or `None` if the peer does not respond.
 ///
-/// The details of a problem depend on which end rejected the last attempt. They are omitted, because
-/// a reason that keeps changing would be logged every few seconds.
+/// The details of a problem depend on which end rejected the last attempt. They are omitted,
+/// because a reason that keeps changing would be logged every few seconds.
 fn explain_rejection(problem: &Problem) -> Option<(&'static str, &'static str)> {
     Some(match problem {
         Problem::Unresolved(_) | Problem::NoPackets | Problem::PortClosed => return None,

@@ -261,14 +261,15 @@ impl MemberFiles {
         }
         let before = self.lists.replace(lists.clone());
         let active = &lists.active;
-        // A reconfiguration shows that the ensemble has `reconfigEnabled`, even if this file lacks it.
+        // A reconfiguration shows that the ensemble has `reconfigEnabled`, even if this file lacks
+        // it.
         self.rewrites = true;
         self.record.moves = Moves::default();
         if before.is_none_or(|it| it.active != *active) {
             self.store(&Members::clone(&active.members).proposed_at(active.version));
         }
-        // ZooKeeper does not read lists from the log. The files must therefore have a proposed list before
-        // this server acknowledges it, so the event loop waits.
+        // ZooKeeper does not read lists from the log. The files must therefore have a proposed list
+        // before this server acknowledges it, so the event loop waits.
         drop(self.writer.take().map(JoinHandle::join));
         let is_stored = self.file.zookeeper_lists(&active.members).active == *active;
         let next = lists.next.as_ref().or((!is_stored).then_some(active));

@@ -130,8 +130,8 @@ impl Examined {
     }
 }
 
-/// The replacement for the disk of a test server. Clones share the content, so it survives a restart
-/// of the server.
+/// The replacement for the disk of a test server. Clones share the content, so it survives a
+/// restart of the server.
 #[derive(Clone)]
 pub struct Memory(Arc<Mutex<Storage<ZooKeeper>>>);
 

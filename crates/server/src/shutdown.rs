@@ -123,7 +123,8 @@ mod tests {
     const LIMIT_S: u64 = 60;
 
     /// Each letter is a voter: this server (`M`, or `m` without a leader), or a peer that is ready
-    /// (`r`), not ready (`n`), waiting (`w`), stopping (`s`), cut off from the others (`c`) or down.
+    /// (`r`), not ready (`n`), waiting (`w`), stopping (`s`), cut off from the others (`c`) or
+    /// down.
     fn view(servers: &str) -> View {
         let all = || (1..).map(ServerId).zip(servers.chars());
         let voters = ServerSet::from_iter(all().map(|(id, _)| id));

@@ -121,7 +121,8 @@ impl StateLogger {
         };
         let before = std::mem::replace(&mut self.search, (silent.clone(), with_data.clone()));
         if !silent.is_empty() && silent != before.0 {
-            // The servers of a new ensemble start at different times. A long wait has its own warning.
+            // The servers of a new ensemble start at different times. A long wait has its own
+            // warning.
             tracing::info!(
                 servers = %list(&silent),
                 hint = "start these servers; to start a new ensemble without them, create the file \

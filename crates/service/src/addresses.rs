@@ -22,8 +22,8 @@ impl Service {
         &self.moves
     }
 
-    /// Returns ZooKeeper's member lists, if they replace the configured one. They apply until keepright
-    /// has stored a list itself.
+    /// Returns ZooKeeper's member lists, if they replace the configured one. They apply until
+    /// keepright has stored a list itself.
     pub fn zookeeper_lists(&self) -> Option<&ZooKeeperLists> {
         self.zookeeper_lists.as_deref()
     }

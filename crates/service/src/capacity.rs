@@ -1,8 +1,8 @@
 //! The amount of data that each server can hold, and the limit that results for the ensemble.
 //!
 //! The runtime reports its [`Resources`]. Each server derives its [`Capacity`] from them, and sends
-//! that to all its peers, so that a new leader already knows it. The *limit* is the largest capacity
-//! that a quorum has. The leader enforces it in `leader/admission.rs`.
+//! that to all its peers, so that a new leader already knows it. The *limit* is the largest
+//! capacity that a quorum has. The leader enforces it in `leader/admission.rs`.
 //!
 //! A capacity depends on the size of the memory and of the volumes, and not on how much of them the
 //! server uses at the moment. Usage lags behind the writes, and it does not fall after a delete.
@@ -25,7 +25,8 @@ const MEMORY_PER_LOG_BYTE: u64 = 32;
 const MEMORY_BYTES_PER_SESSION: u64 = 4096;
 /// The capacity of the disk for each session. A session takes 12 bytes in a snapshot.
 const DISK_BYTES_PER_SESSION: u64 = 64;
-/// The number of sessions that even a server without free space accepts, so that it can be cleaned up.
+/// The number of sessions that even a server without free space accepts, so that it can be cleaned
+/// up.
 const MIN_SESSIONS: u64 = 1000;
 /// The memory for each byte of watches.
 const MEMORY_PER_WATCH_BYTE: u64 = 4;
@@ -37,7 +38,8 @@ const SHARE_PER_FREE: u64 = 5;
 /// Returns whether a client may have the amount `own` if all clients together then have `total`.
 ///
 /// The share shrinks with the free amount, so a greedy client leaves a part for the others.
-/// Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches".
+/// Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet
+/// Switches".
 pub(crate) fn is_within_share(own: u64, total: u64, limit: u64) -> bool {
     limit
         .checked_sub(total)
@@ -54,7 +56,8 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Returns the largest [logical size](keepright_wire::znode::Tree::logical_size) that fits in the memory.
+    /// Returns the largest [logical size](keepright_wire::znode::Tree::logical_size) that fits in
+    /// the memory.
     pub fn data_bytes_in_memory(&self) -> Option<u64> {
         Some(self.memory_bytes? / MEMORY_PER_DATA_BYTE)
     }

@@ -31,8 +31,8 @@ use std::sync::Arc;
 pub struct Time {
     /// Wall-clock time in milliseconds since the Unix epoch. It can jump in both directions.
     pub stamp_ms: i64,
-    /// Monotonic time in milliseconds. Its origin is the boot of the machine if the configuration has
-    /// a `boot_id`, and is otherwise arbitrary.
+    /// Monotonic time in milliseconds. Its origin is the boot of the machine if the configuration
+    /// has a `boot_id`, and is otherwise arbitrary.
     pub elapsed_ms: i64,
 }
 

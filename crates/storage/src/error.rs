@@ -87,7 +87,8 @@ pub enum StorageError {
     /// A snapshot was not written, because the state in memory is corrupt.
     #[error("memory is corrupt: {0}; check the memory of this machine")]
     CorruptMemory(znode::CorruptZnode),
-    /// A file was not repaired, because the transactions in memory may be corrupt from this zxid on.
+    /// A file was not repaired, because the transactions in memory may be corrupt from this zxid
+    /// on.
     #[error(
         "the transactions in memory do not match their digests from zxid {0:#x} on; restart this \
          server while its peers run, so that they repair it"

@@ -1,4 +1,5 @@
-//! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on [`keepright_wire::jute`].
+//! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on
+//! [`keepright_wire::jute`].
 //!
 //! Spec: `spec/server/server.md`.
 

@@ -139,7 +139,8 @@ impl Ensemble {
 
     /// Starts a new server, or starts a server that is down with other options. Returns its
     /// `server.N` line, with which a `reconfig` request can add it. The member lists of the other
-    /// servers do not change. To wait for a member to serve clients, call [`Self::wait_for_leader`].
+    /// servers do not change. To wait for a member to serve clients, call
+    /// [`Self::wait_for_leader`].
     ///
     /// # Errors
     /// Fails if the server is running, and in the same cases as [`Self::start`].
@@ -212,7 +213,8 @@ impl Ensemble {
     }
 
     /// Waits until a leader has a quorum and all servers that can reach it serve clients. Returns
-    /// the id of that leader. A leader that is paused or partitioned from the quorum does not count.
+    /// the id of that leader. A leader that is paused or partitioned from the quorum does not
+    /// count.
     ///
     /// # Errors
     /// Fails if no quorum can communicate, if a server has failed, or after 30 seconds.
@@ -300,8 +302,8 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Delays all later responses and watch events of a session, and keeps their order. With `None`,
-    /// sets the delay of all sessions. A delay of zero ends the fault.
+    /// Delays all later responses and watch events of a session, and keeps their order. With
+    /// `None`, sets the delay of all sessions. A delay of zero ends the fault.
     ///
     /// # Errors
     /// Fails if the session is unknown, or if the delay exceeds 1,000 years.
@@ -356,8 +358,8 @@ impl Ensemble {
         self.with_running(server, |it| it.server.resume())
     }
 
-    /// Loses all traffic between `servers` and the other servers, in addition to earlier partitions.
-    /// Clients can still reach every server.
+    /// Loses all traffic between `servers` and the other servers, in addition to earlier
+    /// partitions. Clients can still reach every server.
     ///
     /// # Errors
     /// Fails if one of the servers does not exist.

@@ -242,8 +242,8 @@ impl Member {
         result.map_err(|error| Error::Server(self.id, error.into()))
     }
 
-    /// Returns the state of the server, or `None` if it is down or paused. If the server has failed,
-    /// returns the reason once.
+    /// Returns the state of the server, or `None` if it is down or paused. If the server has
+    /// failed, returns the reason once.
     pub(crate) fn status(&mut self) -> Result<Option<Status>, Error> {
         let Some(running) = self.running.as_ref().filter(|it| !it.server.is_paused()) else {
             return Ok(None);
@@ -254,8 +254,8 @@ impl Member {
         }
     }
 
-    /// Makes a server without a leader repeat its vote if its links have changed. It would otherwise
-    /// wait for its next heartbeat, which takes longer than the whole rest of a start.
+    /// Makes a server without a leader repeat its vote if its links have changed. It would
+    /// otherwise wait for its next heartbeat, which takes longer than the whole rest of a start.
     pub(crate) fn hasten_election(&mut self, status: &Status) {
         if let Some(running) = &mut self.running
             && std::mem::replace(&mut running.voted_with, status.links.clone()) != status.links

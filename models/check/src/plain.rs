@@ -1,8 +1,9 @@
 //! A minimal znode server on the production [`Zab`] actor, which needs no runtime but stateright.
 //!
 //! [`Server`] adds two things to Zab: it reports each save as durable, and it lets clients set and
-//! get znodes. It has no sessions, watches or parent znodes. `models/check/examples/zab_stateright.rs` checks it
-//! with `ActorModel`. That example and `check spawn zab` also run it over UDP.
+//! get znodes. It has no sessions, watches or parent znodes.
+//! `models/check/examples/zab_stateright.rs` checks it with `ActorModel`. That example and
+//! `check spawn zab` also run it over UDP.
 
 use keepright_types::ServerId;
 use keepright_types::quorum::Membership;

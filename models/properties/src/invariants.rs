@@ -79,7 +79,8 @@ pub enum Group {
     /// it loses a transaction. They assume intact disks, whole histories and the record of the
     /// bounded models.
     Rule,
-    /// Invariants about quorums and histories, which a run can exercise although only leaders deliver.
+    /// Invariants about quorums and histories, which a run can exercise although only leaders
+    /// deliver.
     Quorum,
     /// Invariants that hold while at most one disk at a time is replaced or used standalone.
     DiskFault,

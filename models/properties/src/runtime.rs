@@ -106,7 +106,8 @@ pub struct Runtime<'a> {
     pub id: ServerId,
     /// Whether a save becomes durable in a later step, and not in the step that requests it.
     pub pending_saves: bool,
-    /// Whether notices go to [`Step::notices`]. Otherwise they keep their position in [`Step::sent`].
+    /// Whether notices go to [`Step::notices`]. Otherwise they keep their position in
+    /// [`Step::sent`].
     pub separates_notices: bool,
     /// Whether to set [`Step::unrefined`].
     pub checks_refinement: bool,

@@ -55,8 +55,8 @@ struct Observed {
 }
 
 impl Limits {
-    /// Checks a server after a step. A leader may keep `log_bytes` of its log for its learners, plus
-    /// the size of its snapshot.
+    /// Checks a server after a step. A leader may keep `log_bytes` of its log for its learners,
+    /// plus the size of its snapshot.
     pub fn observe(
         &mut self,
         (sid, process_id): (u8, u64),

@@ -39,7 +39,8 @@ fn corrupt(mut storage: Storage<Numbers>) -> TestServer {
     start(storage)
 }
 
-/// Lets `server` ask a peer with this storage for as long as that helps. Returns the remaining gaps.
+/// Lets `server` ask a peer with this storage for as long as that helps. Returns the remaining
+/// gaps.
 fn repair(server: &mut TestServer, source: Storage<Numbers>) -> Vec<Gap> {
     repair_from(server, PEER, source)
 }

@@ -95,7 +95,8 @@ fn dialer(now: Instant) -> Transport {
 pub const STREAMS: Target = Target {
     name: "streams",
     seeds: || {
-        // The first byte of a frame is its kind. See `Frame` in `crates/server/src/peer/encoding.rs`.
+        // The first byte of a frame is its kind. See `Frame` in
+        // `crates/server/src/peer/encoding.rs`.
         let tree = Tree::default();
         let nodes = tree.walk().map(|(path, node)| {
             postcard::to_stdvec(&(3u8, path, (node.data, node.acl, node.numbers)))

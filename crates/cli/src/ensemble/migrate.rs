@@ -56,7 +56,8 @@ pub enum Command {
 pub struct Options {
     #[command(flatten)]
     query: status::Options,
-    /// Check the replacement of this server. By default, the ensemble must be able to spare any one.
+    /// Check the replacement of this server. By default, the ensemble must be able to spare any
+    /// one.
     #[arg(long, value_name = "ID", conflicts_with = "finalize")]
     server: Option<u64>,
     /// Check whether the migration may be finalized.

@@ -76,7 +76,8 @@ pub enum Command {
         to: Point,
         path: String,
     },
-    /// Write the data, ACLs, kinds and sequence counters of a subtree, as one JSON object per znode.
+    /// Write the data, ACLs, kinds and sequence counters of a subtree, as one JSON object per
+    /// znode.
     ///
     /// The export leaves out ephemeral znodes and /zookeeper. For a consistent copy of a subtree
     /// that is changing, use --at now.

@@ -65,8 +65,8 @@ pub struct Options {
     /// input.
     #[arg(long, value_name = "FILE")]
     auth: Option<PathBuf>,
-    /// The AdminServer whose history diff and --at read, such as `http://HOST:8080`. By default, the
-    /// shell asks the servers for it.
+    /// The AdminServer whose history diff and --at read, such as `http://HOST:8080`. By default,
+    /// the shell asks the servers for it.
     #[arg(long, value_name = "URL")]
     admin: Option<String>,
     #[command(flatten)]

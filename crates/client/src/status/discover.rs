@@ -147,7 +147,8 @@ impl Seed {
         if options.connector.uses_tls() {
             let listed = parse_members(text, PortKind::Secure, self.address.port);
             for (member, mut secure) in members.iter_mut().zip(listed) {
-                // If the line has no TLS port, assume the seed's port on the host for plaintext clients.
+                // If the line has no TLS port, assume the seed's port on the host for plaintext
+                // clients.
                 if secure.is_guessed {
                     secure.address.host.clone_from(&member.address.host);
                 }

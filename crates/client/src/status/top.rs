@@ -64,7 +64,8 @@ pub struct Load {
     pub read_bytes: u64,
     /// The size of the writes.
     pub write_bytes: u64,
-    /// The operations that a limit or a quota has rejected. For a session, the delayed ones count too.
+    /// The operations that a limit or a quota has rejected. For a session, the delayed ones count
+    /// too.
     pub limited: u64,
 }
 

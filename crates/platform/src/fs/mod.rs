@@ -56,8 +56,8 @@ pub fn free_bytes(dir: &Path) -> Option<u64> {
     (volume.total_space() > 0).then(|| volume.available_space())
 }
 
-/// Turns direct I/O on or off for an open file, and returns whether the mode has changed. Only Linux
-/// supports this, and not on every file system.
+/// Turns direct I/O on or off for an open file, and returns whether the mode has changed. Only
+/// Linux supports this, and not on every file system.
 ///
 /// A direct write bypasses the page cache, but it still needs a flush. Its offset, length and
 /// address must be multiples of the device's block size.

@@ -122,8 +122,8 @@ impl Acceptor {
         Ok(step)
     }
 
-    /// Verifies a token from [`Initiator::backup_token`](crate::kerberos::Initiator::backup_token) at the
-    /// time `now`, and returns the user name.
+    /// Verifies a token from [`Initiator::backup_token`](crate::kerberos::Initiator::backup_token)
+    /// at the time `now`, and returns the user name.
     ///
     /// # Errors
     /// Fails if the token is invalid, has been used before, or belongs to a SASL login.

@@ -1,5 +1,5 @@
-//! The types of a build without the feature `kerberos`. They let the other crates compile unchanged,
-//! and every operation fails with [`Unavailable`].
+//! The types of a build without the feature `kerberos`. They let the other crates compile
+//! unchanged, and every operation fails with [`Unavailable`].
 
 #![allow(missing_docs, clippy::missing_errors_doc)] // The real types have the documentation.
 

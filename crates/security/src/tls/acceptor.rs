@@ -30,7 +30,8 @@ pub fn acceptor(tls: &Tls) -> Result<Acceptor, TlsError> {
     let verifier: Arc<dyn ClientCertVerifier> = match (&tls.trust, tls.client_auth) {
         (None, _) => Arc::new(NoClientAuth),
         (Some(trust), ClientAuth::None) => {
-            // The server does not need this store, but its clients probably trust the same authority.
+            // The server does not need this store, but its clients probably trust the same
+            // authority.
             let authorities = store::certificates(&trust.store).unwrap_or_default();
             expiries.extend(Expiry::of_certificates(&trust.store, &authorities));
             Arc::new(NoClientAuth)

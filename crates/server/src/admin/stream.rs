@@ -48,8 +48,8 @@ impl Stream {
         )
     }
 
-    /// Runs `write` on a blocking thread, which must flush its output. Waits for the first chunk, so
-    /// that an early error can have its own status.
+    /// Runs `write` on a blocking thread, which must flush its output. Waits for the first chunk,
+    /// so that an early error can have its own status.
     pub(super) async fn spawn(
         lease: &Lease,
         write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,

@@ -1,4 +1,5 @@
-//! Authenticates the superuser for backups, for the history, and for commands that change the server.
+//! Authenticates the superuser for backups, for the history, and for commands that change the
+//! server.
 //!
 //! Spec: `spec/server/server.md`.
 

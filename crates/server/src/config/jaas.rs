@@ -2,8 +2,8 @@
 //!
 //! The file consists of sections of the form `Name { module flag option="value" ...; ... };`. Only
 //! the server's section is used. Its `user_NAME="password"` options define the users, as for
-//! ZooKeeper's `DigestLoginModule`, and the options of a `Krb5LoginModule` name the server's Kerberos
-//! principal and keytab. No error message or debug output contains a password.
+//! ZooKeeper's `DigestLoginModule`, and the options of a `Krb5LoginModule` name the server's
+//! Kerberos principal and keytab. No error message or debug output contains a password.
 //!
 //! Spec: `spec/server/server.md`.
 

@@ -7,9 +7,9 @@
 //! ```
 //!
 //! The name has no prefix `zookeeper.`, and the [kind](values::Kind) defines the valid values. The
-//! destination is usually a field of [`Config`](crate::config::Config), whose initial value is the default.
-//! If a key has a meaning only together with others, the destination is the function that combines
-//! them, which also supplies the default.
+//! destination is usually a field of [`Config`](crate::config::Config), whose initial value is the
+//! default. If a key has a meaning only together with others, the destination is the function that
+//! combines them, which also supplies the default.
 //!
 //! The keys of the member list belong to the module `members`, and `without_effect.rs` and
 //! `restrictions.rs` list ZooKeeper's remaining keys.
@@ -216,7 +216,8 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// It is at most a quarter of `admission.memoryBytes`.
         "maxQueuedEventBytes": Clamped(1 << 20, 1 << 40) => config.service.max_queued_event_bytes,
             default "268,435,456 bytes", zookeeper "no";
-        /// The maximum number of entries in a new ACL. Each access to a znode may check all of them.
+        /// The maximum number of entries in a new ACL. Each access to a znode may check all of
+        /// them.
         "maxAclEntries": Clamped(1, 1 << 30) => config.service.max_acl_entries,
             default "1,000", zookeeper "no";
         /// The maximum number of requests in progress; 0 for no limit.

@@ -67,8 +67,8 @@ impl ConfigFile {
         &self.path
     }
 
-    /// Returns the lists with which ZooKeeper would start from these files, which contain `members`.
-    /// Like ZooKeeper, it ignores a proposed list that it cannot read.
+    /// Returns the lists with which ZooKeeper would start from these files, which contain
+    /// `members`. Like ZooKeeper, it ignores a proposed list that it cannot read.
     pub fn zookeeper_lists(&self, members: &Members) -> ZooKeeperLists {
         let text = fs::read_to_string(&self.path).unwrap_or_default();
         let dynamic = properties::parse(&text)

@@ -43,7 +43,8 @@ pub enum Value {
     Summary(Distribution),
     /// A distribution that also reports percentiles.
     Percentiles(Distribution),
-    /// The name of a label, and a gauge for each of its values. `mntr` appends the value to the name.
+    /// The name of a label, and a gauge for each of its values. `mntr` appends the value to the
+    /// name.
     Labeled(&'static str, Vec<(String, f64)>),
     /// A counter for each key. As in ZooKeeper, `mntr` puts the key before the name, and Prometheus
     /// gets it as the label `key`. A key must not need escaping.

@@ -8,7 +8,8 @@
 //! A snapshot or a large transaction may occupy the event loop for longer than peers wait for a
 //! heartbeat. Replacing a busy leader would not help, because its successor would have the same
 //! work. A thread therefore keeps the connections alive, unless the loop has
-//! [stalled](crate::peer::stall). It neither delivers messages nor sends those of the unfinished iteration.
+//! [stalled](crate::peer::stall). It neither delivers messages nor sends those of the unfinished
+//! iteration.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -195,7 +196,8 @@ impl Network {
     /// Loses all datagrams on the connections that this server dials to `peers`, and restores the
     /// connections to all other servers. If the peers do the same, the network is partitioned.
     ///
-    /// Only tests call this. It sets the sockets aside, so that sending and receiving need no check.
+    /// Only tests call this. It sets the sockets aside, so that sending and receiving need no
+    /// check.
     pub fn disconnect(self: &Arc<Self>, peers: ServerSet) {
         let transport = self.transport.lock();
         let mut partition = self.partition.lock();

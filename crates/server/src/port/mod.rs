@@ -335,9 +335,9 @@ impl ClientPort {
         tracing::info!(key = kind.keys().0, "closed the client port");
     }
 
-    /// Opens a port or moves it to a new address, in the background. Existing connections stay open.
-    /// If the address cannot be bound, the old one stays in use (D66). Without TLS settings, the TLS
-    /// port stays closed. Must be called within a `LocalSet`.
+    /// Opens a port or moves it to a new address, in the background. Existing connections stay
+    /// open. If the address cannot be bound, the old one stays in use (D66). Without TLS settings,
+    /// the TLS port stays closed. Must be called within a `LocalSet`.
     pub fn move_to(self: &Arc<Self>, kind: PortKind, mut endpoint: Endpoint) {
         if kind == PortKind::Secure && self.tls.is_none() {
             return;
@@ -548,7 +548,8 @@ impl ClientPort {
     }
 
     /// Logs that a client was rejected because it has seen the zxid `seen`, while this server has
-    /// only reached `here`. This can happen if the server lags, or if it belongs to another ensemble.
+    /// only reached `here`. This can happen if the server lags, or if it belongs to another
+    /// ensemble.
     pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
         if let Some(handle) = self.connections.lock().get(&id) {
             warn_limited!(self, handle.address, "ahead" =>

@@ -61,7 +61,8 @@ pub struct Scheduler {
     /// The connections that have a request to schedule, ordered by virtual time.
     ready: BTreeSet<(Duration, ConnectionId)>,
     /// The connections whose large response waits for the total unread output to shrink, in
-    /// the same order. They are taken one at a time, so free memory wakes only those that it serves.
+    /// the same order. They are taken one at a time, so free memory wakes only those that it
+    /// serves.
     blocked: BTreeSet<(Duration, ConnectionId)>,
     /// The virtual time of the request that was scheduled last. A connection that becomes active
     /// starts no earlier than this.

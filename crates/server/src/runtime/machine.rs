@@ -322,7 +322,8 @@ impl Server {
         io.alarm_log.update(now, &alarms);
         if now - io.memory_read_at >= MEMORY_INTERVAL {
             io.memory_read_at = now;
-            // A process without a free file descriptor cannot read the limit, and keeps the last one.
+            // A process without a free file descriptor cannot read the limit, and keeps the last
+            // one.
             if let Some(bytes) = memory_limit(io.port.config().memory_bytes) {
                 update_resources(self, |it| it.memory_bytes = Some(bytes));
             }

@@ -120,8 +120,8 @@ mod tests {
         assert_eq!(timers.next(None), None);
     }
 
-    /// Runs a flexible timer of 100 ms for ten seconds beside other events. Returns how often it has
-    /// fired, and how often it has needed a wake-up of its own.
+    /// Runs a flexible timer of 100 ms for ten seconds beside other events. Returns how often it
+    /// has fired, and how often it has needed a wake-up of its own.
     fn run_flexible(has_event: impl Fn(u64) -> bool) -> (usize, usize) {
         let start = Instant::now();
         let period = Duration::from_millis(100);

@@ -1,5 +1,5 @@
-//! The types of a build without the feature `opentelemetry`. They have no values, because tracing never
-//! starts.
+//! The types of a build without the feature `opentelemetry`. They have no values, because tracing
+//! never starts.
 
 #![allow(missing_docs)] // The real types have the documentation.
 

@@ -1,8 +1,8 @@
 //! Hooks through which the model checker injects deliberate bugs into the service.
 //!
-//! Handlers call them with [`keepright_zab::mutant!`] statements, which a reader can skip. This crate only
-//! declares the hooks. Their implementations are in `models/server/src/service`. A server is built without
-//! the feature `mutants`, and so contains neither.
+//! Handlers call them with [`keepright_zab::mutant!`] statements, which a reader can skip. This
+//! crate only declares the hooks. Their implementations are in `models/server/src/service`. A
+//! server is built without the feature `mutants`, and so contains neither.
 //!
 //! A hook exists only for the analogue of a historical bug, or for a mutant that explains a design
 //! decision. Other bugs are patches in `tests/regressions/faults.toml`.

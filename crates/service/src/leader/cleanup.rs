@@ -164,8 +164,8 @@ impl LeaderState {
                     first_ms: now_ms,
                     last_ms: now_ms,
                 });
-                // If each leadership is shorter than the check interval, no regular sweep ever runs.
-                // This one deletes the znodes whose time ran out more than an interval ago.
+                // If each leadership is shorter than the check interval, no regular sweep ever
+                // runs. This one deletes the znodes whose time ran out more than an interval ago.
                 if self.swept_ms < now_ms {
                     let until_ms = now_ms.saturating_sub(config.container_check_ms);
                     self.start_sweep(config, AT_ONCE + 1, until_ms);

@@ -118,7 +118,8 @@ impl LeaderState {
         let latest = lists.map(ZooKeeperLists::latest);
         let is_final = Secret::of(&self.tree).is_some();
         if let Some(list) = latest.filter(|it| is_final && it.is_reconfigured()) {
-            // Without this, a server with an outdated file would return to that list at its next start.
+            // Without this, a server with an outdated file would return to that list at its next
+            // start.
             let members = Members::clone(&list.members);
             return (!ensemble().is_changing).then(|| reconfig::proposal(members, zxid));
         }

@@ -3,10 +3,10 @@
 //! Transactions commit in order, so a write waits until a quorum has stored all earlier proposals.
 //! The leader therefore limits the bytes in flight, and chooses which write is proposed next.
 //!
-//! A *small* write is proposed at once. It may use only a fraction of what is left of the window for
-//! small writes, so writes of one size can never exclude smaller ones. Every other write is *large*,
-//! and waits in a [`FairQueue`] for a window of its own. That window shrinks while much smaller
-//! writes keep arriving, which keeps their latency low.
+//! A *small* write is proposed at once. It may use only a fraction of what is left of the window
+//! for small writes, so writes of one size can never exclude smaller ones. Every other write is
+//! *large*, and waits in a [`FairQueue`] for a window of its own. That window shrinks while much
+//! smaller writes keep arriving, which keeps their latency low.
 //!
 //! The writes of one session are never reordered, and a large write is never delayed when no other
 //! large write is in flight.
@@ -116,8 +116,8 @@ impl<T: Clone> Queue<T> {
         Some(write)
     }
 
-    /// Makes the next large write ready if it fits. It then neither overtakes an earlier write of its
-    /// session, nor waits for small writes that arrive later.
+    /// Makes the next large write ready if it fits. It then neither overtakes an earlier write of
+    /// its session, nor waits for small writes that arrive later.
     fn release_large(&mut self) {
         let Some(weight) = self.large.next_weight() else {
             return;

@@ -1,4 +1,5 @@
-//! The leader's decisions about the ensemble version: its first value, and whether it may be raised.
+//! The leader's decisions about the ensemble version: its first value, and whether it may be
+//! raised.
 //!
 //! Spec: `spec/server/versions.md`. Deviations from ZooKeeper: D230 in `spec/deviations.toml`.
 

@@ -272,8 +272,8 @@ fn differing_part(one: &Node<'_>, other: &Node<'_>) -> Option<&'static str> {
     {
         Some("stat")
     } else {
-        // ZooKeeper 3.5 can leave this field too low. That is not harmless: the digest covers it, so
-        // a server that differs would stop serving under a keepright leader.
+        // ZooKeeper 3.5 can leave this field too low. That is not harmless: the digest covers it,
+        // so a server that differs would stop serving under a keepright leader.
         (one.numbers.pzxid != pzxid).then_some("pzxid")
     }
 }

@@ -33,11 +33,13 @@ pub(crate) struct Election {
     sent: VecMap<ServerId, Notification>,
     /// Whether Zab was LOOKING at the last review.
     was_looking: bool,
-    /// The ZooKeeper servers that count other quorums. They may do so also when they are disconnected.
+    /// The ZooKeeper servers that count other quorums. They may do so also when they are
+    /// disconnected.
     pub(crate) conflicts: ServerSet,
     /// The servers that are [suspended](crate::migration::suspension).
     pub(crate) suspended: ServerSet,
-    /// The ZooKeeper leader under which this server last served, until it is known to have resigned.
+    /// The ZooKeeper leader under which this server last served, until it is known to have
+    /// resigned.
     former_leader: Option<ServerId>,
     /// The number of polls for which this server does not return to that leader.
     avoiding_polls: u32,
@@ -119,8 +121,8 @@ impl Election {
 
     /// Handles the connection to a server that has won an election.
     ///
-    /// That server may now accept a later epoch, and can then never join the former leader. If this server
-    /// returned there, it could complete a quorum that excludes the winner permanently.
+    /// That server may now accept a later epoch, and can then never join the former leader. If this
+    /// server returned there, it could complete a quorum that excludes the winner permanently.
     pub(crate) fn on_connected<P: Payload>(&mut self, host: &impl Host<P>, winner: ServerId) {
         if self.former_leader.is_some_and(|it| it != winner) && host.voter_config().votes(host.id())
         {
@@ -128,8 +130,8 @@ impl Election {
         }
     }
 
-    /// Leaves the ZooKeeper leader if a keepright voter has `accepted` a later epoch, and therefore cannot
-    /// join. That leader does not resign for this reason, so it must lose its quorum.
+    /// Leaves the ZooKeeper leader if a keepright voter has `accepted` a later epoch, and therefore
+    /// cannot join. That leader does not resign for this reason, so it must lose its quorum.
     pub(crate) fn on_accepted_epoch<P: Payload>(
         &mut self,
         host: &mut impl Host<P>,
@@ -359,9 +361,9 @@ impl Election {
         self.supported_vote(host).or(native).unwrap_or(query)
     }
 
-    /// Returns the vote for a keepright `leader` that is not established yet. It may need a ZooKeeper
-    /// server that is still counting votes, and that server does not count its own toward a quorum
-    /// of followers.
+    /// Returns the vote for a keepright `leader` that is not established yet. It may need a
+    /// ZooKeeper server that is still counting votes, and that server does not count its own toward
+    /// a quorum of followers.
     fn lasting_vote<P: Payload>(
         &self,
         host: &impl Host<P>,

@@ -6,9 +6,9 @@
 //! 3. When the server acknowledges NEWLEADER, the leader stops proposing and sends the rest.
 //! 4. The leader sends UPTODATE, waits until the server has logged everything, and resigns.
 //!
-//! The leader sends COMMIT only for the initial history, which must be durable before the epoch. The
-//! server applies the rest from its log when it leaves. ZooKeeper 3.8.0 can corrupt its tree if it
-//! is still applying commits at that time.
+//! The leader sends COMMIT only for the initial history, which must be durable before the epoch.
+//! The server applies the rest from its log when it leaves. ZooKeeper 3.8.0 can corrupt its tree if
+//! it is still applying commits at that time.
 //!
 //! Zab never receives an acknowledgement from a ZooKeeper server. A keepright leader therefore
 //! commits only with a quorum of keepright servers, and never handles ZooKeeper's requests.

@@ -23,8 +23,8 @@ pub trait Replay: Payload {
     /// Applies `entry` to `state`, which may already include it and some later transactions.
     fn replay(state: &mut Self::Snapshot, entry: &Entry<Self::Txn>);
 
-    /// Replays those of `entries` that follow the zxid of `snapshot`. A fuzzy snapshot becomes exact
-    /// once they include every transaction that has affected it.
+    /// Replays those of `entries` that follow the zxid of `snapshot`. A fuzzy snapshot becomes
+    /// exact once they include every transaction that has affected it.
     fn roll_forward<'a>(
         snapshot: &mut Snapshot<Self::Snapshot>,
         entries: impl IntoIterator<Item = &'a Entry<Self::Txn>>,
@@ -50,7 +50,8 @@ pub trait Host<P: Payload> {
     fn run(&mut self, input: Input<P>);
     /// Carries out an action on the network.
     fn emit(&mut self, output: Output<P>);
-    /// Passes transactions of a ZooKeeper leader to the [audit](crate::migration::audit) before Zab logs them.
+    /// Passes transactions of a ZooKeeper leader to the [audit](crate::migration::audit) before Zab
+    /// logs them.
     fn audit(&mut self, _: &mut [Entry<P::Txn>]) {}
 
     /// Returns whether the history includes the finalization of the migration.
@@ -181,7 +182,8 @@ pub enum Problem {
          join after the next election, which you can start by restarting that leader"
     )]
     EarlierEpoch(ServerId, Epoch),
-    /// The server has kept the keepright servers from serving, and is ignored for this many seconds.
+    /// The server has kept the keepright servers from serving, and is ignored for this many
+    /// seconds.
     #[error(
         "ZooKeeper server {0} has failed to take over, so the keepright servers continue without \
          it for {1} s; check its log, and that its quorum port accepts TCP connections"
@@ -206,8 +208,8 @@ pub(crate) fn start_of(epoch: Epoch) -> Zxid {
     Zxid::new(epoch, 0)
 }
 
-/// Returns a last zxid to which the leader of `epoch` always responds with a snapshot. For zxid 0, a
-/// leader that was an observer before can send a DIFF that lacks the older transactions.
+/// Returns a last zxid to which the leader of `epoch` always responds with a snapshot. For zxid 0,
+/// a leader that was an observer before can send a DIFF that lacks the older transactions.
 pub(crate) fn snapshot_request(epoch: Epoch) -> Zxid {
     start_of(Epoch(epoch.0.saturating_add(1)))
 }

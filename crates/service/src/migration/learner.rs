@@ -26,8 +26,8 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Learner<P: Payload> {
     connection: Option<Connection<P>>,
-    /// The epoch whose leader must send a snapshot, because its TRUNC or DIFF did not apply, and the
-    /// last zxid that this server reports in order to get one.
+    /// The epoch whose leader must send a snapshot, because its TRUNC or DIFF did not apply, and
+    /// the last zxid that this server reports in order to get one.
     needs_snapshot: Option<(Epoch, Zxid)>,
     /// Whether a synchronization has failed since the last poll.
     has_failed: bool,
@@ -458,8 +458,8 @@ impl<P: Replay> Connection<P> {
         has_adopted.then_some(end).ok_or(Failure::DoesNotApply)
     }
 
-    /// Returns whether transactions may be missing from a synchronization. Only the digests reveal a
-    /// loss at the end of an epoch.
+    /// Returns whether transactions may be missing from a synchronization. Only the digests reveal
+    /// a loss at the end of an epoch.
     fn is_incomplete(&self, base: &Base<P>, entries: &[Entry<P::Txn>]) -> bool {
         let mut last = match base {
             Base::Own(Zxid::ZERO) if entries.first().is_some_and(|it| it.zxid.epoch().0 > 1) => {

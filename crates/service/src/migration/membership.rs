@@ -2,7 +2,8 @@
 //!
 //! ZooKeeper logs one transaction for a new member list, and activates the list when that
 //! transaction commits. Nothing in the log records the activation. A list in the history is
-//! therefore only *proposed*, and Zab needs a quorum of both lists, until one of these facts is known:
+//! therefore only *proposed*, and Zab needs a quorum of both lists, until one of these facts is
+//! known:
 //!
 //! * Its transaction is committed, or the history contains a later list.
 //! * The configuration files or another server's notification have it as the active list.
@@ -56,8 +57,8 @@ impl Lists {
         self.is_enabled || self.used.is_some()
     }
 
-    /// Returns whether a ZooKeeper server with the active list `other` counts other quorums than this
-    /// server, and no reconfiguration explains that.
+    /// Returns whether a ZooKeeper server with the active list `other` counts other quorums than
+    /// this server, and no reconfiguration explains that.
     pub(crate) fn conflicts_with(&self, other: &VersionedList) -> bool {
         let voting = |it: &VersionedList| {
             it.members
@@ -156,8 +157,8 @@ impl Lists {
 
     /// Returns whether `list` is more than a copy of some server's static file.
     ///
-    /// Without `reconfigEnabled`, an operator may have edited the files since an old reconfiguration.
-    /// A new one still applies, because it shows that the leader has the setting.
+    /// Without `reconfigEnabled`, an operator may have edited the files since an old
+    /// reconfiguration. A new one still applies, because it shows that the leader has the setting.
     fn applies(&self, list: &VersionedList) -> bool {
         if list.is_reconfigured() {
             self.is_enabled || Some(list.version) > self.recovered

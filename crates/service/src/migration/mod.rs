@@ -187,7 +187,8 @@ impl<P: Replay> Gateway<P> {
         self.learner.serving_under()
     }
 
-    /// Returns the ZooKeeper servers that this server ignores for a while, because they failed to lead.
+    /// Returns the ZooKeeper servers that this server ignores for a while, because they failed to
+    /// lead.
     pub fn suspended(&self) -> &ServerSet {
         &self.election.suspended
     }
@@ -210,15 +211,16 @@ impl<P: Replay> Gateway<P> {
         {
             self.election.on_accepted_epoch(host, it.round.epoch);
         }
-        // Zab would count the promises for an adopted history before it knows the lists of that history.
-        // The learner repeats its report, and can join once the discovery is over.
+        // Zab would count the promises for an adopted history before it knows the lists of that
+        // history. The learner repeats its report, and can join once the discovery is over.
         let offers_history = matches!(&message, Message::AckEpoch(it) if it.newer.is_some());
         if offers_history && host.state().broadcast().is_none() && self.lists_may_change() {
             return;
         }
         // A server that declines to lead supports any candidate. If that one is behind, it wins and
         // then drops this server's promise, as above. Each new election restarts the wait for
-        // ZooKeeper, so this would repeat forever. Zab therefore learns only the round of such a vote.
+        // ZooKeeper, so this would repeat forever. Zab therefore learns only the round of such a
+        // vote.
         if let Message::Notification(notification) = &mut message
             && let keepright_zab::PeerState::Looking(vote) = notification.peer_state
             && self.withholds_support(host, vote)
@@ -300,7 +302,8 @@ impl<P: Replay> Gateway<P> {
             return;
         }
         self.election.conflicts = ServerSet::EMPTY;
-        // A ZooKeeper leader that is removed or moved stops committing, and waits for its learners to leave.
+        // A ZooKeeper leader that is removed or moved stops committing, and waits for its learners
+        // to leave.
         if let Some(leader) = self.learner.leader() {
             let address = |list: &VersionedList| {
                 let line = list.members.servers().get(&leader);

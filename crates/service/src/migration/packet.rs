@@ -61,8 +61,8 @@ pub enum Packet<P: Payload> {
     Trunc(Zxid),
     /// Leader to learner: they continue this snapshot, which may already include some of them.
     Snap(Arc<Snapshot<P::Snapshot>>),
-    /// Leader to learner: the learner has received the initial history of this epoch. The list is the
-    /// latest one that the leader knows.
+    /// Leader to learner: the learner has received the initial history of this epoch. The list is
+    /// the latest one that the leader knows.
     NewLeader(Epoch, Option<VersionedList>),
     /// Leader to learner: a quorum has the initial history, so the learner may serve clients.
     UpToDate,

@@ -42,8 +42,8 @@ enum Purpose {
 
 impl Translator {
     /// Appends the packets for `message` to `bytes`, and returns the response for the service if
-    /// there is one. `tree` provides the timeouts of sessions. `is_quorum` is whether this server and
-    /// the leader are a quorum.
+    /// there is one. `tree` provides the timeouts of sessions. `is_quorum` is whether this server
+    /// and the leader are a quorum.
     pub fn translate(
         &mut self,
         message: PeerMsg,
@@ -84,8 +84,8 @@ impl Translator {
     }
 
     fn sync(&mut self, purpose: Purpose, is_quorum: bool, bytes: &mut Vec<u8>) {
-        // A ZooKeeper leader also responds after the others have replaced it, but it first commits the
-        // earlier writes. An empty one therefore shows that it still has a quorum.
+        // A ZooKeeper leader also responds after the others have replaced it, but it first commits
+        // the earlier writes. An empty one therefore shows that it still has a quorum.
         if !is_quorum {
             let empty = encode(0, &Request::Multi(Vec::new()));
             bytes.extend(wire::request(SessionId::default(), &empty, None));

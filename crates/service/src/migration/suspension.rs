@@ -1,8 +1,10 @@
-//! Limits the time for which a ZooKeeper server can keep a quorum of keepright servers from serving.
+//! Limits the time for which a ZooKeeper server can keep a quorum of keepright servers from
+//! serving.
 //!
-//! The keepright servers prefer a ZooKeeper leader, but only an attempt shows whether it can lead. If
-//! the attempt fails, they *suspend* that server: they ignore it, and elect one of themselves. Each
-//! further attempt interrupts the service, so each suspension is twice as long as the previous one.
+//! The keepright servers prefer a ZooKeeper leader, but only an attempt shows whether it can lead.
+//! If the attempt fails, they *suspend* that server: they ignore it, and elect one of themselves.
+//! Each further attempt interrupts the service, so each suspension is twice as long as the previous
+//! one.
 //!
 //! Spec: `spec/server/migration.md`.
 
@@ -16,7 +18,8 @@ use keepright_zab::Payload;
 const MAX_UNREACHABLE_POLLS: u32 = 4;
 /// The lowest limit on a whole attempt, in polls. The usual limit is initLimit.
 const MIN_ATTEMPT_POLLS: u32 = 8;
-/// The number of polls after which the suspensions end if the keepright servers have no leader either.
+/// The number of polls after which the suspensions end if the keepright servers have no leader
+/// either.
 const MAX_LEADERLESS_POLLS: u32 = 4;
 /// The length of the first suspension, in polls.
 const FIRST_POLLS: u32 = 20;
@@ -51,8 +54,8 @@ impl Suspensions {
         self.servers.remove(&id);
     }
 
-    /// Counts a poll. This server waits for one of `awaited` to lead, and cannot connect to the leader
-    /// `unreachable`.
+    /// Counts a poll. This server waits for one of `awaited` to lead, and cannot connect to the
+    /// leader `unreachable`.
     pub(crate) fn on_poll<P: Payload>(
         &mut self,
         host: &mut impl Host<P>,

@@ -405,8 +405,8 @@ fn decode_packet(
         kind::ACK => Packet::Ack(zxid),
         kind::PROPOSAL => Packet::Proposal(entry(data)?),
         kind::INFORM => Packet::Inform(entry(data)?),
-        // Both packets that activate a list start with a suggested leader. The gateway holds an election
-        // instead.
+        // Both packets that activate a list start with a suggested leader. The gateway holds an
+        // election instead.
         kind::INFORM_AND_ACTIVATE => {
             reader.i64()?;
             Packet::Inform(entry(&data[reader.position()..])?)

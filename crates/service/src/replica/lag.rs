@@ -13,8 +13,8 @@ use keepright_types::Zxid;
 
 /// Returns the position that a learner has reached.
 ///
-/// After a counter rollover, a learner receives no commit position until it has saved the new epoch.
-/// It reaches no target in that time, because a hung disk would otherwise hide its lag.
+/// After a counter rollover, a learner receives no commit position until it has saved the new
+/// epoch. It reaches no target in that time, because a hung disk would otherwise hide its lag.
 pub fn position(state: &keepright_zab::State<ZooKeeper>) -> Zxid {
     let is_changing_epoch = state.epoch() > Some(state.durable().current_epoch);
     if is_changing_epoch {

@@ -123,8 +123,8 @@ impl State {
         Some(view)
     }
 
-    /// Returns whether this server must no longer work with ZooKeeper servers. A finalization counts
-    /// as soon as it is logged, because it may be committed without this server's knowledge.
+    /// Returns whether this server must no longer work with ZooKeeper servers. A finalization
+    /// counts as soon as it is logged, because it may be committed without this server's knowledge.
     pub fn is_final(&self) -> bool {
         self.logged.version > EnsembleVersion::ZOOKEEPER
     }

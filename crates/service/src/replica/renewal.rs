@@ -9,8 +9,9 @@
 //! ```
 //!
 //! The leader restarts the timeouts when it receives the Touch. It grants the renewal when a quorum
-//! has confirmed its epoch, as for a [read index](keepright_zab::extensions::read_index). No later leader had
-//! then started to count. The leader renews the sessions of its own clients in the same way.
+//! has confirmed its epoch, as for a [read index](keepright_zab::extensions::read_index). No later
+//! leader had then started to count. The leader renews the sessions of its own clients in the same
+//! way.
 //!
 //! Each message contains the origin's time of the Touch, and the lease starts at that time. A
 //! delayed or duplicated message therefore cannot make a lease too long.

@@ -169,8 +169,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Sets the watches of a multiRead whose response another thread builds. This includes the parts
-    /// that will fail because the response is too large.
+    /// Sets the watches of a multiRead whose response another thread builds. This includes the
+    /// parts that will fail because the response is too large.
     pub(crate) fn watch_parts(&mut self, request: &Request) {
         let Request::MultiRead(parts) = request else {
             return;

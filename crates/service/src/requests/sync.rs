@@ -1,9 +1,9 @@
 //! Syncs: reads that see everything that was committed before they arrived.
 //!
 //! A sync writes nothing to the log. It waits for a *round* that starts after its arrival. In a
-//! round, the server obtains a [read index](keepright_zab::extensions::read_index) from the leader, and
-//! applies the transactions up to it. One round is in flight at a time, and all syncs that arrive
-//! meanwhile share the next one.
+//! round, the server obtains a [read index](keepright_zab::extensions::read_index) from the leader,
+//! and applies the transactions up to it. One round is in flight at a time, and all syncs that
+//! arrive meanwhile share the next one.
 //!
 //! A read index never becomes wrong, so a round continues across elections and snapshots.
 //!

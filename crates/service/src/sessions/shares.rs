@@ -1,7 +1,8 @@
 //! Shares the limit on sessions between client addresses.
 //!
 //! A client that abandons its sessions could otherwise take all of them, and exclude the other
-//! clients and the operator. Only its address is known, because it authenticates after the handshake.
+//! clients and the operator. Only its address is known, because it authenticates after the
+//! handshake.
 //!
 //! Spec: `spec/service/admission.md`.
 

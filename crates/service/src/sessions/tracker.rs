@@ -36,8 +36,8 @@ pub fn timeout_ticks(tick: Duration, timeout_ms: i32) -> u32 {
 
 /// A timing wheel that tracks the remaining ticks of each session.
 ///
-/// A tick only marks the sessions of one slot as due. All counters wrap around, which keeps the model
-/// checker's state space finite.
+/// A tick only marks the sessions of one slot as due. All counters wrap around, which keeps the
+/// model checker's state space finite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Expiry {
     /// The current slot, which is less than `size`.

@@ -1,7 +1,8 @@
 //! Each server's limits on the watches of each tenant, and on the memory of all watches.
 //!
-//! setWatches never fails, because clients ignore its result and would miss events. Its watches count
-//! toward the limits of tenants. If they do not fit in the memory, the server closes the connection.
+//! setWatches never fails, because clients ignore its result and would miss events. Its watches
+//! count toward the limits of tenants. If they do not fit in the memory, the server closes the
+//! connection.
 
 use super::Resource;
 use crate::watches::WatchKind;

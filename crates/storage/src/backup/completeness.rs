@@ -73,8 +73,8 @@ pub(crate) fn outline(layout: &Layout) -> Result<Storage<Outline>, StorageError>
 
 /// Returns the oldest zxid from which every state can be restored.
 ///
-/// Older files may be unusable without any fault. For example, ZooKeeper keeps them when it receives
-/// a snapshot, which leaves a gap in its log.
+/// Older files may be unusable without any fault. For example, ZooKeeper keeps them when it
+/// receives a snapshot, which leaves a gap in its log.
 pub(crate) fn oldest_state(
     layout: &Layout,
     outline: &Storage<Outline>,

@@ -41,8 +41,9 @@ pub struct Manifest {
 impl Manifest {
     /// Chooses the end of a backup of `history`, which was read from `layout`. Omits the digest.
     ///
-    /// A running server learns of each commit, so its backup ends at a committed transaction. A stopped
-    /// server may have acknowledged writes whose commit it has not recorded, so its backup keeps them.
+    /// A running server learns of each commit, so its backup ends at a committed transaction. A
+    /// stopped server may have acknowledged writes whose commit it has not recorded, so its backup
+    /// keeps them.
     pub(crate) fn choose<P: Payload>(
         layout: &Layout,
         history: &History<P>,

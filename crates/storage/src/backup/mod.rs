@@ -667,8 +667,8 @@ fn restored_state(
     })
 }
 
-/// Loads an unpacked backup from the snapshot before `to` to the one after it, and removes the later
-/// files. The transactions of a whole day would not fit into memory.
+/// Loads an unpacked backup from the snapshot before `to` to the one after it, and removes the
+/// later files. The transactions of a whole day would not fit into memory.
 fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupError> {
     let mut snapshots = copy.list_snapshots()?;
     snapshots.retain(|(zxid, _)| *zxid > to);

@@ -102,7 +102,8 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     }
 
     /// Makes the log writer monitor the space, and purge early if it is tight. The files may take
-    /// at most `max_bytes` of each volume. Returns the current space, and passes changes to `report`.
+    /// at most `max_bytes` of each volume. Returns the current space, and passes changes to
+    /// `report`.
     pub fn monitor_space(
         &mut self,
         max_bytes: u64,

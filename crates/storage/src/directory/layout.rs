@@ -147,7 +147,8 @@ impl Layout {
         self.logs().join("keepright.repaired")
     }
 
-    /// Returns the path of the transactions that an incomplete repair has [fetched](crate::recovery::fetched).
+    /// Returns the path of the transactions that an incomplete repair has
+    /// [fetched](crate::recovery::fetched).
     pub(crate) fn fetched(&self) -> PathBuf {
         self.logs().join("keepright.fetched")
     }

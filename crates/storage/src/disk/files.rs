@@ -58,8 +58,8 @@ impl OpenFile {
             .ok_or(io::ErrorKind::Unsupported.into())
     }
 
-    /// Writes all bytes at an offset. If the file system rejects a direct write, for example because
-    /// it needs larger blocks, this and all later writes use the page cache.
+    /// Writes all bytes at an offset. If the file system rejects a direct write, for example
+    /// because it needs larger blocks, this and all later writes use the page cache.
     pub(crate) fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         use io::ErrorKind::{InvalidInput, Unsupported};
         let file = self.file()?;
@@ -76,8 +76,8 @@ impl OpenFile {
 
     /// Fails if `path` no longer refers to this file.
     pub(crate) fn ensure_at(&self, path: &Path) -> Result<(), StorageError> {
-        // This saves a system call in each flush. A mismatch is not final, because some file systems
-        // change the id of an open file.
+        // This saves a system call in each flush. A mismatch is not final, because some file
+        // systems change the id of an open file.
         if self.id.is_some() && self.id == FileId::at(path).ok() {
             return Ok(());
         }

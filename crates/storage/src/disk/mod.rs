@@ -43,10 +43,12 @@ pub(crate) struct Disk {
     /// The data directories, which must not be moved or replaced. They are held open, so that their
     /// inode numbers cannot be reused.
     pinned_dirs: Arc<[(PathBuf, File)]>,
-    /// The log whose progress [paces](crate::snapshots::pacing) large files, and the factor for their pauses.
+    /// The log whose progress [paces](crate::snapshots::pacing) large files, and the factor for
+    /// their pauses.
     pacing: Option<(LogProgress, usize)>,
     pub(crate) limits: Limits,
-    /// The most that the files may take of each volume, if the [space](crate::disk::space) is monitored.
+    /// The most that the files may take of each volume, if the [space](crate::disk::space) is
+    /// monitored.
     pub(crate) max_volume_bytes: Option<u64>,
     #[cfg(any(test, feature = "simulation"))]
     pub(crate) faults: Option<Arc<Faults>>,
@@ -206,8 +208,8 @@ impl Disk {
         self.flush_together(&Vec::from_iter(targets))
     }
 
-    /// Overwrites a small file in place without flushing it, and returns it. Reuses `open` if that is
-    /// still the file at `path`.
+    /// Overwrites a small file in place without flushing it, and returns it. Reuses `open` if that
+    /// is still the file at `path`.
     ///
     /// A new file replaces one that is missing, is read-only, has a bad block, or also belongs to
     /// another directory.
@@ -241,7 +243,8 @@ impl Disk {
                     .map_err(StorageError::io("write", path));
             }
         }
-        // Do not reuse a leftover temporary file: if its flush failed, a later flush would not help.
+        // Do not reuse a leftover temporary file: if its flush failed, a later flush would not
+        // help.
         self.remove(&temporary(path))?;
         self.write_file(path, |file| file.write_all(bytes))?;
         OpenFile::open(path).map_err(StorageError::io("open", path))

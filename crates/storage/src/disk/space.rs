@@ -87,8 +87,8 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Measures the volumes, of each of which the server may use at most `max_bytes`. Returns `None`
-    /// if there is no such limit, or if a directory cannot be read.
+    /// Measures the volumes, of each of which the server may use at most `max_bytes`. Returns
+    /// `None` if there is no such limit, or if a directory cannot be read.
     pub(crate) fn measure(layout: &Layout, max_bytes: Option<u64>) -> Option<Self> {
         let max_bytes = max_bytes?;
         let dirs = [layout.snapshots(), layout.logs()];
@@ -195,8 +195,8 @@ impl SpaceMonitor {
 
     /// Measures and reports if that is due. `written_bytes` is the total size of all log records.
     ///
-    /// A report of low log space makes the leader reject writes. If the server has history, `reclaim`
-    /// is called first, and must wait for a purge.
+    /// A report of low log space makes the leader reject writes. If the server has history,
+    /// `reclaim` is called first, and must wait for a purge.
     pub(crate) fn poll(
         &mut self,
         layout: &Layout,
@@ -292,7 +292,8 @@ impl Write for GuardedFile<'_> {
     }
 }
 
-/// Returns the space that a file takes. ZooKeeper's logs are sparse, so they take less than their length.
+/// Returns the space that a file takes. ZooKeeper's logs are sparse, so they take less than their
+/// length.
 pub(crate) fn file_bytes(path: &Path) -> u64 {
     path.symlink_metadata().map_or(0, |it| allocated_bytes(&it))
 }

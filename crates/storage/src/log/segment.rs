@@ -5,7 +5,8 @@
 //! overwrite existing blocks. Preallocation never overwrites a record.
 //!
 //! Except for the first few records, the log uses direct I/O where the file system supports it,
-//! which takes less processor time than the page cache. A direct write must consist of whole blocks:
+//! which takes less processor time than the page cache. A direct write must consist of whole
+//! blocks:
 //!
 //! ```text
 //! | block         | block         | block         | block         |
@@ -109,7 +110,8 @@ impl Segment {
         }
         self.allocated = self.allocated.max(end);
 
-        // Direct I/O also needs an aligned address. The buffer does not move after this reservation.
+        // Direct I/O also needs an aligned address. The buffer does not move after this
+        // reservation.
         let size = (end - start) as usize;
         self.buffer.reserve(size + block as usize);
         let address = self.buffer.as_ptr().addr();

@@ -184,7 +184,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.record(&|metadata| metadata.disk_state = disk_state)
     }
 
-    /// Durably changes the metadata, after all earlier writes. Does nothing if `change` has no effect.
+    /// Durably changes the metadata, after all earlier writes. Does nothing if `change` has no
+    /// effect.
     pub(crate) fn record(&mut self, change: &dyn Fn(&mut Metadata)) -> Result<(), StorageError> {
         let changed = |file: &MetadataFile| {
             let mut next = file.content().clone();
@@ -281,8 +282,8 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         };
         if log.is_new {
             self.disk.sync_new(&log.file, &log.path)?;
-            // Both copies must name the new log. Otherwise the loss of the whole file, or of its device,
-            // could go unnoticed.
+            // Both copies must name the new log. Otherwise the loss of the whole file, or of its
+            // device, could go unnoticed.
             let next = Metadata {
                 end: self.end,
                 end_file: file_name(&log.path),
@@ -363,8 +364,9 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let Some(due) = self.snapshot_due.take() else {
             return Ok(None);
         };
-        // This also commits the durable end. If a power loss left it at a zxid that the snapshot covers,
-        // the loss of the log file would go unnoticed, although the file extends beyond the snapshot.
+        // This also commits the durable end. If a power loss left it at a zxid that the snapshot
+        // covers, the loss of the log file would go unnoticed, although the file extends beyond the
+        // snapshot.
         self.record(&|metadata| metadata.snapshot = due.zxid)?;
         self.check_log()?;
         self.close_log();

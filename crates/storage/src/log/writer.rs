@@ -133,8 +133,8 @@ where
         })
     }
 
-    /// Starts the scrubber, unless the rate is 0 or the server has no files. `interval` is the pause
-    /// before each pass, which by default depends on the amount of data.
+    /// Starts the scrubber, unless the rate is 0 or the server has no files. `interval` is the
+    /// pause before each pass, which by default depends on the amount of data.
     ///
     /// # Errors
     /// Fails if the operating system cannot create a thread.
@@ -170,8 +170,8 @@ where
         self.scrubber.as_ref().map(|_| self.scrub.report().clone())
     }
 
-    /// States that the history on disk is committed up to `zxid`. The metadata records this within about
-    /// a second, for backups.
+    /// States that the history on disk is committed up to `zxid`. The metadata records this within
+    /// about a second, for backups.
     pub fn set_committed(&self, zxid: Zxid) {
         self.committed.store(zxid.0, Ordering::Relaxed);
     }
@@ -185,8 +185,9 @@ where
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Removes all files before the last saved snapshot, unless that is older than `through`. `done`
-    /// learns whether all transactions up to that zxid are gone. A later call may cancel this one.
+    /// Removes all files before the last saved snapshot, unless that is older than `through`.
+    /// `done` learns whether all transactions up to that zxid are gone. A later call may cancel
+    /// this one.
     pub fn purge_history(&self, through: Zxid, done: OnPurged) {
         if self.history_start().is_some() {
             *self
@@ -215,7 +216,8 @@ where
         error.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Describes the corruption of this server's memory, if a snapshot or the scrubber has shown one.
+    /// Describes the corruption of this server's memory, if a snapshot or the scrubber has shown
+    /// one.
     pub fn corruption(&self) -> Option<&String> {
         self.snapshots
             .corruption

@@ -126,7 +126,8 @@ impl EpochFiles {
                 problem: format!("is below the current epoch {current}"),
             });
         }
-        // A transaction implies that its epoch was accepted. A higher accepted epoch is always safe.
+        // A transaction implies that its epoch was accepted. A higher accepted epoch is always
+        // safe.
         Ok((promised.max(recorded).max(last), current))
     }
 

@@ -62,8 +62,8 @@ pub(crate) struct Metadata {
     pub(crate) repaired_log: String,
     /// The names of the old files that the replacement keeps aside.
     pub(crate) corrupt: Vec<String>,
-    /// The zxid up to which the replacement [retires](crate::retention::retired) the old files. Without one,
-    /// it removes them.
+    /// The zxid up to which the replacement [retires](crate::retention::retired) the old files.
+    /// Without one, it removes them.
     pub(crate) retired: Option<Zxid>,
     /// Whether a server has started and has not shut down cleanly.
     pub(crate) is_open: bool,

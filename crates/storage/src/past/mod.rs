@@ -164,7 +164,8 @@ impl Past {
         loop {
             let from = found.unwrap_or(self.start.zxid);
             let read = self.read(&mut Cursor::after(from), self.end, &mut |zxid, txn| {
-                // A transaction without a time does not show that the history reaches back far enough.
+                // A transaction without a time does not show that the history reaches back far
+                // enough.
                 if txn.time != 0 && txn.time <= time {
                     found = Some(zxid);
                 }
@@ -297,7 +298,8 @@ impl Past {
     }
 
     /// Returns a tree with the znode at `path`, its ancestors, and its descendants down to `depth`.
-    /// It may have other znodes. The children of a znode count in its stat only if they are included.
+    /// It may have other znodes. The children of a znode count in its stat only if they are
+    /// included.
     ///
     /// # Errors
     /// Fails if the exact state at that point cannot be rebuilt within [`Self::max_bytes`].

@@ -166,8 +166,8 @@ impl Server {
         self.save();
     }
 
-    /// Misses two transactions, and receives a snapshot. After an election, the log keeps a tail that
-    /// was never committed.
+    /// Misses two transactions, and receives a snapshot. After an election, the log keeps a tail
+    /// that was never committed.
     fn replace(&mut self, has_election: bool) {
         self.prepare_replacement(has_election);
         self.save();

@@ -4,9 +4,9 @@
 //! log and no snapshot, because any of their records may be the last copy in the ensemble.
 //! Otherwise it discards only the invalid bytes at the end of the last log.
 //!
-//! It copies only logs that overlap, and it overwrites the small files in place. It reads one record
-//! at a time, and keeps only the transactions that the previous process had in memory, and those
-//! after a gap.
+//! It copies only logs that overlap, and it overwrites the small files in place. It reads one
+//! record at a time, and keeps only the transactions that the previous process had in memory, and
+//! those after a gap.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
@@ -116,7 +116,8 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
         None => MetadataFile::create(layout, disk, next)?,
     };
     // A checksum in these files states that the metadata exists and has ZooKeeper's last epochs, so
-    // they come last. They are always written, because the previous process may not have flushed them.
+    // they come last. They are always written, because the previous process may not have flushed
+    // them.
     disk.overwrite_and_flush(&epoch_files(layout, file.content()), None)?;
     for path in metadata::unversioned_files(layout) {
         if files::exists(&path) {
@@ -189,8 +190,8 @@ pub(crate) enum Repair {
     Remove(PathBuf),
     /// Keeps such a log aside, because it is corrupt.
     SetAside(PathBuf),
-    /// [Seals](Disk::seal) the last log. Has the range of the valid records that are not known to be
-    /// durable.
+    /// [Seals](Disk::seal) the last log. Has the range of the valid records that are not known to
+    /// be durable.
     Seal(PathBuf, Range<usize>),
     /// [Merges](overlap::merge) these logs, which include the last one.
     Merge(Vec<(Zxid, PathBuf)>, Bounds),

@@ -28,8 +28,8 @@ pub(crate) fn extends_beyond<P: Payload>(path: &Path, codec: &impl Codec<P>, zxi
     false
 }
 
-/// Replaces the first of `logs` with one copy of each of their transactions, and removes the others.
-/// `history` must have been read from these logs with these `bounds`.
+/// Replaces the first of `logs` with one copy of each of their transactions, and removes the
+/// others. `history` must have been read from these logs with these `bounds`.
 pub(crate) fn merge<P: Payload>(
     codec: &impl Codec<P>,
     disk: &Disk,

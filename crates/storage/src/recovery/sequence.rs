@@ -20,8 +20,8 @@ use std::path::{Path, PathBuf};
 /// up without a full snapshot (ZooKeeper's `commitLogCount`).
 const RETAINED_TXNS: usize = 500;
 
-/// The number of earlier logs that are searched for missing transactions. Without a limit, a corrupt
-/// server would read its whole retained history at startup.
+/// The number of earlier logs that are searched for missing transactions. Without a limit, a
+/// corrupt server would read its whole retained history at startup.
 const MAX_OVERLAPPING_LOGS: usize = 32;
 
 /// The possible zxids of the very first transaction: in standalone ZooKeeper, and in an ensemble or
@@ -48,8 +48,9 @@ pub(crate) struct Findings<T: Clone> {
     pub(crate) end: Zxid,
     /// The number of transactions after the snapshot file.
     pub(crate) transactions: usize,
-    /// The bytes of the last log's valid records that are not known to be durable, or `None` if that
-    /// log has no valid record. The range ends with the last valid record, even if it is empty.
+    /// The bytes of the last log's valid records that are not known to be durable, or `None` if
+    /// that log has no valid record. The range ends with the last valid record, even if it is
+    /// empty.
     pub(crate) unflushed: Option<Range<usize>>,
     /// Whether the last log ends with corrupt bytes.
     pub(crate) has_corrupt_end: bool,
@@ -183,8 +184,9 @@ impl<'a, P: Payload> Sequence<'a, P> {
                     }
                     self.push(codec, entry, path);
                 }
-                // ZooKeeper does not truncate a torn tail and continues in a new file, so an earlier
-                // file can have one too. The next file must then continue the last valid record.
+                // ZooKeeper does not truncate a torn tail and continues in a new file, so an
+                // earlier file can have one too. The next file must then continue the last valid
+                // record.
                 Part::Torn { offset, problem } => {
                     let path = path.display();
                     self.found.warnings.push(format!(
@@ -261,8 +263,8 @@ impl<'a, P: Payload> Sequence<'a, P> {
         self.is_interrupted = false;
     }
 
-    /// Appends to the history. Applies the transaction if the previous process had it in a snapshot,
-    /// and drops the entries that need not be retained before the snapshot.
+    /// Appends to the history. Applies the transaction if the previous process had it in a
+    /// snapshot, and drops the entries that need not be retained before the snapshot.
     fn extend_history(&mut self, codec: &impl Codec<P>, entry: Entry<P::Txn>) {
         let zxid = entry.zxid;
         if let Some(apply) = codec.applier()
@@ -310,8 +312,9 @@ impl<'a, P: Payload> Sequence<'a, P> {
         }
     }
 
-    /// Like [`follows`], but a corrupt record needs a zxid of its own, which must be known to precede
-    /// `next`. Otherwise `next` could be a repeat of that record, or its epoch could have had more.
+    /// Like [`follows`], but a corrupt record needs a zxid of its own, which must be known to
+    /// precede `next`. Otherwise `next` could be a repeat of that record, or its epoch could have
+    /// had more.
     fn is_next(&self, previous: Zxid, next: Zxid) -> bool {
         follows(previous, next, self.logs.lineage, self.logs.snapshots)
             && (!self.is_interrupted || self.predecessor(next) > self.last_read())
@@ -340,9 +343,9 @@ impl<'a, P: Payload> Sequence<'a, P> {
         records.any(|it| it.epoch > zxid.epoch() && it.after < zxid)
     }
 
-    /// Returns whether `entry` records a request that ZooKeeper could not parse. ZooKeeper logs such
-    /// a failure with the previous transaction's zxid, or with counter 0 at the start of an epoch.
-    /// It is not a transaction.
+    /// Returns whether `entry` records a request that ZooKeeper could not parse. ZooKeeper logs
+    /// such a failure with the previous transaction's zxid, or with counter 0 at the start of an
+    /// epoch. It is not a transaction.
     fn is_unparsed_request(&self, codec: &impl Codec<P>, entry: &Entry<P::Txn>) -> bool {
         codec.changes_nothing(&entry.txn)
             && (entry.zxid.counter() == 0 || self.last_read() == Some(entry.zxid))

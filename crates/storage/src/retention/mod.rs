@@ -1,7 +1,8 @@
 //! Decides which old snapshots and logs a purge keeps as [history](crate::past).
 //!
-//! The share of a volume applies to all snapshots and logs together. A server therefore keeps history
-//! only while at least half of its space is free, and the history never lowers its capacity.
+//! The share of a volume applies to all snapshots and logs together. A server therefore keeps
+//! history only while at least half of its space is free, and the history never lowers its
+//! capacity.
 //!
 //! Spec: `spec/server/history.md`.
 

@@ -1,8 +1,9 @@
 //! Keeps the files of a [replaced](crate::log::replacement) history for reads of the past.
 //!
-//! Those files may end with transactions that were never committed, and a gap follows them. They are
-//! therefore *retired*: renamed to `history.ENSEMBLE.END.NAME`, which recovery, backups and ZooKeeper
-//! ignore. `END` is the last zxid that they share with the new history. No reader goes beyond it.
+//! Those files may end with transactions that were never committed, and a gap follows them. They
+//! are therefore *retired*: renamed to `history.ENSEMBLE.END.NAME`, which recovery, backups and
+//! ZooKeeper ignore. `END` is the last zxid that they share with the new history. No reader goes
+//! beyond it.
 //!
 //! Spec: `spec/server/history.md`.
 

@@ -1,7 +1,7 @@
 //! The scrubber, which finds corruption while the server still has all of its data in memory.
 //!
-//! A server reads its files only at startup, so corruption could otherwise accumulate on all servers
-//! and appear at the worst moment. The work has three steps:
+//! A server reads its files only at startup, so corruption could otherwise accumulate on all
+//! servers and appear at the worst moment. The work has three steps:
 //!
 //! 1. The scrubber's thread reads all files at a limited rate (`scan.rs`). It takes no lock, so a
 //!    concurrent purge or truncation can mislead it. Its findings are only suspicions.
@@ -43,7 +43,8 @@ const MEMORY_SPEEDUP: usize = 4;
 /// The size of a znode without its path and its data.
 const ZNODE_BYTES: usize = 64;
 
-/// Accounts for a number of bytes, and sleeps to limit the rate. Returns `false` if the server stops.
+/// Accounts for a number of bytes, and sleeps to limit the rate. Returns `false` if the server
+/// stops.
 pub(crate) type Pace<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 /// Returns the tree that the server currently serves, unless the server is busy or stops.

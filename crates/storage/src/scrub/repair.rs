@@ -144,8 +144,8 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
         })
     }
 
-    /// Fails unless the transactions in memory produce their digests. They have no checksums of their
-    /// own, and a corrupt one must not get a valid checksum in a new log.
+    /// Fails unless the transactions in memory produce their digests. They have no checksums of
+    /// their own, and a corrupt one must not get a valid checksum in a new log.
     fn verify_history(&self) -> Result<(), StorageError> {
         let Some(apply) = self.codec.applier().filter(|_| self.codec.checks_digests()) else {
             return Ok(());
@@ -164,7 +164,8 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
         })
     }
 
-    /// Makes sure that an intact file covers the snapshot in memory, and sets the corrupt ones aside.
+    /// Makes sure that an intact file covers the snapshot in memory, and sets the corrupt ones
+    /// aside.
     fn repair_snapshots(&self, found: &Findings) -> Result<(), StorageError> {
         let snapshot = self.history.snapshot();
         let mut corrupt = self.layout.list_snapshots()?;
@@ -181,8 +182,8 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
             .try_for_each(|(_, path)| set_aside(&self.disk, path))
     }
 
-    /// Replaces the log at `path` with the transactions from `first` up to the next log. Omits those
-    /// that the snapshot covers.
+    /// Replaces the log at `path` with the transactions from `first` up to the next log. Omits
+    /// those that the snapshot covers.
     fn write_log(&self, first: Zxid, path: &Path) -> Result<(), StorageError> {
         let mut names = self.layout.list_logs()?.into_iter().map(|(name, _)| name);
         let next = names.find(|name| *name > first).unwrap_or(Zxid(u64::MAX));

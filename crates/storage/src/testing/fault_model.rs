@@ -12,7 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-/// The content of an unreadable sector. It moves with the file, and disappears if it is overwritten.
+/// The content of an unreadable sector. It moves with the file, and disappears if it is
+/// overwritten.
 const BAD_SECTOR: [u8; SECTOR_BYTES] = [0xba; SECTOR_BYTES];
 
 thread_local! {

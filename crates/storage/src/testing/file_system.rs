@@ -367,8 +367,8 @@ impl FileSystem {
     }
 }
 
-/// Returns the subsets of the indices below `count`. If there are too many, returns only each single
-/// index and each suffix.
+/// Returns the subsets of the indices below `count`. If there are too many, returns only each
+/// single index and each suffix.
 fn subsets(count: usize) -> Vec<Vec<usize>> {
     if count > MAX_ITEMS_FOR_ALL_SUBSETS {
         let suffixes = (0..=count).map(|first| Vec::from_iter(first..count));

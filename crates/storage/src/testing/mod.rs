@@ -171,8 +171,8 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
         let _ = self.store.sync_end();
     }
 
-    /// Runs one pass of the scrubber over the files, including its repairs. Returns only the repairs
-    /// and the corruption of this pass.
+    /// Runs one pass of the scrubber over the files, including its repairs. Returns only the
+    /// repairs and the corruption of this pass.
     pub fn scrub(&mut self) -> ScrubReport {
         let shared = scrub::Shared::default();
         match scrub::scan(&self.store.layout, &self.store.codec, &mut |_| true) {

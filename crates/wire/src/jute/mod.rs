@@ -1,8 +1,8 @@
 //! The records of ZooKeeper's client protocol, transaction logs and snapshots, with their
 //! encodings.
 //!
-//! The functions in this module only convert between types and bytes. They open no sockets or files,
-//! and no input makes them panic.
+//! The functions in this module only convert between types and bytes. They open no sockets or
+//! files, and no input makes them panic.
 //!
 //! Spec: `spec/service/service.md` and `spec/server/server.md`.
 

@@ -12,8 +12,8 @@
 //!    zxid, with another trailer. ZooKeeper 3.9 then appends the zxid again.
 //!
 //! The reader never returns a tree whose checksum does not match, and it holds only a few chunks of
-//! znodes in memory. It verifies the digest only in keepright's snapshots. ZooKeeper's digest depends
-//! on its locale, and misses a transaction that is being applied when the snapshot ends.
+//! znodes in memory. It verifies the digest only in keepright's snapshots. ZooKeeper's digest
+//! depends on its locale, and misses a transaction that is being applied when the snapshot ends.
 //!
 //! ZooKeeper writes the ACLs before the znodes while it keeps applying transactions, so a znode may
 //! refer to an ACL that is not in the list. Such a znode gets [`acl::deny_all`] until recovery
@@ -241,8 +241,8 @@ pub fn read_snapshot_by(
 /// Selects znodes. It must also select the parent of each.
 pub type Filter<'a> = &'a (dyn Fn(&str, &Node<'_>) -> bool + Sync);
 
-/// Reads only the znodes that `keep` selects. Also returns the last zxid of which the snapshot shows
-/// a trace. If that is later than `zxid`, the snapshot is fuzzy.
+/// Reads only the znodes that `keep` selects. Also returns the last zxid of which the snapshot
+/// shows a trace. If that is later than `zxid`, the snapshot is fuzzy.
 ///
 /// # Errors
 /// Fails like [`read_snapshot`], but does not check the digest.

@@ -107,8 +107,8 @@ fn encode_body<'w>(body: &TxnBody, writer: &'w mut Writer) -> &'w mut Writer {
 /// The most bytes that the paths in the record of a closed session take.
 const MAX_LISTED_BYTES: usize = 512 << 10;
 
-/// Returns whether the record of a closed session is so full that it may omit ephemerals. This misses
-/// only a list that ends before a path of more than 64 KiB.
+/// Returns whether the record of a closed session is so full that it may omit ephemerals. This
+/// misses only a list that ends before a path of more than 64 KiB.
 pub fn may_omit_ephemerals(listed: &[String]) -> bool {
     let bytes = listed.iter().map(|path| size_of::<i32>() + path.len());
     bytes.sum::<usize>() > MAX_LISTED_BYTES - (64 << 10)

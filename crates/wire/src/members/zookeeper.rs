@@ -35,7 +35,8 @@ impl VersionedList {
         Self { version, members }
     }
 
-    /// Parses the content of `/zookeeper/config`. Without a valid `version` line, the version is zero.
+    /// Parses the content of `/zookeeper/config`. Without a valid `version` line, the version is
+    /// zero.
     ///
     /// # Errors
     /// Fails if the other lines do not form a valid list.

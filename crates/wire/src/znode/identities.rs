@@ -59,8 +59,8 @@ impl Identities {
         }
     }
 
-    /// Returns whether the client is `named`. Unlike in an ACL, a user name is enough for the scheme
-    /// `digest`, and the SASL user `super` is only itself.
+    /// Returns whether the client is `named`. Unlike in an ACL, a user name is enough for the
+    /// scheme `digest`, and the SASL user `super` is only itself.
     pub fn includes(&self, named: &AuthId) -> bool {
         match named.scheme.as_str() {
             "world" | "ip" => self.matches_entry(named),

@@ -64,8 +64,8 @@ impl Packed {
         packed
     }
 
-    /// Packs a znode like [`Self::new`] into this empty buffer, which avoids a copy. `digest` is the
-    /// znode's contribution to the digest.
+    /// Packs a znode like [`Self::new`] into this empty buffer, which avoids a copy. `digest` is
+    /// the znode's contribution to the digest.
     pub(super) fn fill(&mut self, name: &[u8], node: &Node<'_>, digest: u32) {
         let (kind, within, long) = match node.data {
             DataRef::Null => (NULL, &[][..], None),

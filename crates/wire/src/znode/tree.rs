@@ -240,8 +240,8 @@ impl Tree {
     }
 
     /// Returns the digest as ZooKeeper computes it if Java's default character set has one byte for
-    /// each character up to `last`: 0x7f for ASCII, and 0xff for ISO 8859-1. Java replaces all other
-    /// characters of a path with `?`. This function visits every znode.
+    /// each character up to `last`: 0x7f for ASCII, and 0xff for ISO 8859-1. Java replaces all
+    /// other characters of a path with `?`. This function visits every znode.
     pub fn digest_in_charset(&self, last: u8) -> u64 {
         let encode = |it: char| u8::try_from(it).ok().filter(|it| *it <= last);
         let affected = self.walk().filter(|(path, _)| !path.is_ascii());

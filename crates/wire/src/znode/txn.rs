@@ -9,7 +9,8 @@
 use super::{Data, ErrorCode, Lifetime, acl::AclList, size};
 use serde::{Deserialize, Serialize};
 
-/// The size of an operation of a multi without its path and data, and of its result after a failure.
+/// The size of an operation of a multi without its path and data, and of its result after a
+/// failure.
 const OPERATION_BYTES: usize = 48;
 const RESULT_BYTES: usize = 12;
 /// The size up to which an ACL or a list of operations belongs to the fixed cost of a transaction.
@@ -124,8 +125,8 @@ pub enum TxnBody {
 }
 
 impl TxnBody {
-    /// Returns an upper bound on the growth of the [logical size](crate::znode::Tree::logical_size), apart from
-    /// the digits in the statistics of a quota.
+    /// Returns an upper bound on the growth of the [logical
+    /// size](crate::znode::Tree::logical_size), apart from the digits in the statistics of a quota.
     pub fn max_growth(&self) -> u64 {
         match self {
             Self::Create {

@@ -9,7 +9,8 @@
 //!
 //! Another crate can add a protocol. Import the [`prelude`], write a stateright `Actor`, and
 //! implement [`Protocol`](protocol::Protocol) for it. `Kind::of::<YourProtocol>().main()` is then a
-//! program with the search, the traces and the explorer. `models/check/examples/own_protocol.rs` is an example.
+//! program with the search, the traces and the explorer. `models/check/examples/own_protocol.rs` is
+//! an example.
 //!
 //! Spec: `spec/introduction/consensus.md`.
 

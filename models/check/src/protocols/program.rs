@@ -112,8 +112,8 @@ impl Kind {
     ///
     /// Without arguments, the program searches the default bounds, requires a witness for each
     /// invariant, and confirms the known weaknesses and the mutants. `--help` lists the options and
-    /// the commands `explore` and `replay`. The exit code is 0 if the check passes, 1 if it fails or
-    /// is incomplete, and 2 after an error.
+    /// the commands `explore` and `replay`. The exit code is 0 if the check passes, 1 if it fails
+    /// or is incomplete, and 2 after an error.
     pub fn main(&self) -> ExitCode {
         match self.execute(std::env::args_os().collect()) {
             Ok(true) => ExitCode::SUCCESS,

@@ -51,8 +51,8 @@ pub trait Describe: Actor {
 /// An actor that the checker can explore and describe. One value configures all servers.
 ///
 /// The ids of the servers start at 0. A handler must be deterministic, because the model runs it
-/// once for each state and input. A save is durable at once. To respond to a request, send a message
-/// to [`client`](crate::protocols::environment::client).
+/// once for each state and input. A save is durable at once. To respond to a request, send a
+/// message to [`client`](crate::protocols::environment::client).
 pub trait Protocol:
     Actor<
         Msg: Ord + Send + Sync,

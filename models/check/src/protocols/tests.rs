@@ -1,4 +1,5 @@
-//! Tests of private parts of the protocols. The other tests are in `models/check-server/tests/models/protocols.rs`.
+//! Tests of private parts of the protocols. The other tests are in
+//! `models/check-server/tests/models/protocols.rs`.
 
 use super::acceptor::{Acceptor, Ballot, Value, Vote};
 use super::bounds::Bounds;

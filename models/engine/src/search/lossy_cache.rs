@@ -87,8 +87,8 @@ impl<V: Word> Cache<V> {
         value
     }
 
-    /// Prefetches the line for `key`. Pass the result to [`crate::search::engine::touch`]; it has no
-    /// meaning.
+    /// Prefetches the line for `key`. Pass the result to [`crate::search::engine::touch`]; it has
+    /// no meaning.
     #[inline]
     pub fn touch(&self, key: u64) -> u64 {
         self.line(key).map_or(0, Line::touch)

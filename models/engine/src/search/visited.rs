@@ -141,8 +141,8 @@ impl Visited {
             .collect()
     }
 
-    /// Prefetches the slot for a hash. Pass the result to [`crate::search::engine::touch`]; it has no
-    /// meaning.
+    /// Prefetches the slot for a hash. Pass the result to [`crate::search::engine::touch`]; it has
+    /// no meaning.
     #[inline]
     pub fn touch(&self, hash: u64) -> u64 {
         self.0[shard_of(hash)].touch(rest(hash))

@@ -231,7 +231,8 @@ impl stateright::Model for Model {
                 state.budget.crashes -= 1;
                 if let Action::PowerLoss(_, files) = action {
                     state.files = files;
-                    // Corruption has destroyed one copy, and this tears an earlier write of the other.
+                    // Corruption has destroyed one copy, and this tears an earlier write of the
+                    // other.
                     if state.expected.has_no_flushed_copy
                         && self.valid_copies(&state.files).is_empty()
                         && let Some(corruption) = &mut Arc::make_mut(&mut state.expected).corruption

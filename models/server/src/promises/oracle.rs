@@ -78,7 +78,8 @@ pub struct Oracle {
 
 impl Oracle {
     /// Creates an oracle that also executes each write on the sequential specification. The history
-    /// must start empty, and all writes must come from a [`Client`](crate::promises::client::Client).
+    /// must start empty, and all writes must come from a
+    /// [`Client`](crate::promises::client::Client).
     pub fn with_specification() -> Self {
         Self {
             specification: Some(Specification::default()),
@@ -356,8 +357,8 @@ impl Oracle {
         !self.changes_members
     }
 
-    /// Returns `zxid`, or the transaction before it if it is the start of an epoch. ZooKeeper can give a
-    /// snapshot such a zxid.
+    /// Returns `zxid`, or the transaction before it if it is the start of an epoch. ZooKeeper can
+    /// give a snapshot such a zxid.
     fn last_transaction(&self, zxid: Zxid) -> Zxid {
         if zxid.counter() > 0 {
             return zxid;

@@ -75,7 +75,8 @@ impl Specification {
     }
 }
 
-/// Returns whether a leader has rejected a request because its connection no longer had the session.
+/// Returns whether a leader has rejected a request because its connection no longer had the
+/// session.
 pub fn is_denied(txn: &Txn) -> bool {
     use ErrorCode::{SessionExpired, SessionMoved};
     matches!(
@@ -110,7 +111,8 @@ fn ephemerals_left(tree: &Tree, request: &Request) -> Option<i64> {
     Some(limit - tree.ephemeral_count() as i64)
 }
 
-/// Returns false for the writes of a cleanup: those that delete znodes, or at least half of a value.
+/// Returns false for the writes of a cleanup: those that delete znodes, or at least half of a
+/// value.
 fn needs_space(tree: &Tree, request: &Request) -> bool {
     match request {
         Request::Create { .. } | Request::SetAcl { .. } => true,

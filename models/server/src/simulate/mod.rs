@@ -1,8 +1,9 @@
 //! `check-server simulate`: a random explorer of whole replicas.
 //!
 //! Each run starts the production actor with the production features on empty disks. It draws the
-//! limits, the memberships, the requests and the faults at random, and checks the [`crate::promises`]. The
-//! explorer keeps the [plans](Plan) that reach new behaviour, and shrinks a plan that fails.
+//! limits, the memberships, the requests and the faults at random, and checks the
+//! [`crate::promises`]. The explorer keeps the [plans](Plan) that reach new behaviour, and shrinks
+//! a plan that fails.
 //!
 //! A simulation that passes is not a proof. It shows nothing about the runs that it did not make.
 //!

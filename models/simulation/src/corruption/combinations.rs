@@ -20,8 +20,8 @@ pub const COMBINATIONS: u64 = 1 << (3 * RECORDS);
 /// The value of each record. The sector in its middle belongs to no other record.
 const VALUE: [u8; 1200] = [7; 1200];
 
-/// Corrupts the copies in `combination`, and returns whether each record has an intact one. The seed
-/// determines the kinds of corruption, and whether the records span several epochs and files.
+/// Corrupts the copies in `combination`, and returns whether each record has an intact one. The
+/// seed determines the kinds of corruption, and whether the records span several epochs and files.
 ///
 /// # Errors
 /// Fails unless all servers then serve all records, or none serves and all report the lost ones.

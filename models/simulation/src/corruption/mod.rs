@@ -50,8 +50,8 @@ impl Machine {
 
 impl World {
     /// Stops some or all running members and corrupts their files, but leaves one copy of each
-    /// transaction. Other faults and earlier repairs may be in progress. Returns whether the fault was
-    /// possible.
+    /// transaction. Other faults and earlier repairs may be in progress. Returns whether the fault
+    /// was possible.
     pub(super) fn corrupt_at_random(&mut self) -> bool {
         // A server that leaves the ensemble must not have a last copy.
         if !self.operator.requested.is_empty() || !self.oracle.is_membership_active() {
@@ -133,7 +133,8 @@ impl World {
         }
     }
 
-    /// Runs one pass of a server's scrubber. It must repair all corruption, and find none in intact files.
+    /// Runs one pass of a server's scrubber. It must repair all corruption, and find none in intact
+    /// files.
     pub(super) fn scrub(&mut self, sid: u8) {
         crate::run_log::set_moment(self.now - self.began, sid);
         let machine = self.machine(sid);
@@ -147,8 +148,8 @@ impl World {
         }
     }
 
-    /// Corrupts files on all running servers, even the last copies of a transaction. After one pass of
-    /// the scrubbers, every server must restart without the help of a peer.
+    /// Corrupts files on all running servers, even the last copies of a transaction. After one pass
+    /// of the scrubbers, every server must restart without the help of a peer.
     pub(super) fn corrupt_running_servers(&mut self) {
         for sid in self.sids() {
             let mut stored = self.machines[&sid].stored();

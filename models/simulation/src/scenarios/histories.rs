@@ -43,8 +43,9 @@ pub fn grown_to_three(world: &mut World) {
     come_back(world, sid);
 }
 
-/// Two of five voters have rejected a diverged server with the best vote, and one voter is down. The
-/// last voter has restarted and knows nothing of the rejection, so it would support that server.
+/// Two of five voters have rejected a diverged server with the best vote, and one voter is down.
+/// The last voter has restarted and knows nothing of the rejection, so it would support that
+/// server.
 pub fn rejection_is_forgotten(world: &mut World) {
     diverge(world, &[2, 3]);
     // The diverged server forgets too, so only the other two can end the stalemate.

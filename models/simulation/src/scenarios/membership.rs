@@ -1,4 +1,5 @@
-//! Scenarios about servers that join or leave, and the moment at which an operator can rely on that.
+//! Scenarios about servers that join or leave, and the moment at which an operator can rely on
+//! that.
 
 use super::{CLIENTS, SECOND, SOON};
 use crate::World;
@@ -84,8 +85,8 @@ pub fn ready_voter_counts(world: &mut World) {
     continue_without(world, &[leader]);
 }
 
-/// Server 4 replaces server 3. Later, server 3 starts together with an old copy of server 2, shortly
-/// before the up-to-date servers do.
+/// Server 4 replaces server 3. Later, server 3 starts together with an old copy of server 2,
+/// shortly before the up-to-date servers do.
 pub fn old_copy_and_removed_server(world: &mut World) {
     let copy = world.root.path().join("old-copy");
     world.stop(2);

@@ -37,9 +37,9 @@ pub struct Bounds {
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub wipes: u8,
     /// Number of times that a leader loses contact with one learner. In the model `links`: number
-    /// of times that a server detects a change in its set of reachable peers. In the model `health`:
-    /// number of reports about a disk or a transfer. In the models `production` and `fresh`: number
-    /// of delays after which the timers of flow control fire
+    /// of times that a server detects a change in its set of reachable peers. In the model
+    /// `health`: number of reports about a disk or a transfer. In the models `production` and
+    /// `fresh`: number of delays after which the timers of flow control fire
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
     pub link_failures: u8,
     /// Number of snapshots. Each snapshot lets its server discard older transactions

@@ -459,7 +459,8 @@ impl Scheduler<'_> {
     ///
     /// With an incomplete link graph, the condition applies only to the servers that are connected
     /// to the leader. If no server is connected to a quorum, the ensemble has converged when no
-    /// server leads. With a faulty server, it is sufficient that another one has committed the write.
+    /// server leads. With a faulty server, it is sufficient that another one has committed the
+    /// write.
     pub fn is_converged(&self, ensemble: &RoundState) -> bool {
         let model = self.model;
         let schedule = self.schedule;

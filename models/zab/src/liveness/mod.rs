@@ -8,7 +8,8 @@
 //!   `spec/verification/liveness.md`.
 //!
 //! Both produce an `outcome`, and `report` runs them and prints the outcomes. The searches
-//! themselves are [`keepright_engine::explore::fault_free`] and [`keepright_engine::search::fair`], which other models also use.
+//! themselves are [`keepright_engine::explore::fault_free`] and [`keepright_engine::search::fair`],
+//! which other models also use.
 //!
 //! This module may depend on `bounded`, `explore` and `search`.
 

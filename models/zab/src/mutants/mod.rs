@@ -1,8 +1,8 @@
 //! The mutants of the Zab actor and the invariant that each must violate.
 //!
 //! An invariant that has never failed may be checking nothing. Each invariant therefore has at
-//! least one mutant, reproduced bug or patch in the bug corpus that violates it, searched within the
-//! smallest bounds that show the violation.
+//! least one mutant, reproduced bug or patch in the bug corpus that violates it, searched within
+//! the smallest bounds that show the violation.
 //!
 //! Spec: `spec/invariants.toml`.
 

@@ -1,8 +1,9 @@
 //! Continues a run without further faults.
 //!
 //! Messages are delivered in order, and a timer fires only when its cause exists.
-//! `models/zab/src/liveness/` checks that such schedules restore service. This scheduler takes one step
-//! at a time, so that a user can watch it. It never restarts a server that the user has crashed.
+//! `models/zab/src/liveness/` checks that such schedules restore service. This scheduler takes one
+//! step at a time, so that a user can watch it. It never restarts a server that the user has
+//! crashed.
 
 use super::run::{Delivery, Frame, Run};
 use super::step::Step;

@@ -1,8 +1,9 @@
 //! The playground: an ensemble whose network and faults the user controls in a browser.
 //!
-//! `check explore` serves the web page in `models/engine/src/explore/display/page/`, and this module
-//! responds to its requests. The page stores only the name of a scenario and a list of steps. Both
-//! are in its URL, so a link reproduces the same run. Every step is validated against the model.
+//! `check explore` serves the web page in `models/engine/src/explore/display/page/`, and this
+//! module responds to its requests. The page stores only the name of a scenario and a list of
+//! steps. Both are in its URL, so a link reproduces the same run. Every step is validated against
+//! the model.
 //!
 //! In the book, `models/web` runs this module in the browser, as WebAssembly.
 

@@ -121,8 +121,8 @@ fn reports_loss(code: &Code, ensemble: &Ensemble) -> Option<String> {
     })
 }
 
-/// Returns the transactions of `group` of which it has no copy, except for those that a quorum within
-/// it has not logged.
+/// Returns the transactions of `group` of which it has no copy, except for those that a quorum
+/// within it has not logged.
 fn irreplaceable(code: &Code, ensemble: &Ensemble, group: &ServerSet) -> BTreeSet<Zxid> {
     let servers = || group.iter().map(|id| ensemble.server(id));
     let lost = servers().flat_map(|it| &it.logged).filter(|entry| {

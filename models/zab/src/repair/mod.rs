@@ -1,8 +1,8 @@
 //! The repair model: three Zab actors, all of whose disks can be corrupted at the same time.
 //!
 //! An election or a write is one step, which reaches any subset of the servers. These steps produce
-//! lagging servers, uncommitted tails and deposed leaders. Each response of a repair is a step of its
-//! own, and can occur between any two others.
+//! lagging servers, uncommitted tails and deposed leaders. Each response of a repair is a step of
+//! its own, and can occur between any two others.
 //!
 //! Spec: `spec/extensions/repair.md`.
 

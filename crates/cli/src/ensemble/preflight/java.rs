@@ -1,7 +1,8 @@
 //! Checks the settings of a running ZooKeeper process.
 //!
-//! ZooKeeper takes settings from `zoo.cfg` and from Java system properties. keepright would silently
-//! lose the latter. Their values can be passwords, so a missing option is reported only by name.
+//! ZooKeeper takes settings from `zoo.cfg` and from Java system properties. keepright would
+//! silently lose the latter. Their values can be passwords, so a missing option is reported only by
+//! name.
 
 use super::{Finding, Options, Outcome, findings, load};
 use keepright_client::status::migration::HostChecks;

@@ -136,8 +136,8 @@ pub struct Transport {
     pub(crate) partners: ServerSet,
     /// The followers whose proposals may be delayed.
     pub(crate) spare: ServerSet,
-    /// The members that are ZooKeeper servers, during a migration. The actor reaches them in another
-    /// way, so they count as links, and their silence here is no problem.
+    /// The members that are ZooKeeper servers, during a migration. The actor reaches them in
+    /// another way, so they count as links, and their silence here is no problem.
     pub foreign: ServerSet,
     /// The unprocessed reports of whether other servers have data.
     pub(crate) contacts: BTreeMap<ServerId, bool>,

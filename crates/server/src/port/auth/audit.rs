@@ -286,8 +286,8 @@ pub fn on_backup(address: IpAddr) {
     write(Outcome::Success, &line);
 }
 
-/// Logs a request from `address` to shed connections. `result` has the user and the number of closed
-/// connections, unless the request was rejected.
+/// Logs a request from `address` to shed connections. `result` has the user and the number of
+/// closed connections, unless the request was rejected.
 pub fn on_shed(address: IpAddr, result: Option<(&str, usize)>) {
     let request = format!("ip={address}\toperation=shedConnections");
     match result {

@@ -418,8 +418,8 @@ impl Connection<'_> {
         }
     }
 
-    /// Submits only pings until `end`. Some clients disconnect if a ping has no response, even while
-    /// they receive other responses.
+    /// Submits only pings until `end`. Some clients disconnect if a ping has no response, even
+    /// while they receive other responses.
     async fn pause(
         &self,
         frames: &mut Frames<impl AsyncRead + Unpin>,

@@ -18,7 +18,8 @@ pub struct Limits {
     /// The time after which the search stops.
     pub max_time: Option<Duration>,
     /// The CPU time after which a call into the model counts as endless. The engine cannot end
-    /// such a call, so its caller must enforce this with a [`Watchdog`](crate::search::watchdog::Watchdog).
+    /// such a call, so its caller must enforce this with a
+    /// [`Watchdog`](crate::search::watchdog::Watchdog).
     pub max_call_time: Option<Duration>,
     /// The resident memory in bytes at which the search stops.
     pub max_memory: Option<u64>,

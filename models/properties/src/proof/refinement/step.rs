@@ -405,8 +405,8 @@ pub fn check_write<P: Payload>(
 ///
 /// Unlike [`check_write`], this allows an earlier snapshot together with the log that follows it,
 /// because a real server writes its snapshots in the background. It also allows any snapshot up to
-/// `newest_snapshot`, the newest one that the server has saved before. A real server keeps that file
-/// if it adopts a history with an older snapshot.
+/// `newest_snapshot`, the newest one that the server has saved before. A real server keeps that
+/// file if it adopts a history with an older snapshot.
 pub(super) fn may_recover<P: Payload>(
     id: ServerId,
     old: &Storage<P>,

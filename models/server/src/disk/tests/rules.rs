@@ -136,8 +136,8 @@ impl Directory {
         Ok(history.expect("the run is sorted"))
     }
 
-    /// Returns the transactions after the last gap in the logs from `first` on. The snapshot at `base`
-    /// must cover that gap.
+    /// Returns the transactions after the last gap in the logs from `first` on. The snapshot at
+    /// `base` must cover that gap.
     fn last_run(&self, first: usize, base: Zxid, lineage: &Lineage) -> Result<Vec<Entry>, String> {
         let is_adjacent = |one: Zxid, next: Zxid| {
             // The lineage and the names of snapshots prove that these transactions existed.

@@ -136,7 +136,8 @@ pub fn check(random: &mut Random) -> Verdict {
     let digests = Vec::from_iter(replayed.iter().filter_map(agrees));
     let is_verified = codec.digests && digests.last() != Some(&false);
     let is_ignored = !codec.digests || is_foreign && base.0 == 0 && !digests.contains(&true);
-    // Without a secret, a ZooKeeper leader may also have predicted the last digests of a log wrongly.
+    // Without a secret, a ZooKeeper leader may also have predicted the last digests of a log
+    // wrongly.
     let last_right = replayed.iter().rposition(|it| agrees(it) == Some(true));
     let first_wrong =
         last_right.and_then(|at| replayed[at..].iter().find(|it| agrees(it) == Some(false)));

@@ -23,8 +23,8 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The value of `fastleader.maxNotificationInterval`. With the default, a ZooKeeper server can stay out
-/// for a minute after a long partition.
+/// The value of `fastleader.maxNotificationInterval`. With the default, a ZooKeeper server can stay
+/// out for a minute after a long partition.
 const MAX_NOTIFICATION_INTERVAL: Duration = Duration::from_secs(13);
 
 /// The state of a process.

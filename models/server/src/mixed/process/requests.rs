@@ -1,7 +1,7 @@
 //! The ZooKeeper leader's handling of the requests and sessions of its learners.
 //!
-//! It decodes the bytes that the translator sends. It validates operations on znodes with keepright's
-//! code, which the explorer compares with the sequential specification.
+//! It decodes the bytes that the translator sends. It validates operations on znodes with
+//! keepright's code, which the explorer compares with the sequential specification.
 
 use super::{Context, Process};
 use crate::mixed::zookeeper::{Learner, Msg, Role};

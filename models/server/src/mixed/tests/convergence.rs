@@ -1,8 +1,8 @@
 //! Runs both real elections with simulated time and random faults.
 //!
 //! When the faults end and a quorum runs, all running servers must serve under one leader, and keep
-//! it. That leader must be a ZooKeeper server if one runs, and each keepright server must know which
-//! servers run ZooKeeper. The invariants apply to every step.
+//! it. That leader must be a ZooKeeper server if one runs, and each keepright server must know
+//! which servers run ZooKeeper. The invariants apply to every step.
 
 use super::keepright::Stimulus;
 use super::world::{Internal, Item, Run, Server, Setup, Timer, World};
@@ -33,8 +33,8 @@ struct Simulation {
     now: Duration,
     /// The timers of the servers. `None` is the gateway's poll.
     timers: VecMap<(ServerId, Option<Timer>), Duration>,
-    /// Whether the end of a connection arrives after everything else. A real ZooKeeper follower needs
-    /// about 100 ms to shut down, and reports its old leader meanwhile.
+    /// Whether the end of a connection arrives after everything else. A real ZooKeeper follower
+    /// needs about 100 ms to shut down, and reports its old leader meanwhile.
     notices_late: bool,
     log: Vec<String>,
 }
@@ -228,7 +228,8 @@ impl Simulation {
         };
         let (leader, server) = running().find(|(_, it)| it.can_propose())?;
         let epoch = server.disk().current;
-        // A voter that has accepted a later epoch cannot join a ZooKeeper leader, whatever its kind.
+        // A voter that has accepted a later epoch cannot join a ZooKeeper leader, whatever its
+        // kind.
         let has_joined = |it: &Server| it.served().is_some() && it.disk().current == epoch;
         let is_locked_out = |it: &Server| !server.is_keepright() && it.disk().accepted > epoch;
         let is_right_kind = !server.is_keepright() || running().all(|(_, it)| it.is_keepright());

@@ -427,7 +427,8 @@ impl<'a> Run<'a> {
 
     fn send(&mut self, id: ServerId, link: Link, packet: Packet<Zxids>) {
         let (connection, [outgoing, incoming]) = Self::resolve(id, link);
-        // A leader that has not noticed the end of the previous connection still writes to that one.
+        // A leader that has not noticed the end of the previous connection still writes to that
+        // one.
         let is_old = |queue: &VecDeque<Item>| queue.contains(&Item::End);
         if self.world.open.contains(&connection)
             && !self.world.channels.get(&incoming).is_some_and(is_old)

@@ -375,7 +375,8 @@ impl ReferenceTree {
         Ok(())
     }
 
-    /// Returns whether a reconfiguration has stored the member list, whose version then has 16 digits.
+    /// Returns whether a reconfiguration has stored the member list, whose version then has 16
+    /// digits.
     fn is_reconfigured(&self) -> bool {
         let znode = &self.znodes[CONFIG];
         let digits = znode.data.iter().rev().position(|byte| *byte == b'=');

@@ -1,7 +1,7 @@
 //! Checks the committed results of reconfigurations and leadership transfers.
 //!
-//! The tests in `models/check-server/tests/models/replica` check the syntax of member lists, the order of the errors
-//! and the time of each decision.
+//! The tests in `models/check-server/tests/models/replica` check the syntax of member lists, the
+//! order of the errors and the time of each decision.
 
 use crate::service::Model;
 use crate::service::bounds::Budget;

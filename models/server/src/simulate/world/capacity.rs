@@ -1,7 +1,8 @@
 //! Gives the machines small memories and disks, and checks the promise `capacity`.
 //!
-//! A runaway client fills the ensemble while the faults of the plan occur. The run then restarts all
-//! servers, a client with a new session deletes the data, and the ensemble must accept data again.
+//! A runaway client fills the ensemble while the faults of the plan occur. The run then restarts
+//! all servers, a client with a new session deletes the data, and the ensemble must accept data
+//! again.
 
 use super::{World, millis};
 use crate::promises::Promise;

@@ -98,7 +98,8 @@ impl World<'_> {
         let mut undisturbed = millis(2500) + self.setup.link_timeout;
         let init_limit = self.setup.settings.tick * self.setup.settings.init_limit;
         if self.setup.is_mixed() {
-            // ZooKeeper detects a failure only after syncLimit, and each failed attempt takes initLimit.
+            // ZooKeeper detects a failure only after syncLimit, and each failed attempt takes
+            // initLimit.
             undisturbed += self.setup.sync_limit() + 2 * init_limit + millis(8000);
         }
         StallLimits {

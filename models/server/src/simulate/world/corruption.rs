@@ -57,8 +57,8 @@ impl World<'_> {
         text
     }
 
-    /// Returns whether the members that a server reaches have a copy of everything that it lacks. Such
-    /// a server counts as healthy, so its repair must fit within the limits on a stall.
+    /// Returns whether the members that a server reaches have a copy of everything that it lacks.
+    /// Such a server counts as healthy, so its repair must fit within the limits on a stall.
     pub(super) fn can_complete_history(&self, index: usize) -> bool {
         let Machine { disk, process, .. } = &self.machines[index];
         let (Some(process), Some(_)) = (process, &disk.corruption) else {

@@ -287,8 +287,8 @@ impl World<'_> {
         gateways.flat_map(|it| it.suspended().iter()).collect()
     }
 
-    /// Returns whether a server has accepted a later epoch than the one in which a quorum of ZooKeeper
-    /// servers serves. Only an operator can end that epoch.
+    /// Returns whether a server has accepted a later epoch than the one in which a quorum of
+    /// ZooKeeper servers serves. Only an operator can end that epoch.
     fn is_locked_out(&self, machine: &Machine) -> bool {
         let accepted = machine
             .zookeeper
@@ -317,8 +317,8 @@ impl World<'_> {
             _ => None,
         };
         self.run_gateway(index, Some(event));
-        // The limits of flow control are so small here that a healthy disk can exceed them. The server
-        // must then synchronize again, and it loses its clients.
+        // The limits of flow control are so small here that a healthy disk can exceed them. The
+        // server must then synchronize again, and it loses its clients.
         if let Some(process) = &self.machines[index].process
             && proposed > Some(process.state().zab().summary().last_zxid)
         {

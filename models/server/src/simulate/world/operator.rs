@@ -350,7 +350,8 @@ impl World<'_> {
     }
 
     /// Gives the removed servers their old copies too, so that they have missed their removal. A
-    /// copy must list a member that serves, because its server could not reach the ensemble otherwise.
+    /// copy must list a member that serves, because its server could not reach the ensemble
+    /// otherwise.
     fn restore_removed_servers(&mut self) {
         let members: ServerSet = self.members().servers().keys().copied().collect();
         let serving = self

@@ -162,7 +162,8 @@ impl World<'_> {
         }
     }
 
-    /// Removes the next data that one end can read now. Also returns its recipient, sender and link.
+    /// Removes the next data that one end can read now. Also returns its recipient, sender and
+    /// link.
     fn take_data(
         &mut self,
         number: u64,

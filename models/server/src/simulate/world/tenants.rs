@@ -1,6 +1,7 @@
 //! An operator who limits the ephemerals and ends sessions while the faults of the plan occur.
 //!
-//! The sequential specification checks the limit, and the promise `sessions` covers an ended session.
+//! The sequential specification checks the limit, and the promise `sessions` covers an ended
+//! session.
 
 use super::{World, millis};
 use crate::promises::client::persistent_create;

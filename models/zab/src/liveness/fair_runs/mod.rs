@@ -1,7 +1,8 @@
 //! Checks that the ensemble recovers and keeps serving on every fair run.
 //!
 //! The faults can end in any state of the model `production`. The check builds the graph of all
-//! fault-free continuations (`suffix.rs`), and searches it for a fair cycle with [`keepright_engine::search::fair`].
+//! fault-free continuations (`suffix.rs`), and searches it for a fair cycle with
+//! [`keepright_engine::search::fair`].
 //!
 //! Spec: `spec/verification/liveness.md`.
 

@@ -1,8 +1,9 @@
 //! A table of bounded size that keeps the keys that occur most often.
 //!
-//! Each occurrence of a key adds a point to its entry. In a full table, an unknown key takes a point
-//! from the next entry in turn, and replaces that entry if it has none (the GCLOCK algorithm). A
-//! frequent key thus gets an entry however late it appears, and each step takes constant time.
+//! Each occurrence of a key adds a point to its entry. In a full table, an unknown key takes a
+//! point from the next entry in turn, and replaces that entry if it has none (the GCLOCK
+//! algorithm). A frequent key thus gets an entry however late it appears, and each step takes
+//! constant time.
 
 use foldhash::HashMap;
 

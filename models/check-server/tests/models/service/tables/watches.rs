@@ -127,8 +127,8 @@ pub fn check_permissions(mut alone: Alone) -> Verdict {
     Ok(())
 }
 
-/// Checks that a read sets the same watch whether its response is small or large, and whether or not
-/// it has waited for a write.
+/// Checks that a read sets the same watch whether its response is small or large, and whether or
+/// not it has waited for a write.
 pub fn check_large_listings(mut small: Alone) -> Verdict {
     prepare(&mut small)?;
     small.open_unprivileged(0);

@@ -1,4 +1,5 @@
-//! Draws a sequence diagram as one strip per step, which the web page shows beside its list of steps.
+//! Draws a sequence diagram as one strip per step, which the web page shows beside its list of
+//! steps.
 //!
 //! Horizontal positions are percentages, so a strip fits any width without shrinking its text.
 //! Vertical lines extend far beyond the strip, and the page clips them to the height of the step.
