@@ -17,7 +17,7 @@ pub const STEPS: &[Step] = &[
 ];
 
 fn format(sh: &Shell, _: &Options) -> Result<()> {
-    cmd!(sh, "cargo fmt --check").run()?;
+    cmd!(sh, "cargo fmt --all --check").run()?;
     Ok(cmd!(sh, "cargo fmt --check --manifest-path xtask/Cargo.toml").run()?)
 }
 
@@ -104,13 +104,17 @@ fn dependencies(sh: &Shell, _: &Options) -> Result<()> {
         println!("skipped deny.toml: needs cargo-deny or micromamba");
         return Ok(());
     };
-    cmd!(sh, "{deny} --locked check bans licenses sources").run()?;
+    cmd!(
+        sh,
+        "{deny} --locked --workspace check bans licenses sources"
+    )
+    .run()?;
     if cmd!(sh, "timeout 60 {deny} fetch db")
         .ignore_stderr()
         .run()
         .is_ok()
     {
-        cmd!(sh, "{deny} --locked check advisories").run()?;
+        cmd!(sh, "{deny} --locked --workspace check advisories").run()?;
     } else {
         println!("skipped the advisories: their database is not reachable");
     }
