@@ -88,7 +88,6 @@
 //! timer. The servers elect a leader and commit one transaction.
 //!
 //! ```
-//! # use types as keepright_types;
 //! use stateright::actor::{Actor, Command, Id};
 //! use std::{borrow::Cow, collections::VecDeque};
 //! use keepright_types::{ServerId, quorum::Membership};
