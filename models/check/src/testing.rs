@@ -8,7 +8,7 @@ use clap::{FromArgMatches as _, Subcommand as _};
 use keepright_engine::explore::checked::{Checked, ModelInfo};
 use keepright_engine::explore::display::style::{Palette, columns};
 use keepright_engine::explore::registry::AnyCase;
-use keepright_engine::explore::trace::{Trace, TraceReport};
+use keepright_engine::explore::trace::{Trace, TraceReport, step_diff};
 use keepright_engine::explore::trace_file;
 use keepright_engine::search::engine::Limits;
 use stateright::Model as _;
@@ -197,7 +197,7 @@ pub fn assert_shows_idle_steps(name: &str) {
         actions.swap_remove(index)
     };
     assert!(model.next_state(&state, action()) == Some(state.clone()));
-    let shown = model.format_step(&state, action()).expect("it is shown");
+    let shown = step_diff(&model, &state, &action(), &state);
     assert!(shown.contains("Nothing changes."), "{shown}");
     for line in model.lines(None, &state) {
         assert!(shown.contains(&format!("  {}\n", line.text)), "{shown}");

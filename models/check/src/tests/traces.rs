@@ -18,7 +18,7 @@ use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::registry::Entry;
 use keepright_engine::explore::run::Run;
 use keepright_engine::explore::summary::{self, Witnesses};
-use keepright_engine::explore::trace::Trace;
+use keepright_engine::explore::trace::{Trace, step_diff};
 use keepright_engine::explore::trace_file;
 use keepright_engine::search::engine::Limits;
 use keepright_zab_models::bounded::bounds::Bounds;
@@ -411,7 +411,10 @@ fn the_explorer_shows_what_a_step_has_changed_before_and_after() {
     let elects_server_1 = |action: &_| model.format_action(action) == "server 1 is elected leader";
     let action = actions.into_iter().find(elects_server_1);
     let action = action.expect("the oracle can elect server 1");
-    let shown = model.format_step(&start, action).expect("it is a step");
+    let after = model
+        .next_state(&start, action.clone())
+        .expect("it is a step");
+    let shown = step_diff(&model, &start, &action, &after);
     let lines: Vec<_> = shown.lines().collect();
     assert_eq!(
         lines[..4],
