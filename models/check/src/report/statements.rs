@@ -46,10 +46,9 @@ pub const OF_ZAB: Outline = Outline {
     not_covered: &[
         "Clients, sessions, storage, availability, readiness and capacity. A second program checks \
          or simulates them: cargo run --bin check-server",
-        "The network transport, threads, real clocks and a server's exact settings. Most searches \
-         omit flow control or the real election; check --verbose lists the differences.",
+        "The network transport, threads and real clocks.",
     ],
-    example: "check bugs zk962",
+    example: "check explore ZOOKEEPER-962",
 };
 
 pub const PHASES: &[Statement] = &[

@@ -113,6 +113,7 @@ impl Report {
             seconds(self.elapsed),
             grouped(stats.behaviours.len()),
         ));
+        print_differences();
         conclusion.print();
         Ok(conclusion.is_passed())
     }
@@ -130,8 +131,15 @@ impl Report {
 /// Prints one run with its verdict, and returns whether it has passed.
 pub fn print_run(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
     let conclusion = conclude(subject, print_trace(plan, subject, files)?);
+    print_differences();
     conclusion.print();
     Ok(conclusion.is_passed())
+}
+
+fn print_differences() {
+    let text = "each run draws its own limits, timeouts and options. Simple models replace the \
+                event loop, the transport, the client port and the storage.";
+    outln!("{}\n", wrapped("Differences from a server: ", 4, text));
 }
 
 /// Prints the steps of a run, and returns whether it violates a check.
