@@ -7,8 +7,8 @@
 //! cargo run --example own_protocol -- explore                  step through it in a browser
 //! ```
 
-use keepright_check::protocols::prelude::*;
-use keepright_check::protocols::protocol::{is_majority, list, number};
+use keepright_protocols::prelude::*;
+use keepright_protocols::protocol::{is_majority, list, number};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::process::ExitCode;

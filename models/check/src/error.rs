@@ -26,7 +26,7 @@ pub enum Error {
     Bounds(#[from] BoundsError),
     /// A teaching protocol cannot run.
     #[error(transparent)]
-    Protocol(#[from] crate::protocols::kind::Error),
+    Protocol(#[from] keepright_protocols::kind::Error),
     /// A model or a trace cannot be opened or saved.
     #[error(transparent)]
     Explore(#[from] explore::Error),

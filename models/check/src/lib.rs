@@ -17,7 +17,6 @@ mod live;
 mod mutants;
 pub mod plain;
 mod program;
-pub mod protocols;
 mod prove;
 mod redirect;
 mod registry;

@@ -10,8 +10,6 @@ use super::registry::{self, ModelOptions};
 use super::run::{self, Engine, Format};
 use super::select::{Plan, zab_mutant};
 use crate::error::{Error, Result};
-use crate::protocols;
-use crate::protocols::protocol::PropertyKind;
 use clap::Args;
 use keepright_engine::explore;
 use keepright_engine::explore::coverage::Coverage;
@@ -21,6 +19,7 @@ use keepright_engine::explore::registry::Configuration;
 use keepright_engine::explore::trace_file;
 use keepright_engine::search::engine::Limits;
 use keepright_platform::errln;
+use keepright_protocols::protocol::PropertyKind;
 use keepright_zab_models::bounded::bounds::Bounds;
 use keepright_zab_models::bounded::catalogue::{self, Spec};
 use keepright_zab_models::bounded::coverage;
@@ -71,7 +70,8 @@ impl Options {
                 return Ok(vec![search_check(&Vec::from_iter(recorded), flags)]);
             }
             let of_zab = report::suite_checks();
-            let others = progress_check(protocols::ALL.iter().map(|kind| kind.info.name))?;
+            let others =
+                progress_check(keepright_protocols::ALL.iter().map(|kind| kind.info.name))?;
             return Ok(vec![Check::Zab(of_zab), others]);
         };
         let entry = registry::find(model)?;
@@ -87,7 +87,7 @@ impl Options {
             convergence_check(spec, flags.has_bounds().then(|| flags.group()))?
         } else if entry.recorded[0].converging().is_some() {
             search_check(&entry.selected(flags)?, flags)
-        } else if protocols::find(model).is_none() {
+        } else if keepright_protocols::find(model).is_none() {
             return Err(Error::usage(format!(
                 "the model {model} has no separate liveness check; use {} run {model}",
                 explore::program_name()

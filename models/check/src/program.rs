@@ -1,13 +1,13 @@
 //! The differences between the programs `check` and `check-server`, which share their commands.
 
 use crate::error::Result;
-use crate::protocols::kind::Kind;
 use crate::report::statements::{self, Outline};
 use clap::{ArgMatches, Command};
 use keepright_engine::explore;
 use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::registry::Entry;
 use keepright_engine::explore::trace::Trace;
+use keepright_protocols::kind::Kind;
 use std::sync::OnceLock;
 
 /// A model checker with its own models, default searches and further commands.
@@ -37,7 +37,7 @@ pub static CHECK: Program = Program {
     name: "check",
     models: || {
         let mut all = keepright_zab_models::entries();
-        all.extend(crate::protocols::ALL.iter().map(Kind::entry));
+        all.extend(keepright_protocols::ALL.iter().map(Kind::entry));
         all
     },
     default_searches: &[

@@ -59,7 +59,7 @@ pub fn is_foreign_model(name: &str) -> bool {
     if is_check() {
         SERVER_MODELS.contains(&name)
     } else {
-        crate::protocols::find(name).is_some()
+        keepright_protocols::find(name).is_some()
     }
 }
 

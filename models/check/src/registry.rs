@@ -2,10 +2,10 @@
 
 use crate::error::{Error, Result};
 use crate::program;
-use crate::protocols::kind::Kind;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use keepright_engine::explore::flags::Flags;
 use keepright_engine::explore::registry::{AnyCase, Entry};
+use keepright_protocols::kind::Kind;
 use std::sync::LazyLock;
 
 /// The models that the program knows, and the index of the first that is its own. Every program
@@ -33,7 +33,7 @@ pub fn own() -> &'static [Entry] {
 
 /// Returns the teaching protocols among the program's models.
 pub fn teaching_protocols() -> impl Iterator<Item = &'static Kind> {
-    model_names().filter_map(crate::protocols::find)
+    model_names().filter_map(keepright_protocols::find)
 }
 
 /// Returns the names of the program's own models.

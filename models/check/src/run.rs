@@ -2,7 +2,6 @@
 
 use super::select::Plan;
 use crate::error::Result;
-use crate::protocols::claims;
 use crate::report::json;
 use clap::ValueEnum;
 use keepright_engine::explore::coverage::Coverage;
@@ -15,6 +14,7 @@ use keepright_engine::explore::trace::TraceReport;
 use keepright_engine::search::engine::{End, Limits};
 use keepright_platform::console;
 use keepright_platform::{errln, outln};
+use keepright_protocols::claims;
 use keepright_zab_models::bounded::coverage;
 use serde_json::Value;
 

@@ -1,8 +1,6 @@
 //! Builds the models that a command line or a trace file asks for.
 
 use crate::error::{Error, Result};
-use crate::protocols;
-use crate::protocols::claims::Claimed;
 use crate::registry::{self, ModelOptions, find_mutant, model_names};
 use crate::{program, redirect};
 use clap::{Args, Command};
@@ -10,6 +8,7 @@ use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::flags::Flags;
 use keepright_engine::explore::summary::Witnesses;
 use keepright_engine::explore::trace::Trace;
+use keepright_protocols::claims::Claimed;
 use keepright_zab_models::bugs::case::Case;
 use keepright_zab_models::mutants::cases;
 
@@ -40,7 +39,7 @@ impl Plan {
         }
         let selected = model.selected(flags)?;
         plan.runs.extend(selected.iter().map(|it| it.unmodified()));
-        if let Some(kind) = protocols::find(name)
+        if let Some(kind) = keepright_protocols::find(name)
             && !flags.has_bounds()
         {
             plan.claims = kind.claims(None);
@@ -85,7 +84,7 @@ impl Plan {
 
 /// Returns the known weakness that `--claim` selects, if any.
 fn claim(model: &str, mutant: Option<&str>, flags: &Flags) -> Result<Option<Claimed>> {
-    let (Some(kind), Some(id)) = (protocols::find(model), flags.claim()) else {
+    let (Some(kind), Some(id)) = (keepright_protocols::find(model), flags.claim()) else {
         return Ok(None);
     };
     let given = registry::find(model)?.configure(flags)?;

@@ -4,10 +4,9 @@
 
 use crate::error::{Error, Result};
 use crate::plain::Msg;
-use crate::protocols;
-use crate::protocols::spawn::bind;
 use clap::Args;
 use keepright_platform::outln;
+use keepright_protocols::spawn::bind;
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 use std::process::{self, Child, Command, Stdio};
@@ -36,11 +35,11 @@ pub struct Spawn {
 
 impl Spawn {
     pub fn run(&self) -> Result<()> {
-        if let Some(kind) = protocols::find(&self.protocol) {
-            return Ok(protocols::spawn::run(kind)?);
+        if let Some(kind) = keepright_protocols::find(&self.protocol) {
+            return Ok(keepright_protocols::spawn::run(kind)?);
         }
         if self.protocol != "zab" {
-            let others = protocols::ALL.iter().map(|kind| kind.info.name);
+            let others = keepright_protocols::ALL.iter().map(|kind| kind.info.name);
             return Err(Error::unknown(
                 "protocol",
                 &self.protocol,

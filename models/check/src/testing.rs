@@ -158,7 +158,7 @@ fn assert_names_the_violating_values(name: &str, trace: &Trace) {
     assert!(!why.is_empty(), "{name}");
     assert!(!why.contains("an earlier step"), "{name}: {why}");
     // The teaching protocols use other names for their participants.
-    if crate::protocols::find(&trace.model).is_none() {
+    if keepright_protocols::find(&trace.model).is_none() {
         let nouns = ["server", "client", "epoch", "ensemble"];
         assert!(nouns.iter().any(|it| why.contains(it)), "{name}: {why}");
         assert!(why.contains(|c: char| c.is_ascii_digit()), "{name}: {why}");

@@ -1,13 +1,12 @@
 //! Tests the invariants and known weaknesses of the protocols, and that these checks can fail.
 
-use keepright_check::protocols;
-use keepright_check::protocols::ALL;
-use keepright_check::protocols::bounds::Bounds;
-use keepright_check::protocols::claims::{self, Claimed};
-use keepright_check::protocols::cost::Cost;
 use keepright_engine::explore::run::Run;
 use keepright_engine::explore::summary::{self, Witnesses};
 use keepright_engine::search::engine::{End, Limits};
+use keepright_protocols::ALL;
+use keepright_protocols::bounds::Bounds;
+use keepright_protocols::claims::{self, Claimed};
+use keepright_protocols::cost::Cost;
 
 const LIMITS: Limits = Limits::none_in_tests(2);
 
@@ -27,7 +26,7 @@ fn small_protocols_are_safe_with_every_witness() {
 
 /// Returns whether the search finds a claim in a mutant.
 fn is_found(protocol: &str, claim: &str, mutant: &str, bounds: Option<Bounds>) -> bool {
-    let kind = protocols::find(protocol).expect("it is there");
+    let kind = keepright_protocols::find(protocol).expect("it is there");
     let claimed = kind.claim(claim, bounds.map(|it| kind.within(it)), Some(mutant));
     let model = claimed.expect("both exist").case.exploration();
     model.find_violation(claim, LIMITS, false).0.end == End::Violation
@@ -65,7 +64,7 @@ fn a_claim_that_is_not_true_is_not_found() {
 
 #[test]
 fn one_backup_blocks_any_number_of_servers() {
-    let kind = protocols::find("primary_backup").expect("it is there");
+    let kind = keepright_protocols::find("primary_backup").expect("it is there");
     for servers in 2..=4 {
         let claims = kind.claims(Some(Bounds::servers(servers).crashes(1)));
         assert!(
@@ -77,7 +76,7 @@ fn one_backup_blocks_any_number_of_servers() {
 
 #[test]
 fn a_claim_that_is_not_found_fails_the_run() {
-    let kind = protocols::find("paxos").expect("it is there");
+    let kind = keepright_protocols::find("paxos").expect("it is there");
     // A single proposer cannot duel, and without crashes no majority is down.
     let claims: Vec<Claimed> = kind.claims(Some(Bounds::roles(1, 3)));
     let found = claims::try_all(&claims, LIMITS);
@@ -89,7 +88,7 @@ fn a_claim_that_is_not_found_fails_the_run() {
 
 #[test]
 fn the_costs_are_those_of_the_textbooks() {
-    let cost_of = |name| (protocols::find(name).expect("it is there").cost)();
+    let cost_of = |name| (keepright_protocols::find(name).expect("it is there").cost)();
     let cost = |messages, delays, saves| Cost {
         messages,
         delays,

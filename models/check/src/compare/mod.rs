@@ -6,16 +6,16 @@
 
 mod zab;
 
-use crate::protocols::claims::{self, Found};
-use crate::protocols::cost::Cost;
-use crate::protocols::kind::Kind;
-use crate::protocols::protocol::PropertyKind;
 use keepright_engine::explore::display::conclusion::{Conclusion, Verdict};
 use keepright_engine::explore::display::style::wrapped;
 use keepright_engine::explore::display::table;
 use keepright_engine::explore::run::{Run, interrupted};
 use keepright_engine::search::engine::{End, Limits};
 use keepright_platform::{errln, outln};
+use keepright_protocols::claims::{self, Found};
+use keepright_protocols::cost::Cost;
+use keepright_protocols::kind::Kind;
+use keepright_protocols::protocol::PropertyKind;
 use serde_json::{Value, json};
 
 /// The results for one protocol.
@@ -59,7 +59,7 @@ const PROPERTIES: [(PropertyKind, &str); 5] = [
 /// expected.
 pub fn run(limits: Limits, as_json: bool) -> bool {
     let mut rows = Vec::new();
-    for kind in crate::protocols::ALL.iter() {
+    for kind in keepright_protocols::ALL.iter() {
         rows.push(of_protocol(kind, limits));
         if interrupted() {
             Conclusion::new(Verdict::Incomplete, "interrupted").print();

@@ -5,11 +5,11 @@
 //!
 //! Spec: `spec/introduction/consensus.md`.
 
-use crate::protocols::cost::Cost;
-use crate::protocols::protocol::PropertyKind;
 use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::search::engine::fingerprint;
 use keepright_properties::Mutant;
+use keepright_protocols::cost::Cost;
+use keepright_protocols::protocol::PropertyKind;
 use keepright_types::{ServerId, Zxid};
 use keepright_zab_models::bounded::action::CrashOutcome;
 use keepright_zab_models::bounded::bounds::Bounds;

@@ -104,7 +104,7 @@ fn models() -> Vec<ModelEntry> {
     let models = registry::own().iter().map(|model| {
         let description = &model.description;
         let scenarios = description.scenarios.iter();
-        let claims = crate::protocols::find(model.name()).map(|kind| kind.claims(None));
+        let claims = keepright_protocols::find(model.name()).map(|kind| kind.claims(None));
         ModelEntry {
             name: description.name,
             about: description.about,

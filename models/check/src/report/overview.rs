@@ -95,7 +95,7 @@ impl Overview<'_> {
         let runs = || {
             self.runs
                 .iter()
-                .filter(|run| crate::protocols::find(run.name).is_none())
+                .filter(|run| keepright_protocols::find(run.name).is_none())
         };
         let invariants = runs().flat_map(|run| &run.invariants);
         let invariants = invariants.filter(|ids| !runs().any(|run| run.found(ids.witness_id)));

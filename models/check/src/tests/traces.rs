@@ -3,7 +3,6 @@
 
 use crate::controls::Controls;
 use crate::files;
-use crate::protocols;
 use crate::registry::{self, all_mutants, find_mutant};
 use crate::report::bugs::BugResult;
 use crate::report::cases::Search;
@@ -47,7 +46,9 @@ fn every_mutant_and_every_bug_of_zab_has_a_good_counterexample() {
 fn every_other_mutant_and_every_known_weakness_has_a_good_counterexample() {
     let models = registry::all().iter().filter(|it| !is_bounded_zab(it));
     let mutants = models.flat_map(|model| &model.mutants).cloned();
-    let claims = protocols::ALL.iter().flat_map(|kind| kind.claims(None));
+    let claims = keepright_protocols::ALL
+        .iter()
+        .flat_map(|kind| kind.claims(None));
     testing::assert_counterexamples(mutants.chain(claims.map(|claimed| claimed.case)));
 }
 
@@ -230,14 +231,13 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     assert_narrow(&summary::remarks(&runs));
     assert_narrow(&summary::invariant_table(&runs));
     assert_narrow(&list::text(&Filter::new(None)));
-    let claims: Vec<_> = protocols::ALL
+    let claims: Vec<_> = keepright_protocols::ALL
         .iter()
         .flat_map(|kind| kind.claims(None))
         .collect();
-    assert_narrow(&protocols::claims::table(&protocols::claims::try_all(
-        &claims,
-        short(),
-    )));
+    assert_narrow(&keepright_protocols::claims::table(
+        &keepright_protocols::claims::try_all(&claims, short()),
+    ));
     let selected: Vec<_> = all_mutants().collect();
     let table = cases::table("mutant", &selected);
     assert_narrow(&table.header());
@@ -361,7 +361,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         let name = |row: &Value| row["name"].as_str().expect("a name").to_owned();
         rows.iter().map(name).collect()
     };
-    let others = protocols::ALL.iter().map(|kind| kind.info.name);
+    let others = keepright_protocols::ALL.iter().map(|kind| kind.info.name);
     let models = [
         "election",
         "zab",

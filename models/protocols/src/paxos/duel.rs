@@ -3,7 +3,7 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::*;
-use crate::protocols::environment::{Ensemble, Envelope, World};
+use crate::environment::{Ensemble, Envelope, World};
 
 /// Describes a livelock if a proposer was preempted before any vote and this can repeat forever.
 pub fn duel(model: &Ensemble<Paxos>, world: &World<Paxos>) -> Option<String> {

@@ -1,8 +1,8 @@
 //! Describes the states and messages of Multi-Paxos in traces.
 
 use super::*;
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::list;
+use crate::prelude::*;
+use crate::protocol::list;
 impl Describe for MultiPaxos {
     fn state(State { disk, chosen, role }: &State) -> (LaneRole, String) {
         let (lane, role) = match role {

@@ -1,8 +1,8 @@
 //! Describes the states and messages of Raft in traces.
 
 use super::*;
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::{list, number};
+use crate::prelude::*;
+use crate::protocol::{list, number};
 use std::fmt;
 
 impl Describe for Raft {

@@ -4,8 +4,8 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::{Rule::*, *};
-use crate::protocols::prelude::*;
-use crate::protocols::transaction::{Outcomes, count_commits, count_in, phases, split};
+use crate::prelude::*;
+use crate::transaction::{Outcomes, count_commits, count_in, phases, split};
 
 impl Protocol for ThreePhase {
     type Ghost = Outcomes;

@@ -3,9 +3,9 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::{Rule::*, *};
-use crate::protocols::choice;
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::number;
+use crate::choice;
+use crate::prelude::*;
+use crate::protocol::number;
 use keepright_types::small::VecSet;
 
 impl Protocol for SchemeOne {

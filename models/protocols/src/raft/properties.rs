@@ -5,10 +5,10 @@
 use super::explain::describe;
 use super::split_votes::split_votes;
 use super::{Rule::*, *};
-use crate::protocols::environment::insert_sorted;
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::neighbours;
-use crate::protocols::replicas;
+use crate::environment::insert_sorted;
+use crate::prelude::*;
+use crate::protocol::neighbours;
+use crate::replicas;
 
 /// The ghost state. Its lists are sorted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

@@ -3,8 +3,8 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::{Rule::*, *};
-use crate::protocols::choice;
-use crate::protocols::prelude::*;
+use crate::choice;
+use crate::prelude::*;
 use keepright_types::small::VecSet;
 
 impl Protocol for SchemeTwo {

@@ -4,9 +4,9 @@
 
 use super::duel::duel;
 use super::{Rule::*, *};
-use crate::protocols::choice;
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::neighbours;
+use crate::choice;
+use crate::prelude::*;
+use crate::protocol::neighbours;
 /// The ghost state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Ghost {

@@ -52,7 +52,7 @@ pub trait Describe: Actor {
 ///
 /// The ids of the servers start at 0. A handler must be deterministic, because the model runs it
 /// once for each state and input. A save is durable at once. To respond to a request, send a
-/// message to [`client`](crate::protocols::environment::client).
+/// message to [`client`](crate::environment::client).
 pub trait Protocol:
     Actor<
         Msg: Ord + Send + Sync,

@@ -4,8 +4,8 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::{Rule::*, *};
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::list;
+use crate::prelude::*;
+use crate::protocol::list;
 use std::fmt::Write as _;
 
 impl Protocol for PrimaryBackup {

@@ -3,7 +3,7 @@
 //! Spec: `spec/introduction/consensus.md`.
 
 use super::*;
-use crate::protocols::environment::{Ensemble, Envelope, World};
+use crate::environment::{Ensemble, Envelope, World};
 
 /// Describes a livelock if every server has voted for itself and this can repeat forever.
 pub fn split_votes(model: &Ensemble<Raft>, world: &World<Raft>) -> Option<String> {

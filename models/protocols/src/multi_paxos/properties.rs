@@ -4,9 +4,9 @@
 
 use super::explain::{describe_value, describe_vote, for_slot};
 use super::{Rule::*, *};
-use crate::protocols::prelude::*;
-use crate::protocols::protocol::neighbours;
-use crate::protocols::replicas;
+use crate::prelude::*;
+use crate::protocol::neighbours;
+use crate::replicas;
 
 impl Protocol for MultiPaxos {
     /// For each slot and vote, the servers that have ever accepted it.
