@@ -1,14 +1,16 @@
 """Prints the help of a program and of all its commands as Markdown. Usage: command-help.py PROGRAM"""
+import os
 import re
 import subprocess
 import sys
 from pathlib import Path
 
 PROGRAM = Path(sys.argv[1])
+os.environ["COLUMNS"] = "100"
 
 
 def output(*arguments):
-    # Without a terminal, the width of the text does not depend on the caller's window.
+    # Without a terminal, the width of the text depends only on COLUMNS.
     done = subprocess.run([PROGRAM, *arguments], input="", capture_output=True, text=True, check=True)
     return "\n".join(line.rstrip() for line in done.stdout.splitlines())
 

@@ -29,8 +29,9 @@ until_ready() {
         sleep 0.1
     done
     kill "$server"
-    # Code 143 means that the signal itself ended the server.
-    wait "$server" || [ $? = 143 ]
+    # Code 143 means that the signal itself ended the server. After a search, the explorer handles
+    # the signal and exits with 130.
+    wait "$server" || [[ $? =~ ^(130|143)$ ]]
     cat server.log
 }
 
