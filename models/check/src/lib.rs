@@ -172,7 +172,7 @@ enum Command {
     /// Verify that each deliberately broken version of the code violates its invariant
     #[command(after_help = help::MUTANTS)]
     Mutants(mutants::Mutants),
-    /// Verify that the models detect historical bugs of ZooKeeper and other systems
+    /// Verify that the models detect historical bugs of ZooKeeper and the Zab paper
     #[command(after_help = help::BUGS)]
     Bugs(bugs::Bugs),
     /// Check that the ensemble serves clients again after the faults end

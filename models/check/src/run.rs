@@ -125,8 +125,11 @@ pub fn run_all(
             summary::invariant_table(&runs)
         );
     }
-    if format != Format::Json {
-        counterexample.into_iter().for_each(TraceReport::print);
+    if format != Format::Json
+        && let Some(counterexample) = counterexample
+    {
+        counterexample.print();
+        outln!("docs/src/protocol/counterexamples.md explains how to read the steps.\n");
     }
     if format == Format::Tables {
         if plan.print_claim_traces {
