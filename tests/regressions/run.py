@@ -68,8 +68,8 @@ def problems(fixes, faults):
             yield f"the text of the fix {name} occurs {count} times in {fix['file']}"
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no bug uses the fix {name}"
-    scenarios = (ROOT / "models/simulation/src/scenarios/mod.rs").read_text()
-    kinds = (ROOT / "models/server/src/promises/faults.rs").read_text()
+    scenarios = (ROOT / "models/simulation/src/old/scenarios/mod.rs").read_text()
+    kinds = (ROOT / "models/simulation/src/promises/faults.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)

@@ -8,8 +8,8 @@ use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::explorer::Start;
 use keepright_engine::explore::output::OutputFiles;
 use keepright_engine::explore::trace::{Trace, UNMODIFIED};
-use keepright_server_models::simulate;
-use keepright_server_models::simulate::RunOptions;
+use keepright_simulation as simulate;
+use keepright_simulation::RunOptions;
 use std::path::PathBuf;
 
 #[derive(Subcommand)]

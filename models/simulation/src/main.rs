@@ -5,7 +5,7 @@ use clap::builder::PossibleValuesParser;
 use keepright_platform::console;
 use keepright_platform::{errln, outln};
 use keepright_properties::Mutant;
-use keepright_simulation::{
+use keepright_simulation::old::{
     COMBINATIONS, Coverage, Failure, FaultKind, KINDS, MARKS, Options, Report, SCENARIOS, Shard,
     Subset, corrupt_copies, run, shrink, sweep_power_loss,
 };

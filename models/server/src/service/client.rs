@@ -13,7 +13,7 @@ use super::record::{RequestLog, Ret, data, slot};
 use super::scenario::{Layer, Scenario};
 use super::script::{Feature, Op, Script, Sessions, WatchKind, privileged_id};
 use super::state::{Client, Connection, Position, Waiting};
-use crate::promises::reference::{Caller, Change, Watch};
+use crate::reference::{Caller, Change, Watch};
 use keepright_service::watches::NO_ZXID;
 use keepright_service::{ClientInput, ClientOutput};
 use keepright_types::{ServerId, Zxid};

@@ -10,7 +10,7 @@ use super::record::data;
 use super::scenario::Scenario;
 use super::script::Op;
 use super::state::Position;
-use crate::promises::reference::{Caller, Change, ReferenceTree};
+use crate::reference::{Caller, Change, ReferenceTree};
 use keepright_service::leader::NO_CXID;
 use keepright_types::Zxid;
 use keepright_wire::jute::{Request, Response};

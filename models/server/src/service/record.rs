@@ -7,7 +7,7 @@
 
 use super::scenario::Scenario;
 use super::script::{Access, Op};
-use crate::promises::reference::{Caller, ReferenceTree};
+use crate::reference::{Caller, ReferenceTree};
 use keepright_wire::jute;
 use keepright_wire::jute::{MultiResult, Response};
 use keepright_wire::znode::{ErrorCode, Lifetime, SessionId};

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/verification/service-model.md`.
 
-use crate::promises::reference::{Caller, Features};
+use crate::reference::{Caller, Features};
 use crate::service::script::{ExpiringKind, Feature, Script, Sessions, client};
 use keepright_service::PeerMsg;
 use keepright_types::ServerId;

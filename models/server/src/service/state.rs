@@ -1,7 +1,7 @@
 //! The state of the model: servers, the replicated log, the network, clients, budgets and the
 //! request log.
 
-use crate::promises::reference::Watch;
+use crate::reference::Watch;
 use crate::service::bounds::Budget;
 use crate::service::cache::Cached;
 use crate::service::log::SharedLog;

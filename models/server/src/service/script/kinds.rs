@@ -1,6 +1,6 @@
 //! The kinds of ACLs, watches, znodes and sessions that scripts use.
 
-pub use crate::promises::reference::{WatchKind, privileged_id};
+pub use crate::reference::{WatchKind, privileged_id};
 use keepright_wire::znode::{Acl, AclList, Perms, acl};
 
 /// The ACL of a znode.

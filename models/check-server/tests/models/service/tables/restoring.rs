@@ -2,7 +2,7 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, Reload};
-use keepright_server_models::promises::reference::{Caller, Features, ReferenceTree};
+use keepright_server_models::reference::{Caller, Features, ReferenceTree};
 use keepright_service::ClientOutput;
 use keepright_types::rng::Rng;
 use keepright_wire::jute::CreateMode::{

@@ -1,0 +1,126 @@
+//! Executes the clients' writes on the sequential specification, in the order of their commits.
+//!
+//! The specification executes the request, and not the transaction that the leader made from it. A
+//! wrong decision of the leader therefore shows as a difference.
+
+use keepright_server_models::reference::{Caller, Features, ReferenceTree};
+use keepright_service::tenants::LIMITS_PATH;
+use keepright_types::Zxid;
+use keepright_types::small::VecMap;
+use keepright_wire::jute::{CreateMode, KeeperWrite, Request, Response};
+use keepright_wire::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
+
+#[derive(Default)]
+pub struct Specification {
+    tree: ReferenceTree,
+    /// Whether the servers are so small that the leader may reject a write that needs space.
+    pub is_limited: bool,
+    /// The writes that are not committed, by session and xid.
+    requests: VecMap<(SessionId, i32), Request>,
+    /// The correct result of each committed write.
+    pub results: VecMap<Zxid, Result<Response, ErrorCode>>,
+}
+
+impl Specification {
+    /// Records a write that a client sends.
+    pub fn on_write(&mut self, session: SessionId, xid: i32, request: &Request) {
+        if !matches!(
+            request,
+            Request::Reconfig(_) | Request::MoveLeader { .. } | Request::EndSession { .. }
+        ) && request.path() != Some(LIMITS_PATH)
+        {
+            self.requests.insert((session, xid), request.clone());
+        }
+    }
+
+    /// Executes the cause of a transaction, and compares the result with the servers' `tree`.
+    pub fn on_commit(&mut self, zxid: Zxid, txn: &Txn, tree: &Tree) -> Result<(), String> {
+        self.tree.begin(zxid, txn.time);
+        match self.requests.remove(&(txn.session, txn.cxid)) {
+            // The write has no effect if its client has lost its session or has moved meanwhile.
+            Some(_) if is_denied(txn) => {}
+            Some(request) if self.is_limited && is_rejected(txn) && needs_space(tree, &request) => {
+            }
+            Some(request)
+                if is_rejected(txn)
+                    && ephemerals_left(tree, &request).is_some_and(|it| it <= 0) => {}
+            Some(request)
+                if matches!(txn.body, TxnBody::Create { .. })
+                    && ephemerals_left(tree, &request).is_some_and(|it| it < 0) =>
+            {
+                return Err(format!(
+                    "the ephemeral of {zxid} exceeds the operator's limit"
+                ));
+            }
+            Some(request) => {
+                let caller = Caller {
+                    session: txn.session,
+                    is_privileged: false,
+                    is_superuser: false,
+                    features: Features {
+                        ephemerals: true,
+                        ttl: true,
+                        quotas: false,
+                    },
+                };
+                self.results.insert(zxid, self.tree.write(caller, &request));
+            }
+            None => self.tree.apply_internal(txn.session, &txn.body),
+        }
+        self.tree.difference(tree).map_or(Ok(()), |difference| {
+            Err(format!(
+                "the tree at {zxid} contradicts the specification: {difference}"
+            ))
+        })
+    }
+}
+
+/// Returns whether a leader has rejected a request because its connection no longer had the
+/// session.
+pub fn is_denied(txn: &Txn) -> bool {
+    use ErrorCode::{SessionExpired, SessionMoved};
+    matches!(
+        txn.body,
+        TxnBody::Error(Some(SessionExpired | SessionMoved))
+    )
+}
+
+/// Returns whether a leader has rejected a request because the ensemble is full.
+pub fn is_rejected(txn: &Txn) -> bool {
+    let full = Some(ErrorCode::QuotaExceeded);
+    match &txn.body {
+        TxnBody::FailedMulti(errors) => errors.contains(&full),
+        body => *body == TxnBody::Error(full),
+    }
+}
+
+/// If a request creates an ephemeral and the root has a limit on them, returns its unused part.
+fn ephemerals_left(tree: &Tree, request: &Request) -> Option<i64> {
+    let Request::Create {
+        mode: CreateMode::Ephemeral | CreateMode::EphemeralSequential,
+        ..
+    } = request
+    else {
+        return None;
+    };
+    let node = tree.node(LIMITS_PATH)?;
+    let rest = str::from_utf8(&node.data)
+        .ok()?
+        .strip_prefix("ephemerals=")?;
+    let limit: i64 = rest.strip_suffix(" /")?.parse().ok()?;
+    Some(limit - tree.ephemeral_count() as i64)
+}
+
+/// Returns false for the writes of a cleanup: those that delete znodes, or at least half of a
+/// value.
+fn needs_space(tree: &Tree, request: &Request) -> bool {
+    match request {
+        Request::Create { .. } | Request::SetAcl { .. } => true,
+        Request::KeeperWrite(write) => matches!(write, KeeperWrite::CreateIfNotExists { .. }),
+        Request::SetData { path, data, .. } => tree
+            .node(path)
+            .is_some_and(|node| 2 * data.len() > node.data.len()),
+        Request::Multi(requests) => requests.iter().any(|it| needs_space(tree, it)),
+        _ => false,
+    }
+}

@@ -1,0 +1,243 @@
+//! Prints the result of a simulation, and combines the results of its shards.
+
+use crate::campaign::Stats;
+use crate::overload::CLEANUPS;
+use crate::plan::kinds;
+use crate::promises::Promise;
+use crate::world::{self, MIXED_WITNESSES, WITNESSES};
+use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
+use keepright_engine::explore::checked::Checked;
+use keepright_engine::explore::display::conclusion::{Conclusion, Verdict};
+use keepright_engine::explore::display::style::wrapped;
+use keepright_engine::explore::display::table::{counted, grouped, seconds, table_of};
+use keepright_engine::explore::output::OutputFiles;
+use keepright_engine::search::engine::Limits;
+use keepright_platform::outln;
+use serde::{Deserialize, Serialize};
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A simulation with this many runs fails if a kind of fault or a witness has never occurred.
+const FULL_SIZE: u64 = 1000;
+/// The start of the results in a line. A log may put other text before it.
+const LINE_PREFIX: &str = "simulated: ";
+
+/// The result of a simulation or of one shard.
+#[derive(Serialize, Deserialize)]
+pub struct Report {
+    pub mutant: Option<String>,
+    pub only: Option<String>,
+    #[serde(default)]
+    pub is_mixed: bool,
+    pub seeds: Range<u64>,
+    /// The seeds of all shards.
+    pub all_seeds: Range<u64>,
+    pub elapsed: Duration,
+    pub stats: Stats,
+}
+
+impl Report {
+    /// Prints the report, and returns whether the simulation has passed.
+    pub fn print(&self, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
+        let stats = &self.stats;
+        for (number, plan) in stats.failures.iter().enumerate() {
+            let plan: Plan = plan.parse()?;
+            let violated = |plan: &Plan| world::run(plan, subject, false).violation.map(|it| it.id);
+            let id = violated(&plan);
+            let before = counted(plan.faults.len(), "fault");
+            let plan = plan.shrink(|plan| id.is_some() && violated(plan) == id);
+            outln!(
+                "A run with {before} has failed. It also fails with {}:\n",
+                plan.faults.len()
+            );
+            let none = OutputFiles::default();
+            print_trace(&plan, subject, if number == 0 { files } else { &none })?;
+        }
+        let count = |event: &str| stats.events.get(event).copied().unwrap_or(0) as usize;
+        let kinds = kinds(self.is_mixed).iter().map(|kind| format!("{kind:?}"));
+        let mixed = MIXED_WITNESSES.into_iter().filter(|_| self.is_mixed);
+        let kinds = Vec::from_iter(kinds.chain(mixed.map(str::to_owned)));
+        // A ZooKeeper leader has no admission rule.
+        let applies = |witness: &&str| !self.is_mixed || *witness != CLEANUPS;
+        if stats.failures.is_empty() {
+            let mut table = table_of(&["promise", "tested by"]);
+            for (promise, witness) in Promise::ALL.into_iter().zip(WITNESSES) {
+                if subject.checks(promise.id()) && applies(&witness) {
+                    table.add_row([
+                        promise.id(),
+                        &format!("{} {witness}", grouped(count(witness))),
+                    ]);
+                }
+            }
+            let faults = kinds
+                .iter()
+                .map(|kind| format!("{} {kind}", grouped(count(kind))));
+            outln!(
+                "{}\n\n{}\n",
+                table.trim_fmt(),
+                wrapped("faults: ", 4, &Vec::from_iter(faults).join(", "))
+            );
+            files.write(None)?;
+        }
+        let mut expected = kinds
+            .iter()
+            .map(String::as_str)
+            .chain(WITNESSES)
+            .filter(applies);
+        let missing = expected.find(|event| stats.runs >= FULL_SIZE && count(event) == 0);
+        let planned = self.seeds.end.saturating_sub(self.seeds.start);
+        let has_failed = !stats.failures.is_empty();
+        let conclusion = match missing {
+            _ if has_failed => conclude(subject, true),
+            _ if stats.runs < planned => {
+                Conclusion::new(Verdict::Incomplete, "no run has failed so far")
+            }
+            Some(event) => Conclusion::new(Verdict::Failed, format!("no run had {event}")),
+            None => conclude(subject, false),
+        };
+        let [runs, planned, steps, minutes, kept] = [
+            stats.runs,
+            planned,
+            stats.steps,
+            stats.simulated_ms / 60_000,
+            stats.kept,
+        ]
+        .map(|it| grouped(it as usize));
+        let conclusion = conclusion.with_totals(format!(
+            "{runs} of {planned} random runs from seed {}: {steps} steps and {minutes} simulated \
+             minutes in {}; {} behaviours, {kept} plans kept",
+            self.seeds.start,
+            seconds(self.elapsed),
+            grouped(stats.behaviours.len()),
+        ));
+        print_differences();
+        conclusion.print();
+        Ok(conclusion.is_passed())
+    }
+
+    pub fn append_to(&self, file: &Path) -> Result<(), Error> {
+        let write = || {
+            let line = serde_json::to_string(self)?;
+            let mut file = File::options().create(true).append(true).open(file)?;
+            writeln!(file, "{LINE_PREFIX}{line}")
+        };
+        write().map_err(|error| Error::File(file.to_owned(), error))
+    }
+}
+
+/// Prints one run with its verdict, and returns whether it has passed.
+pub fn print_run(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
+    let conclusion = conclude(subject, print_trace(plan, subject, files)?);
+    print_differences();
+    conclusion.print();
+    Ok(conclusion.is_passed())
+}
+
+fn print_differences() {
+    let text = "each run draws its own limits, timeouts and options. Simple models replace the \
+                event loop, the transport, the client port and the storage.";
+    outln!("{}\n", wrapped("Differences from a server: ", 4, text));
+}
+
+/// Prints the steps of a run, and returns whether it violates a check.
+fn print_trace(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<bool, Error> {
+    let recording = Recording::new(plan, subject);
+    let info = recording.info();
+    outln!("{}\n", recording.text());
+    let violation = recording.violation.clone();
+    if let Some(it) = &violation {
+        outln!("{}\n", wrapped("BROKEN: ", 4, &format!("{}: {it}", it.id)));
+    }
+    outln!(
+        "To repeat this run:\n  check-server simulate {}",
+        info.flags
+    );
+    outln!(
+        "To step through it in a browser:\n  {}\n",
+        info.explore_command()
+    );
+    if files.are_wanted() {
+        let run = recording.into_exploration();
+        files.write(
+            run.find_violation(crate::NAME, Limits::none(1), true)
+                .1
+                .as_ref(),
+        )?;
+    }
+    Ok(violation.is_some())
+}
+
+fn conclude(subject: &Subject, has_failed: bool) -> Conclusion {
+    match (subject.bug.name, has_failed) {
+        (None, false) => Conclusion::new(Verdict::Passed, "no run violates a check"),
+        (None, true) => Conclusion::new(Verdict::Failed, "a run violates a check"),
+        (Some(name), true) => {
+            Conclusion::new(Verdict::Passed, format!("the mutant {name} was caught"))
+        }
+        (Some(name), false) => Conclusion::new(
+            Verdict::Failed,
+            format!("the mutant {name} was not caught; try more --runs"),
+        ),
+    }
+}
+
+/// Reports the results in `files` as one simulation. The file `-` is the standard input. Returns
+/// whether the simulation is complete and has passed.
+///
+/// # Errors
+///
+/// Fails if a file cannot be read or written, if there are no valid results, or if the shards
+/// overlap or belong to different simulations.
+pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bool, Error> {
+    let mut shards = Vec::new();
+    for file in files {
+        shards.extend(read(file).map_err(|error| Error::File(file.clone(), error))?);
+    }
+    shards.sort_by_key(|shard| (shard.seeds.start, shard.seeds.end));
+    let usage = |problem: &str| Error::Usage(problem.to_owned());
+    let mut shards = shards.into_iter();
+    let missing =
+        || usage("the files have no results; write them with check-server simulate --results");
+    let mut total = shards.next().ok_or_else(missing)?;
+    for shard in shards {
+        if (&shard.mutant, &shard.only, &shard.all_seeds)
+            != (&total.mutant, &total.only, &total.all_seeds)
+            || shard.is_mixed != total.is_mixed
+        {
+            return Err(usage(
+                "the shards have different options; merge each simulation separately",
+            ));
+        }
+        if shard.seeds.start < total.seeds.end {
+            let seed = shard.seeds.start;
+            return Err(usage(&format!(
+                "two shards overlap at seed {seed}; pass each shard once"
+            )));
+        }
+        total.seeds.end = shard.seeds.end;
+        total.elapsed = total.elapsed.max(shard.elapsed);
+        total.stats.add(shard.stats);
+    }
+    total.seeds = total.all_seeds.clone();
+    let options = RunOptions {
+        only: total.only.clone(),
+        ..RunOptions::default()
+    };
+    total.print(&options.subject(total.mutant.as_deref(), bugs)?, output)
+}
+
+fn read(file: &Path) -> io::Result<Vec<Report>> {
+    let text = if file.as_os_str() == "-" {
+        io::read_to_string(io::stdin())?
+    } else {
+        fs::read_to_string(file)?
+    };
+    let results = (1..).zip(text.lines()).filter_map(|(number, line)| {
+        let report = serde_json::from_str(line.split_once(LINE_PREFIX)?.1);
+        Some(report.map_err(|error| io::Error::other(format!("line {number} is corrupt: {error}"))))
+    });
+    results.collect()
+}

@@ -1,0 +1,291 @@
+//! Draws the machines, the memberships and the settings of a run.
+//!
+//! Each server starts from the production configuration. A run then makes some limits small, so
+//! that a few transactions reach the code beyond them.
+
+use crate::Bug;
+use keepright_service::Replica;
+use keepright_service::sessions::secret::SECRET_BYTES;
+use keepright_types::ServerId;
+use keepright_types::rng::Rng;
+use keepright_wire::members::{Members, ZooKeeperLists};
+use std::time::Duration;
+
+/// The choices that stay the same during a run.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The id of each machine. Some machines may not be members at first.
+    pub ids: Vec<ServerId>,
+    pub initial: Members,
+    pub settings: keepright_zab::Settings,
+    /// The value of `reconfigEnabled`.
+    pub reconfigures: bool,
+    /// The value of `db.autocreate`.
+    pub autocreates: bool,
+    /// The value of `localSessionsEnabled` and of `localSessionsUpgradingEnabled`.
+    pub local_sessions: bool,
+    /// Whether servers can rewrite their configuration files after a reconfiguration.
+    pub rewrites_files: bool,
+    /// The one-way latency between servers.
+    pub latency: Duration,
+    /// The duration of a flush on a healthy disk.
+    pub flush: Duration,
+    /// The silence after which a server reports a link as down.
+    pub link_timeout: Duration,
+    /// Whether a short outage of a link delays its messages. Otherwise it loses them.
+    pub retransmits: bool,
+    /// The longest time between two actions of a client.
+    pub think_time_ms: u64,
+    /// The [`File::seed`] with which all servers start.
+    pub file_seed: u64,
+    /// In a mixed ensemble, a member that always runs keepright, so that clients can connect.
+    pub anchor: Option<ServerId>,
+    max_counter: u32,
+}
+
+impl Setup {
+    pub fn draw(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let reconfigures = !rng.one_in(4);
+        // With the larger steps, the ids are equal modulo 255 or in their low bytes.
+        let step = rng.pick(&[1, 1, 1, 1, 1, 255, 1 << 32]);
+        let count = rng.pick(&[3, 3, 4, 4, 5, 5, 6]);
+        let ids: Vec<ServerId> = (0..count).map(|index| ServerId(1 + index * step)).collect();
+        let initial = if rng.one_in(2) {
+            parse(ids[..3].iter().map(|id| line(*id, false)))
+        } else {
+            draw_members(&mut rng, &ids)
+        };
+        let tick = Duration::from_millis(rng.pick(&[200, 500, 500, 2000]));
+        let autocreates = !rng.one_in(4);
+        let defaults = keepright_zab::Settings::default();
+        Self {
+            ids,
+            initial,
+            settings: keepright_zab::Settings {
+                tick,
+                bootstrap_wait: autocreates.then_some(tick * defaults.sync_limit),
+                ..defaults
+            },
+            reconfigures,
+            autocreates,
+            local_sessions: rng.one_in(4),
+            rewrites_files: rng.one_in(2),
+            latency: Duration::from_micros(rng.pick(&[200, 1000, 5000])),
+            flush: Duration::from_millis(rng.pick(&[1, 3, 10])),
+            link_timeout: Duration::from_millis(rng.pick(&[250, 500, 500, 1500])),
+            retransmits: rng.one_in(2),
+            think_time_ms: rng.pick(&[300, 1000, 4000]),
+            file_seed: seed.wrapping_add(1 << 62),
+            anchor: None,
+            max_counter: rng.pick(&[20, 200, u32::MAX, u32::MAX]),
+        }
+    }
+
+    /// Draws a setup that a migration supports.
+    pub fn draw_mixed(seed: u64) -> Self {
+        let mut setup = Self::draw(seed);
+        let mut rng = Rng::new(seed.rotate_left(32));
+        let voters = rng.pick(&[3, 3, 5]);
+        setup.ids = (1..=if setup.reconfigures { 5 } else { voters })
+            .map(ServerId)
+            .collect();
+        setup.initial = parse((1..=voters).map(|id| line(ServerId(id), false)));
+        setup.anchor = Some(ServerId(1 + rng.below(voters)));
+        setup.settings.is_migrating = true;
+        setup.settings.tick = Duration::from_millis(rng.pick(&[500, 800]));
+        setup.settings.bootstrap_wait = Some(setup.sync_limit());
+        Self {
+            autocreates: true,
+            local_sessions: false,
+            rewrites_files: false,
+            max_counter: u32::MAX,
+            ..setup
+        }
+    }
+
+    pub fn is_mixed(&self) -> bool {
+        self.anchor.is_some()
+    }
+
+    /// Returns `syncLimit` as a duration.
+    pub fn sync_limit(&self) -> Duration {
+        self.settings.tick * self.settings.sync_limit
+    }
+
+    /// Draws the configuration of the protocol.
+    fn protocol(&self, file: &File, rng: &mut Rng) -> keepright_zab::Config {
+        let mut zab =
+            keepright_zab::Config::with_settings(file.members.membership().clone(), self.settings);
+        zab.max_counter = self.max_counter;
+        vary(rng, &mut zab.retain, &[0, 2, 20]);
+        vary(rng, &mut zab.retain_bytes, &[500]);
+        vary(rng, &mut zab.remembered_epochs, &[1, 2]);
+        vary(rng, &mut zab.learner_log_bytes, &[1, 2000]);
+        vary(rng, &mut zab.repeat_window, &[1, 2]);
+        vary(rng, &mut zab.max_batch_bytes, &[1, 500]);
+        if let Some(flow) = &mut zab.flow_control {
+            vary(rng, &mut flow.max_window_bytes, &[1000, 5000]);
+            vary(rng, &mut flow.min_window_bytes, &[200, 500]);
+
+            vary(rng, &mut flow.early_bytes, &[1, 1000]);
+            vary(rng, &mut flow.unsaved_bytes, &[2000, 5000]);
+            // On a slow path, such small limits would make catching up look like a stall.
+            if self.latency + self.flush > Duration::from_millis(4) {
+                flow.min_window_bytes = flow.min_window_bytes.max(5000);
+                flow.max_window_bytes = flow.max_window_bytes.max(10_000);
+                flow.unsaved_bytes = flow.unsaved_bytes.max(20_000);
+            }
+            // As in production, a window must fit. Otherwise each request would end in a timeout.
+            flow.max_window_bytes = flow.max_window_bytes.min(flow.unsaved_bytes / 2);
+            flow.min_window_bytes = flow.min_window_bytes.min(flow.max_window_bytes);
+        }
+        zab
+    }
+
+    /// Builds the actor of a process. `incarnation` identifies the process, and `boot_id` the last
+    /// boot of its machine.
+    pub fn replica(
+        &self,
+        id: ServerId,
+        file: &File,
+        incarnation: u64,
+        boot_id: u64,
+        bug: &Bug,
+    ) -> Replica {
+        let rng = &mut Rng::new(file.seed);
+        let zab = keepright_zab::Config {
+            // These limits are constants of the program, so all servers have the same.
+            flow_control: self
+                .protocol(file, &mut Rng::new(self.file_seed))
+                .flow_control,
+            ..self.protocol(file, rng)
+        };
+        let mut service = keepright_service::Config {
+            boot_id,
+            entropy: [incarnation as u8; SECRET_BYTES],
+            members: Some(file.members.clone()),
+            max_session_timeout_ms: i32::MAX,
+            reconfig: self.reconfigures,
+            standalone: false,
+            extended_types: true,
+            container_check_ms: 500,
+            enforce_quota: true,
+            keeper_operations: !self.is_mixed(),
+            is_migrating: self.is_mixed(),
+            lists_in_files: file.lists.clone(),
+            local_sessions: self.local_sessions,
+            local_sessions_upgrading: true,
+            read_only_mode: rng.one_in(4),
+            reads_through_quorum: rng.one_in(4) && !self.is_mixed(),
+            hold_connections: !rng.one_in(6),
+            hooks: bug.service,
+            ..keepright_service::Config::new(id, incarnation, self.settings.tick)
+        };
+        vary(rng, &mut service.snap_count, &[5, 30, 100]);
+        vary(rng, &mut service.share_interval, &[2]);
+        vary(rng, &mut service.max_queued_response_bytes, &[100]);
+        vary(rng, &mut service.forwarding.window_writes, &[1, 2]);
+        vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
+        vary(rng, &mut service.job_budget, &[1, 1, 10]);
+        Replica::new(bug.protocol.actor(zab), service)
+    }
+}
+
+/// The configuration file of one server.
+#[derive(Clone)]
+pub struct File {
+    pub members: Members,
+    /// In a mixed ensemble, the same list with its version, and any proposed list.
+    pub lists: Option<ZooKeeperLists>,
+    /// Determines the settings in which the servers of an ensemble may differ.
+    pub seed: u64,
+}
+
+/// Replaces a production limit with a small one in half of the calls.
+fn vary<T: Copy>(rng: &mut Rng, limit: &mut T, small: &[T]) {
+    if rng.one_in(2) {
+        *limit = rng.pick(small);
+    }
+}
+
+/// Draws voters, observers, and sometimes groups and weights.
+pub fn draw_members(rng: &mut Rng, ids: &[ServerId]) -> Members {
+    let first = rng.pick(ids);
+    let mut groups = vec![Vec::new(); rng.pick(&[0, 0, 0, 0, 0, 1, 2, 3])];
+    let mut lines = Vec::new();
+    for &id in ids {
+        let votes = id == first || !rng.one_in(3);
+        if votes || rng.one_in(3) {
+            lines.push(line(id, !votes));
+        }
+        if votes && !groups.is_empty() {
+            let index = rng.below(groups.len() as u64) as usize;
+            groups[index].push(id.to_string());
+            lines.push(format!("weight.{id}={}", rng.pick(&[1, 1, 2])));
+        }
+    }
+    groups.retain(|group| !group.is_empty());
+    let groups = (1..).zip(groups);
+    lines.extend(groups.map(|(number, group)| format!("group.{number}={}", group.join(":"))));
+    parse(lines)
+}
+
+/// Draws at least two voters for a mixed ensemble. Only `anchor` may be an observer.
+pub fn draw_mixed_members(rng: &mut Rng, ids: &[ServerId], anchor: ServerId) -> Members {
+    let mut others = Vec::from_iter(ids.iter().copied().filter(|id| *id != anchor));
+    for _ in 0..rng.pick(&[0, 0, 1, 2, 2]) {
+        others.remove(rng.below(others.len() as u64) as usize);
+    }
+    parse(
+        others
+            .into_iter()
+            .map(|id| line(id, false))
+            .chain([line(anchor, rng.one_in(5))]),
+    )
+}
+
+/// Returns the list for the file of a server, which must contain that server.
+pub fn with_server(members: &Members, id: ServerId, observes: bool) -> Members {
+    if members.servers().contains_key(&id) {
+        return members.clone();
+    }
+    let lines = members.lines();
+    // A participant would have to be in a group.
+    let own = line(id, observes || lines.contains("group."));
+    parse([lines.trim().to_owned(), own])
+}
+
+/// Returns the `server.N` line of a server.
+pub fn line(id: ServerId, observes: bool) -> String {
+    let role = if observes { "observer" } else { "participant" };
+    format!("server.{id}=host{id}:2888:3888:{role};2181")
+}
+
+fn parse(lines: impl IntoIterator<Item = String>) -> Members {
+    let text = Vec::from_iter(lines).join("\n");
+    Members::parse(&text).expect("the generated lines are valid")
+}
+
+pub fn describe_setup(setup: &Setup) -> String {
+    format!(
+        "the ensemble starts with {}; tickTime {:?}, link timeout {:?}",
+        describe_members(&setup.initial),
+        setup.settings.tick,
+        setup.link_timeout
+    )
+}
+
+pub fn describe_members(members: &Members) -> String {
+    let membership = members.membership();
+    let mut text = format!("the voters {:?}", membership.voters);
+    if !membership.observers.is_empty() {
+        text += &format!(" and the observers {:?}", membership.observers);
+    }
+    for line in members.lines().lines() {
+        if line.starts_with("group.") || line.starts_with("weight.") && !line.ends_with("=1") {
+            text += &format!(", {line}");
+        }
+    }
+    text
+}

@@ -1,0 +1,306 @@
+//! One run: replicas, disks, links, clients and an operator, in simulated time.
+//!
+//! The world gives each replica the inputs that a server's event loop would give it. It replaces
+//! only the transport and the files, which `models/simulation` covers.
+
+mod capacity;
+mod checks;
+mod clients;
+mod corruption;
+mod faults;
+mod links;
+mod migration;
+mod operator;
+mod processes;
+mod tcp;
+mod tenants;
+
+use crate::Subject;
+use crate::machine::{Machine, ProcessEvent};
+use crate::network::Network;
+use crate::overload::Overload;
+use crate::plan::{DURATION_MS, Plan};
+use crate::promises::Violation;
+use crate::promises::event_queue::EventQueue;
+use crate::promises::faults::{Fault, MAX_WAIT_MS};
+use crate::promises::oracle::Oracle;
+use crate::setup::{Setup, describe_setup};
+use crate::user::{Connection, User};
+use checks::Checks;
+use keepright_engine::explore::display::svg::{LaneState, Mark};
+use keepright_engine::search::panics::{NO_PANIC, catch};
+use keepright_types::ServerId;
+use keepright_types::rng::Rng;
+use keepright_types::small::VecMap;
+use operator::Operator;
+use std::collections::HashSet;
+use std::hash::{BuildHasher, Hash};
+use std::time::{Duration, Instant};
+
+pub use checks::WITNESSES;
+pub use migration::MIXED_WITNESSES;
+
+/// The interval at which links are updated and progress is checked.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The result of a run.
+#[derive(Default)]
+pub struct Outcome {
+    pub violation: Option<Violation>,
+    /// The number of inputs that the replicas have handled.
+    pub steps: u64,
+    pub simulated: Duration,
+    /// The hashes of the kinds of steps and of ensemble states that the run has reached.
+    pub behaviours: HashSet<u64, foldhash::fast::FixedState>,
+    /// The number of injected faults of each kind, and of the situations that test each promise.
+    pub events: VecMap<String, u64>,
+    /// The notable steps, if the run was recorded.
+    pub trace: Option<Vec<Step>>,
+}
+
+/// A fault, or a step that changes the status of a server or of a client.
+pub struct Step {
+    pub at: Duration,
+    pub text: String,
+    /// The index of the machine that the step concerns.
+    pub lane: Option<usize>,
+    pub mark: Mark,
+    /// The index of the sender and the message, if the step receives one.
+    pub received: Option<(usize, String)>,
+    /// The state of each server after the step, as a label and as a line.
+    pub servers: Vec<(LaneState, String)>,
+}
+
+/// Makes the run of `plan`. It ends at the first violation.
+pub fn run(plan: &Plan, subject: &Subject, is_recorded: bool) -> Outcome {
+    let mut world = World::new(plan, subject);
+    world.outcome.trace = is_recorded.then(Vec::new);
+    if let Err(panic) = catch(|| world.run(plan)) {
+        let what = panic.to_string();
+        world.fail(Violation { id: NO_PANIC, what });
+    }
+    world.outcome.simulated = world.now;
+    world.outcome
+}
+
+enum Event {
+    Sample,
+    Fault(Fault),
+    /// A fault has waited long enough for a server to change its state.
+    Overdue(Fault),
+    Start(usize),
+    /// An event for the process with this machine and incarnation.
+    Process(usize, u64, ProcessEvent),
+    /// The pause of a machine may have ended.
+    Resume(usize),
+    /// Data may have arrived on the TCP connection with this number.
+    Readable(u64),
+    /// The flush of a ZooKeeper server may have ended.
+    ZooKeeperFlushed(usize),
+    /// A client takes its next action.
+    Client(usize),
+    /// A message, or the end of the connection, reaches a client.
+    ToClient(u64, Option<Vec<u8>>),
+}
+
+/// Machines are identified by their index, and times are measured from the start of the run.
+struct World<'a> {
+    subject: &'a Subject,
+    setup: Setup,
+    /// An arbitrary origin for the parts that need an `Instant`.
+    origin: Instant,
+    now: Duration,
+    events: EventQueue<Event>,
+    /// The last number that was given to an event, a link or a connection.
+    sequence: u64,
+    machines: Vec<Machine>,
+    network: Network,
+    tcp: tcp::Tcp,
+    transactions: keepright_server_models::mixed::process::Transactions,
+    users: Vec<User>,
+    connections: VecMap<u64, Connection>,
+    operator: Operator,
+    overload: Option<Overload>,
+    tenants: Option<tenants::Tenants>,
+    /// The faults that wait for a server to change its state.
+    waiting: Vec<Fault>,
+    /// The time at which the faults that were injected so far have ended.
+    faults_end: Duration,
+    oracle: Oracle,
+    checks: Checks,
+    outcome: Outcome,
+}
+
+impl<'a> World<'a> {
+    fn new(plan: &Plan, subject: &'a Subject) -> Self {
+        let setup = plan.setup();
+        // Each part has its own generator, so that removing a fault changes little else.
+        let mut rng = Rng::new(plan.seed.wrapping_add(1 << 63));
+        let origin = Instant::now();
+        let machine = |id: &ServerId| Machine::new(*id, &setup, rng.next_u64());
+        let machines = setup.ids.iter().map(machine).collect();
+        Self {
+            subject,
+            origin,
+            now: Duration::ZERO,
+            events: EventQueue::default(),
+            sequence: 0,
+            machines,
+            network: Network::new(setup.ids.len(), rng.next_u64()),
+            users: User::all(&setup, plan.clients as usize, origin, &mut rng),
+            connections: VecMap::new(),
+            tcp: tcp::Tcp::default(),
+            transactions: Default::default(),
+            operator: Operator::default(),
+            overload: None,
+            tenants: None,
+            waiting: Vec::new(),
+            faults_end: Duration::ZERO,
+            oracle: Oracle::with_specification(),
+            checks: Checks::default(),
+            outcome: Outcome::default(),
+            setup,
+        }
+    }
+
+    fn run(&mut self, plan: &Plan) {
+        self.note(None, Mark::Step, |world| describe_setup(&world.setup));
+        if self.setup.is_mixed() {
+            self.install_zookeeper();
+        }
+        if plan.has_tenants {
+            self.tenants = Some(tenants::Tenants::new(plan.seed.rotate_left(16)));
+        }
+        if plan.is_limited {
+            let mut rng = Rng::new(plan.seed.rotate_left(16));
+            self.overload = Some(Overload::draw(self.machines.len(), rng.next_u64()));
+            User::add_runaway(&mut self.users, &self.setup, self.origin, &mut rng);
+            self.oracle.allow_rejections();
+        }
+        for index in self.indices() {
+            if self.machines[index].is_installed {
+                let rng = &mut self.machines[index].rng;
+                let most = rng.pick(&[1, 50, 1000]);
+                let after = millis(rng.below(most));
+                self.schedule(after, Event::Start(index));
+            }
+        }
+        for number in 0..self.users.len() {
+            self.schedule(Duration::ZERO, Event::Client(number));
+        }
+        let occurrences = plan.faults.iter().flat_map(|fault| fault.occurrences());
+        for fault in occurrences.filter(|fault| fault.at_ms < DURATION_MS * 3 / 2) {
+            self.faults_end = self.faults_end.max(millis(fault.at_ms + MAX_WAIT_MS));
+            self.schedule(millis(fault.at_ms), Event::Fault(fault));
+        }
+        self.schedule(Duration::ZERO, Event::Sample);
+        while !self.checks.has_ended
+            && let (Some(at), Some(event)) = (self.events.next(), self.events.take())
+        {
+            self.now = at - self.origin;
+            self.oracle.now = self.now;
+            self.dispatch(event);
+        }
+    }
+
+    fn dispatch(&mut self, event: Event) {
+        match event {
+            Event::Sample => {
+                self.schedule(SAMPLE_INTERVAL, Event::Sample);
+                self.update_links();
+                if self.setup.is_mixed() {
+                    self.sample_migration();
+                }
+                self.operate();
+                self.restrict_tenants();
+                self.check_capacity();
+                self.check_progress();
+            }
+            Event::Fault(fault) if fault.waits => {
+                self.waiting.push(fault);
+                self.schedule(millis(MAX_WAIT_MS), Event::Overdue(fault));
+            }
+            Event::Fault(fault) => self.inject(fault),
+            Event::Overdue(fault) => {
+                if let Some(index) = self.waiting.iter().position(|other| *other == fault) {
+                    self.waiting.remove(index);
+                    self.inject(fault);
+                }
+            }
+            Event::Start(index) => self.start(index),
+            Event::Process(index, incarnation, event) => self.on_event(index, incarnation, event),
+            Event::Readable(number) => self.read_stream(number),
+            Event::ZooKeeperFlushed(index) => self.flush_zookeeper(index),
+            Event::Resume(index) => self.resume(index),
+            Event::Client(number) => self.on_client(number),
+            Event::ToClient(connection, message) => self.on_response(connection, message),
+        }
+    }
+
+    fn schedule(&mut self, after: Duration, event: Event) {
+        self.sequence += 1;
+        self.events
+            .add(self.instant() + after, self.sequence, event);
+    }
+
+    /// Schedules an event for the process that runs on a machine now, if there is one.
+    fn post(&mut self, after: Duration, index: usize, event: ProcessEvent) {
+        if let Some(process) = &self.machines[index].process {
+            self.schedule(after, Event::Process(index, process.incarnation, event));
+        }
+    }
+
+    fn instant(&self) -> Instant {
+        self.origin + self.now
+    }
+
+    fn indices(&self) -> std::ops::Range<usize> {
+        0..self.machines.len()
+    }
+
+    fn index_of(&self, id: ServerId) -> Option<usize> {
+        self.setup.ids.iter().position(|other| *other == id)
+    }
+
+    fn count(&mut self, event: &str) {
+        *self.outcome.events.entry(event.to_owned()).or_default() += 1;
+    }
+
+    /// Records that the run has reached a behaviour.
+    fn reach(&mut self, behaviour: impl Hash) {
+        let hash = foldhash::quality::FixedState::default().hash_one(behaviour);
+        self.outcome.behaviours.insert(hash);
+    }
+
+    /// Adds a step to the trace, if the run is recorded. Returns that step.
+    fn note(
+        &mut self,
+        lane: Option<usize>,
+        mark: Mark,
+        text: impl FnOnce(&Self) -> String,
+    ) -> Option<&mut Step> {
+        self.outcome
+            .trace
+            .as_ref()
+            .filter(|_| !self.checks.has_ended)?;
+        let step = Step {
+            at: self.now,
+            text: text(self),
+            lane,
+            mark,
+            received: None,
+            servers: self
+                .machines
+                .iter()
+                .map(|it| it.describe(self.now))
+                .collect(),
+        };
+        let trace = self.outcome.trace.as_mut()?;
+        trace.push(step);
+        trace.last_mut()
+    }
+}
+
+fn millis(count: u64) -> Duration {
+    Duration::from_millis(count)
+}

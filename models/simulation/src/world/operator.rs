@@ -1,0 +1,448 @@
+//! An operator who changes memberships, edits configuration files and replaces disks.
+//!
+//! The operator acts during any other fault. The conditions in this file are the assumptions of
+//! `spec/promises.md`. They exclude only actions for which no promise is made.
+
+use super::{Event, ProcessEvent, World, millis};
+use crate::machine::{Disk, empty_disk};
+use crate::setup::{File, describe_members, draw_members, draw_mixed_members, line, with_server};
+use crate::user::ADMINISTRATOR;
+use keepright_types::Zxid;
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::rng::Rng;
+use keepright_wire::jute::{Reconfiguration, Request};
+use keepright_wire::members::Members;
+use keepright_wire::znode;
+use std::time::Duration;
+
+/// The interval at which the operator repeats a reconfiguration that has failed.
+const RETRY_INTERVAL: Duration = Duration::from_millis(400);
+
+/// The time after the restore of an old copy in which no fault begins.
+const RESTORE_TIME: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub struct Operator {
+    change: Option<Change>,
+    /// The memberships that were requested since the last reconfiguration. Each may still commit.
+    requested: Vec<Membership>,
+    /// The version of the membership that those requests name.
+    version: Option<Zxid>,
+    /// The servers that have lost their data and have not served since.
+    lost: ServerSet,
+    /// A copy of the directory of each server.
+    copies: Vec<OldData>,
+    /// No fault begins before this time.
+    pub restores_until: Duration,
+    /// The disks that were replaced.
+    replaced: Vec<OldData>,
+}
+
+/// A reconfiguration that the operator tries to make.
+struct Change {
+    request: Reconfiguration,
+    next_attempt: Duration,
+    until: Duration,
+}
+
+struct OldData {
+    machine: usize,
+    disk: Disk,
+    file: File,
+}
+
+impl World<'_> {
+    /// Returns the last committed member list.
+    pub(super) fn members(&self) -> &Members {
+        self.oracle.memberships[0]
+            .as_ref()
+            .unwrap_or(&self.setup.initial)
+    }
+
+    /// Returns the memberships of which a commit may need a quorum.
+    pub(super) fn deciding_memberships(&self) -> Vec<Membership> {
+        if self.setup.is_mixed() {
+            return self.listed_memberships();
+        }
+        let histories = self.machines.iter().map(|machine| match &machine.process {
+            Some(process) => &process.state().zab().storage().history,
+            None => &machine.disk.history,
+        });
+        self.oracle
+            .deciding_memberships(&self.setup.initial, histories)
+    }
+
+    pub(super) fn servers_with_data(&self) -> ServerSet {
+        self.machines
+            .iter()
+            .filter(|it| it.has_data)
+            .map(|it| it.id)
+            .collect()
+    }
+
+    /// Continues the operator's work, ends clean shutdowns, and rewrites configuration files.
+    pub(super) fn operate(&mut self) {
+        self.operator.lost = self.operator.lost.difference(&self.servers_with_data());
+        let version = self.members().version();
+        if std::mem::replace(&mut self.operator.version, version) != version {
+            self.operator.requested.clear();
+            self.operator.change = None;
+        }
+        self.operator
+            .change
+            .take_if(|change| change.until < self.now);
+        let client = &mut self.users[ADMINISTRATOR].client;
+        match &mut self.operator.change {
+            Some(change) if change.next_attempt <= self.now => {
+                change.next_attempt = self.now + RETRY_INTERVAL;
+                client.want(Some(&change.request));
+                self.let_client_act(ADMINISTRATOR);
+            }
+            Some(_) => {}
+            None => client.want(None),
+        }
+        for index in self.indices() {
+            let machine = &self.machines[index];
+            let Some(process) = machine.awake(self.now) else {
+                continue;
+            };
+            let zab = process.state().zab();
+            let awaits_successor = || zab.yields && process.replica.zab().may_lead(machine.id, zab);
+            if process
+                .stops_at
+                .is_some_and(|at| at <= self.now || !awaits_successor())
+            {
+                self.crash(index, Duration::ZERO);
+            } else if self.setup.rewrites_files
+                && machine.serves()
+                && machine.file.members.version() != version
+                && self.members().servers().contains_key(&machine.id)
+                && self.oracle.is_membership_active()
+                && zab.committed().min(zab.durable().last_zxid) >= self.oracle.last()
+            {
+                self.machines[index].file.members = self.members().clone();
+            }
+        }
+    }
+
+    /// Requests a random membership, and starts the servers that it adds. Removed servers keep
+    /// running. The operator makes sure to have a copy of the directories first.
+    pub(super) fn reconfigure(&mut self, patience: Duration, rng: &mut Rng) -> Option<String> {
+        let tree = self
+            .oracle
+            .tree(self.oracle.last())
+            .filter(|_| self.setup.reconfigures)?;
+        let current = self.members().clone();
+        let version = current.version().unwrap_or(tree.node(znode::CONFIG)?.mzxid);
+        let leaving = rng.pick(&self.setup.ids).to_string();
+        let joining = line(rng.pick(&self.setup.ids), rng.one_in(4));
+        let small_change = match rng.below(5) {
+            0 => current.change(&[&leaving], &[]).ok(),
+            1 => current.change(&[], &[&joining]).ok(),
+            2 => current.change(&[&leaving], &[&joining]).ok(),
+            _ => None,
+        };
+        let next = match self.setup.anchor {
+            Some(anchor) => draw_mixed_members(rng, &self.setup.ids, anchor),
+            None => small_change.unwrap_or_else(|| draw_members(rng, &self.setup.ids)),
+        };
+        let membership = next.membership();
+        // The leader may not know yet that a server has lost its data.
+        if !membership.is_quorum(&membership.voters.difference(&self.operator.lost)) {
+            return None;
+        }
+        for index in self.indices() {
+            let id = self.setup.ids[index];
+            if next.servers().contains_key(&id) && !self.machines[index].is_installed {
+                let members = with_server(&current, id, !membership.voters.contains(id));
+                if self.could_bootstrap(index, &members) {
+                    return None;
+                }
+                self.machines[index].file.lists = self
+                    .setup
+                    .is_mixed()
+                    .then(|| super::migration::only(Zxid::ZERO, &members));
+                self.machines[index].file.members = members;
+                self.machines[index].is_installed = true;
+                self.schedule(millis(rng.pick(&[0, 0, 1000])), Event::Start(index));
+            }
+        }
+        if self.operator.copies.is_empty() {
+            self.copy_directories();
+        }
+        self.operator.requested.push(membership.clone());
+        self.operator.change = Some(Change {
+            request: Reconfiguration {
+                joining: String::new(),
+                leaving: String::new(),
+                members: Vec::from_iter(next.lines().lines()).join(","),
+                version: version.0.cast_signed(),
+            },
+            next_attempt: self.now,
+            until: self.now + patience,
+        });
+        Some(format!("the operator requests {}", describe_members(&next)))
+    }
+
+    pub(super) fn move_leader(&mut self, index: usize, rng: &mut Rng) -> Option<String> {
+        let client = &mut self.users[ADMINISTRATOR].client;
+        if !client.is_open() {
+            return None;
+        }
+        let to = Some(self.setup.ids[index]).filter(|_| !rng.one_in(4));
+        client.burst = vec![Request::MoveLeader { to }];
+        self.let_client_act(ADMINISTRATOR);
+        self.users[ADMINISTRATOR].client.burst.clear();
+        self.on_planned_change();
+        let to = to.map_or("another server".to_owned(), |id| format!("server {id}"));
+        Some(format!("the operator moves the leadership to {to}"))
+    }
+
+    /// Restarts a server with other settings, and with the current or the first member list.
+    pub(super) fn edit_file(
+        &mut self,
+        index: usize,
+        downtime: Duration,
+        rng: &mut Rng,
+    ) -> Option<String> {
+        let machine = &self.machines[index];
+        let (members, which) = if machine.has_data && rng.one_in(2) {
+            (&self.setup.initial, "first")
+        } else {
+            (self.members(), "current")
+        };
+        let id = machine.id;
+        let members = with_server(members, id, false);
+        // A repairing server may depend on its file to find a copy.
+        if !self.oracle.is_membership_active()
+            || machine.disk.corruption.is_some()
+            || !machine.has_data && self.could_bootstrap(index, &members)
+        {
+            return None;
+        }
+        self.machines[index].file = File {
+            members,
+            seed: rng.next_u64(),
+            lists: None,
+        };
+        self.crash(index, downtime / 4);
+        Some(format!(
+            "server {id} restarts with other limits and the {which} member list"
+        ))
+    }
+
+    /// Replaces a machine with one that has an empty disk.
+    pub(super) fn replace_disk(
+        &mut self,
+        index: usize,
+        downtime: Duration,
+        renews_file: bool,
+    ) -> Option<String> {
+        let id = self.setup.ids[index];
+        let members = if renews_file {
+            self.members()
+        } else {
+            &self.setup.initial
+        };
+        let members = with_server(members, id, false);
+        if !self.may_lose_data(index) || self.could_bootstrap(index, &members) {
+            return None;
+        }
+        let file = File {
+            members,
+            ..self.machines[index].file.clone()
+        };
+        let disk = empty_disk(&self.setup);
+        let old = self.swap_data(
+            OldData {
+                machine: index,
+                disk,
+                file,
+            },
+            downtime / 4,
+        );
+        self.operator.replaced.push(old);
+        let which = if renews_file { "current" } else { "first" };
+        Some(format!(
+            "server {id} gets an empty disk and the {which} member list"
+        ))
+    }
+
+    /// Starts a machine that was replaced, in place of its successor.
+    pub(super) fn return_old_disk(&mut self, downtime: Duration, rng: &mut Rng) -> Option<String> {
+        let choice = rng.below(self.operator.replaced.len().max(1) as u64) as usize;
+        let OldData { machine, file, .. } = self.operator.replaced.get(choice)?;
+        if !self.may_lose_data(*machine) || self.could_bootstrap(*machine, &file.members) {
+            return None;
+        }
+        let id = self.setup.ids[*machine];
+        let old = self.operator.replaced.remove(choice);
+        let successor = self.swap_data(old, downtime / 4);
+        self.operator.replaced.push(successor);
+        Some(format!(
+            "an earlier machine of server {id} returns with its disk"
+        ))
+    }
+
+    /// Copies the directories of all servers, or restores the copy of one of them and starts all
+    /// stopped servers. Nothing on a copy shows that it is old, so the members must be up to date,
+    /// and the starting servers must reach them soon.
+    pub(super) fn copy_or_restore(&mut self, index: usize, rng: &mut Rng) -> Option<String> {
+        let Some(choice) = self
+            .operator
+            .copies
+            .iter()
+            .position(|it| it.machine == index)
+        else {
+            self.copy_directories();
+            return Some("the operator copies the directories".to_owned());
+        };
+        let members = self.members().servers();
+        let mut machines = self
+            .machines
+            .iter()
+            .filter(|it| members.contains_key(&it.id));
+        let are_up_to_date = machines.all(|it| {
+            it.is_healthy(self.now)
+                && it.serves()
+                && it.disk.current_epoch == self.oracle.epoch()
+                && it.disk.history.last_zxid() == self.oracle.last()
+        });
+        let is_connected = !self.network.is_degraded(self.now)
+            && self
+                .network
+                .cut_until
+                .iter()
+                .flatten()
+                .all(|end| *end <= self.now);
+        // The members do not dial a removed server, and its copy may list none of them.
+        let is_member = members.contains_key(&self.setup.ids[index]);
+        if !are_up_to_date
+            || !is_member
+            || !is_connected
+            || self.operator.change.is_some()
+            || !self.may_lose_data(index)
+        {
+            return None;
+        }
+        let copy = self.operator.copies.remove(choice);
+        self.swap_data(copy, Duration::ZERO);
+        self.restore_removed_servers();
+        let is_down: Vec<bool> = self
+            .machines
+            .iter()
+            .map(|it| it.process.is_none())
+            .collect();
+        self.cut(self.now + millis(rng.below(600)), |from, to| {
+            is_down[from] != is_down[to]
+        });
+        for stopped in self.indices().filter(|it| is_down[*it]) {
+            self.machines[stopped].down_until = self.now;
+            self.schedule(Duration::ZERO, Event::Start(stopped));
+        }
+        self.operator.restores_until = self.now + RESTORE_TIME;
+        let id = self.setup.ids[index];
+        Some(format!(
+            "server {id} and removed servers get old copies of their directories, and all servers start"
+        ))
+    }
+
+    /// Gives the removed servers their old copies too, so that they have missed their removal. A
+    /// copy must list a member that serves, because its server could not reach the ensemble
+    /// otherwise.
+    fn restore_removed_servers(&mut self) {
+        let members: ServerSet = self.members().servers().keys().copied().collect();
+        let serving = self
+            .machines
+            .iter()
+            .filter(|it| it.serves())
+            .map(|it| it.id);
+        let serving = members.intersection(&serving.collect());
+        for copy in std::mem::take(&mut self.operator.copies) {
+            let voters = copy
+                .disk
+                .history
+                .voter_config(copy.file.members.membership())
+                .voters();
+            if members.contains(self.setup.ids[copy.machine])
+                || voters.intersection(&serving).is_empty()
+            {
+                self.operator.copies.push(copy);
+            } else {
+                self.swap_data(copy, Duration::ZERO);
+            }
+        }
+    }
+
+    fn copy_directories(&mut self) {
+        let machines = self
+            .machines
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.has_data);
+        let copies = machines.map(|(machine, it)| OldData {
+            machine,
+            disk: it.disk.clone(),
+            file: it.file.clone(),
+        });
+        self.operator.copies = copies.collect();
+    }
+
+    /// Restarts a server with other data, and returns the data that it had.
+    fn swap_data(&mut self, mut data: OldData, downtime: Duration) -> OldData {
+        let index = data.machine;
+        self.cut_power(index, downtime);
+        // No message outlives the replacement of a disk.
+        let is_kept =
+            |event: &ProcessEvent| !matches!(event, ProcessEvent::Message(it) if it.from == index);
+        self.events
+            .retain(|event| !matches!(event, Event::Process(.., it) if !is_kept(it)));
+        for process in self
+            .machines
+            .iter_mut()
+            .filter_map(|it| it.process.as_mut())
+        {
+            process.backlog.retain(is_kept);
+        }
+        let machine = &mut self.machines[index];
+        std::mem::swap(&mut machine.disk, &mut data.disk);
+        std::mem::swap(&mut machine.file, &mut data.file);
+        machine.has_data = false;
+        self.operator.lost.insert(machine.id);
+        data
+    }
+
+    /// Returns whether the other servers with data are a quorum of every membership that is or may
+    /// become active.
+    fn may_lose_data(&self, index: usize) -> bool {
+        let mut others = self.servers_with_data();
+        others.remove(self.setup.ids[index]);
+        let mut memberships = self.deciding_memberships();
+        memberships.extend(self.operator.requested.iter().cloned());
+        // With more than three servers, a discovery phase must not outlive the replacement.
+        let mut processes = self.machines.iter().filter_map(|it| it.process.as_ref());
+        let is_discovering = self.machines.len() > 3
+            && processes.any(|it| {
+                it.state()
+                    .zab()
+                    .leading()
+                    .is_some_and(|it| !it.established())
+            });
+        // This server may have the last copy of something that a repairing server needs.
+        let is_repairing = self.machines.iter().any(|it| it.disk.corruption.is_some());
+        !is_discovering && !is_repairing && memberships.iter().all(|it| it.is_quorum(&others))
+    }
+
+    /// Returns whether the servers without data could start a second ensemble in a partition, if
+    /// one more server had no data and listed `members`.
+    fn could_bootstrap(&self, index: usize, members: &Members) -> bool {
+        let others = self
+            .machines
+            .iter()
+            .filter(|it| it.is_installed && !it.has_data);
+        let mut empty: ServerSet = others.clone().map(|it| it.id).collect();
+        empty.insert(self.setup.ids[index]);
+        let mut files = others.map(|it| &it.file.members).chain([members]);
+        self.setup.autocreates && files.any(|file| file.membership().is_quorum(&empty))
+    }
+}
