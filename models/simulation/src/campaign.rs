@@ -25,6 +25,10 @@ pub struct Stats {
     pub kept: u64,
     pub behaviours: VecSet<u64>,
     pub events: VecMap<String, u64>,
+    /// For each known failure, the number of runs in which it has occurred.
+    pub known: VecMap<String, u64>,
+    /// For each `PROMISE: CHECK`, the time for which it has applied.
+    pub checked_ms: VecMap<String, u64>,
     /// The plan of each failed run, as text.
     pub failures: Vec<String>,
 }
@@ -36,9 +40,15 @@ impl Stats {
         self.simulated_ms = self.simulated_ms.saturating_add(other.simulated_ms);
         self.kept = self.kept.saturating_add(other.kept);
         self.behaviours.extend(other.behaviours);
-        for (event, count) in other.events {
-            let total = self.events.entry(event).or_default();
-            *total = total.saturating_add(count);
+        for (totals, counts) in [
+            (&mut self.events, other.events),
+            (&mut self.known, other.known),
+            (&mut self.checked_ms, other.checked_ms),
+        ] {
+            for (name, count) in counts {
+                let total = totals.entry(name).or_default();
+                *total = total.saturating_add(count);
+            }
         }
         self.failures.extend(other.failures);
     }
@@ -78,6 +88,10 @@ impl Campaign<'_> {
                     // The report may be hours away, and a killed process prints none.
                     keepright_platform::errln!("A run failed. To repeat it, use --plan '{plan}'");
                 }
+                let checked_ms = outcome.checked.iter().map(|((promise, check), samples)| {
+                    let time_ms = samples * world::SAMPLE_INTERVAL.as_millis() as u64;
+                    (format!("{}: {check}", promise.id()), time_ms)
+                });
                 stats.add(Stats {
                     runs: 1,
                     steps: outcome.steps,
@@ -85,6 +99,8 @@ impl Campaign<'_> {
                     kept: is_kept.into(),
                     behaviours: behaviours.into_iter().collect(),
                     events: outcome.events,
+                    known: outcome.known.iter().map(|id| (id.to_string(), 1)).collect(),
+                    checked_ms: checked_ms.collect(),
                     failures: Vec::from_iter(outcome.violation.map(|_| plan.to_string())),
                 });
                 if stats.failures.len() >= self.max_failures {

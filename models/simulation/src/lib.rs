@@ -88,10 +88,13 @@ pub struct RunOptions {
     /// Make only the run with this plan, which check-server simulate prints after a failure
     #[arg(long, value_name = "PLAN")]
     plan: Option<Plan>,
-    /// Apply only this check: consistency, sessions, availability, readiness, one_ensemble,
-    /// capacity, refinement or no_panic
+    /// Apply only this check: a promise of spec/promises.md, refinement or no_panic. A panic always
+    /// fails a run
     #[arg(long, value_name = "CHECK")]
     only: Option<String>,
+    /// Fail at this entry of spec/known-failures.toml, instead of counting it
+    #[arg(long, value_name = "ID")]
+    known: Option<String>,
     /// Show every step of the run, and not only faults and changes of status
     #[arg(long, requires = "plan")]
     all_steps: bool,
@@ -159,6 +162,7 @@ pub fn simulate(
         elapsed: started.elapsed(),
         mutant: options.mutant.clone(),
         only: options.run.only.clone(),
+        known: options.run.known.clone(),
         is_mixed: options.mixed,
         seeds,
         all_seeds,
@@ -202,6 +206,11 @@ impl RunOptions {
                 .chain([refinement::ID, search::panics::NO_PANIC]);
             let found = ids.clone().find(|id| id == name);
             subject.only = Some(found.ok_or_else(|| Error::Usage(unknown("check", name, ids)))?);
+        }
+        if let Some(name) = &self.known {
+            let ids = promises::known::all().map(|it| it.id.as_str());
+            let found = ids.clone().find(|id| id == name);
+            subject.known = Some(found.ok_or_else(|| Error::Usage(unknown("failure", name, ids)))?);
         }
         Ok(subject)
     }

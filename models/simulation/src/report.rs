@@ -3,7 +3,7 @@
 use crate::campaign::Stats;
 use crate::overload::CLEANUPS;
 use crate::plan::kinds;
-use crate::promises::Promise;
+use crate::promises::{Promise, known};
 use crate::world::{self, MIXED_WITNESSES, WITNESSES};
 use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
 use keepright_engine::explore::checked::Checked;
@@ -30,6 +30,7 @@ const LINE_PREFIX: &str = "simulated: ";
 pub struct Report {
     pub mutant: Option<String>,
     pub only: Option<String>,
+    pub known: Option<String>,
     #[serde(default)]
     pub is_mixed: bool,
     pub seeds: Range<u64>,
@@ -45,7 +46,10 @@ impl Report {
         let stats = &self.stats;
         for (number, plan) in stats.failures.iter().enumerate() {
             let plan: Plan = plan.parse()?;
-            let violated = |plan: &Plan| world::run(plan, subject, false).violation.map(|it| it.id);
+            let violated = |plan: &Plan| {
+                let violation = world::run(plan, subject, false).violation;
+                violation.map(|it| (it.id, it.circumstance))
+            };
             let id = violated(&plan);
             let before = counted(plan.faults.len(), "fault");
             let plan = plan.shrink(|plan| id.is_some() && violated(plan) == id);
@@ -80,6 +84,8 @@ impl Report {
                 table.trim_fmt(),
                 wrapped("faults: ", 4, &Vec::from_iter(faults).join(", "))
             );
+            self.print_shares(subject);
+            self.print_known_failures(subject);
             files.write(None)?;
         }
         let mut expected = kinds
@@ -116,6 +122,34 @@ impl Report {
         print_differences();
         conclusion.print();
         Ok(conclusion.is_passed())
+    }
+
+    /// Prints the share of the simulated time for which each check has applied.
+    fn print_shares(&self, subject: &Subject) {
+        let mut table = table_of(&["check", "share of the time"]);
+        for id in Promise::ALL
+            .map(Promise::id)
+            .into_iter()
+            .filter(|id| subject.checks(id))
+        {
+            let checks = self.stats.checked_ms.iter();
+            for (check, time_ms) in checks.filter(|it| it.0.split(':').next() == Some(id)) {
+                let percent = 100.0 * *time_ms as f64 / self.stats.simulated_ms.max(1) as f64;
+                table.add_row([check, &format!("{:.0} %", percent.min(100.0))]);
+            }
+        }
+        outln!("{}\n", table.trim_fmt());
+    }
+
+    fn print_known_failures(&self, subject: &Subject) {
+        let mut table = table_of(&["known failure", "promise", "runs"]);
+        for entry in known::all().filter(|it| subject.checks(&it.promise)) {
+            let runs = self.stats.known.get(&entry.id).copied().unwrap_or(0);
+            table.add_row([&entry.id, &entry.promise, &grouped(runs as usize)]);
+        }
+        if !table.is_empty() {
+            outln!("{}\n", table.trim_fmt());
+        }
     }
 
     pub fn append_to(&self, file: &Path) -> Result<(), Error> {
@@ -205,6 +239,7 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
     for shard in shards {
         if (&shard.mutant, &shard.only, &shard.all_seeds)
             != (&total.mutant, &total.only, &total.all_seeds)
+            || shard.known != total.known
             || shard.is_mixed != total.is_mixed
         {
             return Err(usage(
@@ -224,6 +259,7 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
     total.seeds = total.all_seeds.clone();
     let options = RunOptions {
         only: total.only.clone(),
+        known: total.known.clone(),
         ..RunOptions::default()
     };
     total.print(&options.subject(total.mutant.as_deref(), bugs)?, output)

@@ -1,5 +1,6 @@
 //! The code that a simulation runs, and the checks that it applies.
 
+use keepright_engine::search::panics::NO_PANIC;
 use keepright_properties::Mutant;
 use keepright_service::capacity::Capacity;
 use keepright_service::{Input, PeerMsg};
@@ -58,11 +59,13 @@ impl Bug {
 pub struct Subject {
     pub bug: Bug,
     pub only: Option<&'static str>,
+    /// The known failure that fails a run, instead of being counted.
+    pub known: Option<&'static str>,
     pub records_all_steps: bool,
 }
 
 impl Subject {
     pub fn checks(&self, id: &str) -> bool {
-        self.only.is_none_or(|only| only == id)
+        id == NO_PANIC || self.only.is_none_or(|only| only == id)
     }
 }

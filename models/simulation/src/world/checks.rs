@@ -3,7 +3,7 @@
 use super::{World, millis};
 use crate::overload::CLEANUPS;
 use crate::promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
-use crate::promises::{Promise, Violation};
+use crate::promises::{Promise, Violation, known};
 use keepright_engine::explore::display::svg::Mark;
 use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
@@ -48,15 +48,34 @@ impl World<'_> {
         }
     }
 
-    /// Ends the run, unless the violation belongs to a check that the user has not selected.
+    /// Ends the run, unless the violation is a known failure, or belongs to a check that the user
+    /// has not selected.
     pub(super) fn fail(&mut self, violation: Violation) {
-        if !self.checks.has_ended && self.subject.checks(violation.id) {
-            self.note(None, Mark::Step, |_| {
-                format!("the check {} fails", violation.id)
-            });
-            self.outcome.violation = Some(violation);
-            self.checks.has_ended = true;
+        if self.checks.has_ended || !self.subject.checks(violation.id) {
+            return;
         }
+        let known = known::find(&violation).map(|it| it.id.as_str());
+        match known.filter(|id| self.subject.known != Some(*id)) {
+            Some(id) if self.outcome.known.contains(&id) => {}
+            Some(id) => {
+                self.outcome.known.push(id);
+                self.note(None, Mark::Step, |_| {
+                    format!("known failure {id}: {violation}")
+                });
+            }
+            None => {
+                self.note(None, Mark::Step, |_| {
+                    format!("the check {} fails", violation.id)
+                });
+                self.outcome.violation = Some(violation);
+                self.checks.has_ended = true;
+            }
+        }
+    }
+
+    /// Records that a check applies at this sample. Call it at most once for each sample.
+    pub(super) fn on_checked(&mut self, promise: Promise, check: &'static str) {
+        *self.outcome.checked.entry((promise, check)).or_default() += 1;
     }
 
     pub(super) fn on_failure(&mut self, index: usize) {
@@ -109,6 +128,9 @@ impl World<'_> {
     }
 
     pub(super) fn check_progress(&mut self) {
+        self.on_checked(Promise::Consistency, "all commits and responses");
+        self.on_checked(Promise::Sessions, "no connected session expires");
+        self.on_checked(Promise::OneEnsemble, "all leaders");
         self.update_quorums();
         if let Some(faulty) = self.disk_behind_partition() {
             self.checks.progress.on_failure(faulty, self.now, false);
@@ -116,6 +138,9 @@ impl World<'_> {
         let limits = self.limits();
         let mut quorums = self.checks.quorums.clone();
         quorums.retain(|it| !self.setup.is_mixed() || self.must_commit(it));
+        if !quorums.is_empty() {
+            self.on_checked(Promise::Availability, "a quorum commits");
+        }
         let progress = &mut self.checks.progress;
         progress.update(self.now, &quorums);
         let stall = progress.check(self.now, self.oracle.last_acknowledged, limits);
@@ -225,6 +250,7 @@ impl World<'_> {
         if self.indices().any(interferes) || self.setup.is_mixed() && !self.must_commit(&quorum) {
             return;
         }
+        self.on_checked(Promise::Availability, "its members serve");
         let members: ServerSet = self.members().servers().keys().copied().collect();
         let settled = quorum
             .intersection(&members)
@@ -259,6 +285,7 @@ impl World<'_> {
         if self.checks.progress.stable_for(self.now) < Some(limit) {
             return;
         }
+        self.on_checked(Promise::Availability, "no client is kept waiting");
         let result = self.connections.values().try_for_each(|connection| {
             let machine = &self.machines[connection.machine];
             if self.now < machine.paused_until + limit {

@@ -20,10 +20,10 @@ use crate::machine::{Machine, ProcessEvent};
 use crate::network::Network;
 use crate::overload::Overload;
 use crate::plan::{DURATION_MS, Plan};
-use crate::promises::Violation;
 use crate::promises::event_queue::EventQueue;
 use crate::promises::faults::{Fault, MAX_WAIT_MS};
 use crate::promises::oracle::Oracle;
+use crate::promises::{Promise, Violation};
 use crate::setup::{Setup, describe_setup};
 use crate::user::{Connection, User};
 use checks::Checks;
@@ -41,7 +41,7 @@ pub use checks::WITNESSES;
 pub use migration::MIXED_WITNESSES;
 
 /// The interval at which links are updated and progress is checked.
-const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
+pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The result of a run.
 #[derive(Default)]
@@ -54,6 +54,10 @@ pub struct Outcome {
     pub behaviours: HashSet<u64, foldhash::fast::FixedState>,
     /// The number of injected faults of each kind, and of the situations that test each promise.
     pub events: VecMap<String, u64>,
+    /// The ids of the known failures that have occurred.
+    pub known: Vec<&'static str>,
+    /// For each check, the number of samples at which it has applied.
+    pub checked: VecMap<(Promise, &'static str), u64>,
     /// The notable steps, if the run was recorded.
     pub trace: Option<Vec<Step>>,
 }
@@ -76,8 +80,7 @@ pub fn run(plan: &Plan, subject: &Subject, is_recorded: bool) -> Outcome {
     let mut world = World::new(plan, subject);
     world.outcome.trace = is_recorded.then(Vec::new);
     if let Err(panic) = catch(|| world.run(plan)) {
-        let what = panic.to_string();
-        world.fail(Violation { id: NO_PANIC, what });
+        world.fail(Violation::new(NO_PANIC, panic.to_string()));
     }
     world.outcome.simulated = world.now;
     world.outcome

@@ -255,10 +255,7 @@ impl World<'_> {
         }
         self.check(observed);
         if let Some(violation) = unrefined {
-            self.fail(Violation {
-                id: refinement::ID,
-                what: violation.0,
-            });
+            self.fail(Violation::new(refinement::ID, violation.0));
         }
         if self.oracle.last() != last {
             self.check_sessions();
