@@ -18,7 +18,7 @@ enum Command {
     #[command(after_help = help::SIMULATE)]
     Simulate {
         #[command(flatten)]
-        options: simulate::Options,
+        options: Box<simulate::Options>,
         #[command(flatten, next_help_heading = "Output")]
         files: OutputFiles,
         #[command(flatten, next_help_heading = "Limits")]
