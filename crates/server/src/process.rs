@@ -21,12 +21,11 @@ use crate::recovery::{Examined, Recovered, examine};
 use crate::runtime::EventLoop;
 use crate::runtime::driver::{self, TimedLogEvent};
 use crate::runtime::machine::{Control, Exit, Machine, Server, memory_limit, update_resources};
-use crate::runtime::setup::{random, transport, zab_config};
+use crate::runtime::setup::{actor_configs, random, transport};
 use crate::systemd;
 use crate::traces::{Traces, WriteTracer};
 use crate::zookeeper::ports::Ports;
 use keepright_service::capacity::Resources;
-use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_service::{Input, Replica, ZooKeeper, reconfig};
 use keepright_types::Zxid;
 use keepright_zab::Zab;
@@ -391,56 +390,4 @@ fn log_start(config: &Config, storage: &keepright_zab::Storage<ZooKeeper>, liste
         epoch = storage.current_epoch.0,
         "starting server"
     );
-}
-
-/// Derives the configurations of the protocol and of the service from the server's configuration.
-///
-/// `entropy` and `incarnation` must be fresh random values at each start.
-pub fn actor_configs(
-    config: &Config,
-    entropy: [u8; SECRET_BYTES],
-    incarnation: u64,
-) -> (keepright_zab::Config, keepright_service::Config) {
-    let service = keepright_service::Config {
-        incarnation,
-        entropy,
-        members: config.members.clone(),
-        ..config.service.clone()
-    };
-    (zab_config(config), service)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn configuration_reaches_protocol_service_and_storage() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("zoo.cfg");
-        let text = "clientPort=2181\ntickTime=1000\ninitLimit=7\nsyncLimit=3\nsnapCount=1000\nautopurge.snapRetainCount=4\n";
-        let dirs = format!(
-            "dataDir={0}/data\ndataLogDir={0}/logs\n",
-            crate::config::escape_path(dir.path())
-        );
-        std::fs::write(&file, format!("{text}{dirs}")).unwrap();
-        let config = Config::load(&file).unwrap();
-        let (zab, service) = actor_configs(&config, [0; SECRET_BYTES], 1);
-        let timeouts = [zab.peer_timeout, zab.establish_timeout, zab.heartbeat];
-        assert_eq!(timeouts.map(|time| time.as_millis()), [3000, 7000, 100]);
-        let sessions = (
-            service.min_session_timeout_ms,
-            service.max_session_timeout_ms,
-        );
-        assert_eq!((sessions, service.snap_count), ((2000, 20_000), 1000));
-        let layout = keepright_storage::Layout::from(&config);
-        assert_eq!(layout.retain, 4);
-        let dirs = [layout.data_dir, layout.log_dir];
-        assert_eq!(dirs, ["data", "logs"].map(|name| dir.path().join(name)));
-    }
-
-    #[test]
-    fn configured_memory_limit_applies_and_zero_disables_it() {
-        assert_eq!([Some(0), Some(7)].map(memory_limit), [None, Some(7)]);
-    }
 }

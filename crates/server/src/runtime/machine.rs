@@ -508,3 +508,13 @@ pub(crate) fn update_resources(server: &mut Server, change: impl FnOnce(&mut Res
         server.step(Input::Resources(resources));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configured_memory_limit_applies_and_zero_disables_it() {
+        assert_eq!([Some(0), Some(7)].map(memory_limit), [None, Some(7)]);
+    }
+}

@@ -5,6 +5,7 @@
 use crate::config::Config;
 use crate::peer::identity::{Identity, IdentityError};
 use crate::peer::transport::{Settings, Transport};
+use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_types::version::Build;
 
 /// Returns random bytes from the operating system.
@@ -16,6 +17,23 @@ pub(crate) fn random<const N: usize>() -> std::io::Result<[u8; N]> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)?;
     Ok(bytes)
+}
+
+/// Derives the configurations of the protocol and of the service from the server's configuration.
+///
+/// `entropy` and `incarnation` must be fresh random values at each start.
+pub fn actor_configs(
+    config: &Config,
+    entropy: [u8; SECRET_BYTES],
+    incarnation: u64,
+) -> (keepright_zab::Config, keepright_service::Config) {
+    let service = keepright_service::Config {
+        incarnation,
+        entropy,
+        members: config.members.clone(),
+        ..config.service.clone()
+    };
+    (zab_config(config), service)
 }
 
 /// Derives the configuration of the protocol from the server's configuration.
@@ -56,4 +74,34 @@ pub fn transport(
         ..Build::CURRENT
     };
     Ok(Transport::new(settings, Identity::load(config)?).with_build(build))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn configuration_reaches_protocol_service_and_storage() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("zoo.cfg");
+        let text = "clientPort=2181\ntickTime=1000\ninitLimit=7\nsyncLimit=3\nsnapCount=1000\nautopurge.snapRetainCount=4\n";
+        let dirs = format!(
+            "dataDir={0}/data\ndataLogDir={0}/logs\n",
+            crate::config::escape_path(dir.path())
+        );
+        std::fs::write(&file, format!("{text}{dirs}")).unwrap();
+        let config = Config::load(&file).unwrap();
+        let (zab, service) = actor_configs(&config, [0; SECRET_BYTES], 1);
+        let timeouts = [zab.peer_timeout, zab.establish_timeout, zab.heartbeat];
+        assert_eq!(timeouts.map(|time| time.as_millis()), [3000, 7000, 100]);
+        let sessions = (
+            service.min_session_timeout_ms,
+            service.max_session_timeout_ms,
+        );
+        assert_eq!((sessions, service.snap_count), ((2000, 20_000), 1000));
+        let layout = keepright_storage::Layout::from(&config);
+        assert_eq!(layout.retain, 4);
+        let dirs = [layout.data_dir, layout.log_dir];
+        assert_eq!(dirs, ["data", "logs"].map(|name| dir.path().join(name)));
+    }
 }

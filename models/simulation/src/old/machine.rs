@@ -20,8 +20,8 @@ use keepright_server::peer::link_layer::LinkLayer;
 use keepright_server::peer::transport::Datagrams;
 use keepright_server::port::ConnectionId;
 use keepright_server::port::scheduler::Scheduler;
-use keepright_server::runtime::bootstrap;
 use keepright_server::runtime::{EventLoop, Io};
+use keepright_server::runtime::{bootstrap, setup};
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
 use keepright_service::sessions::secret::SECRET_BYTES;
@@ -422,8 +422,7 @@ impl Machine {
         }
         bootstrap::resolve_disk_state(&config, &mut dir).map_err(refused)?;
         let entropy = [rng.next_u64() as u8; SECRET_BYTES];
-        let (mut zab, service) =
-            keepright_server::process::actor_configs(&config, entropy, rng.next_u64());
+        let (mut zab, service) = setup::actor_configs(&config, entropy, rng.next_u64());
         zab.max_counter = self.settings.max_counter;
         zab.retain = self.settings.retain.unwrap_or(zab.retain);
         if let (Some(limit), Some(flow)) = (self.settings.memory_limit, &mut zab.flow_control) {
@@ -437,9 +436,8 @@ impl Machine {
             .map(|dir| Journal::create(dir, &replica));
         let journal = journal.transpose().map_err(|error| error.to_string())?;
         let quic_seed = std::array::from_fn(|_| rng.next_u64() as u8);
-        let transport =
-            keepright_server::runtime::setup::transport(&config, rng.next_u64(), quic_seed)
-                .map_err(|error| error.to_string())?;
+        let transport = setup::transport(&config, rng.next_u64(), quic_seed)
+            .map_err(|error| error.to_string())?;
         let (wall, true_time) = times;
         let recovered = self
             .last_monitor
