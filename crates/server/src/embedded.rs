@@ -9,25 +9,22 @@
 
 pub use crate::process::Sockets;
 pub use crate::recovery::Memory;
+pub use crate::runtime::control::Status;
 
 use crate::config::{Config, ConfigFile};
 use crate::error::RunError;
 use crate::process::start;
 use crate::recovery::examine;
-use crate::runtime::machine::{Control, Server};
-use keepright_service::Input;
-use keepright_service::replica::Timer;
-use keepright_types::quorum::{Membership, ServerSet};
-use keepright_types::{ServerId, Zxid};
+use crate::runtime::Event;
+use crate::runtime::control::{Control, Controls};
+use keepright_types::quorum::ServerSet;
 use keepright_wire::znode::SessionId;
-use keepright_zab::DiskState;
 use std::io;
-use std::ops::ControlFlow::{Break, Continue};
 use std::path::PathBuf;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tokio::sync::mpsc::unbounded_channel;
 use tokio::task::LocalSet;
 
 /// The place in which a server keeps its data.
@@ -38,27 +35,9 @@ pub enum Data {
     Memory(Memory),
 }
 
-/// The state of an embedded server.
-#[derive(Clone, Debug)]
-pub struct Status {
-    /// The leader under which the server serves clients, if it does.
-    pub leader: Option<ServerId>,
-    /// The servers to which it has links, or `None` before they are known.
-    pub links: Option<ServerSet>,
-    /// The current membership, and the proposed one during a reconfiguration.
-    pub memberships: Vec<Membership>,
-    /// Whether the server has joined the ensemble with all of its data. Until then, the ensemble
-    /// may be unable to elect a leader with its vote.
-    pub is_intact: bool,
-    /// The last transaction in the server's history.
-    pub logged: Zxid,
-    /// The last transaction that its clients can read.
-    pub applied: Zxid,
-}
-
 /// A server on its own thread. Dropping this value kills the server and waits for the thread.
 pub struct EmbeddedServer {
-    events: UnboundedSender<Control>,
+    events: Controls,
     thread: Option<JoinHandle<Result<(), RunError>>>,
     /// Exists while the server is paused. A message resumes the server, and dropping it kills it.
     pause: Option<Sender<()>>,
@@ -108,19 +87,12 @@ impl EmbeddedServer {
 
     /// Returns the state of the server, or `None` if it is paused or has ended.
     pub fn status(&self) -> Option<Status> {
-        self.call(|server| {
-            let replica = server.replica();
-            let state = server.state();
-            let memberships = replica.zab().voter_config(state.zab()).memberships();
-            Status {
-                leader: state.service().leader(replica.config().sid),
-                links: state.zab().links(),
-                memberships: memberships.cloned().collect(),
-                is_intact: state.zab().storage().disk_state == DiskState::Intact,
-                logged: state.zab().storage().history.last_zxid(),
-                applied: state.service().applied(),
-            }
-        })
+        if self.is_paused() {
+            return None;
+        }
+        let (reply, status) = channel();
+        self.send(Control::Inspect(reply));
+        status.recv().ok()
     }
 
     /// Fires the heartbeat timer now, so that a server without a leader repeats its vote.
@@ -128,16 +100,15 @@ impl EmbeddedServer {
     /// A server sends its first vote before it has a link, so that vote is always lost. The model
     /// checker lets every timer fire at any time, so an early heartbeat is safe.
     pub fn repeat_vote(&self) {
-        self.send(|server| {
-            server.step(Input::Timeout(Timer::Zab(keepright_zab::Timer::Heartbeat)))
-        });
+        self.send(Control::RepeatVote);
     }
 
     /// Loses all traffic on the connections that this server dials to `peers`, and to no other
     /// server. A paused server applies the change when it resumes.
     pub fn disconnect(&self, peers: ServerSet) {
-        self.send(move |server| server.io.network.disconnect(peers));
-        self.call(|_| ());
+        self.send(Control::Disconnect(peers));
+        // The response shows that the change has taken effect.
+        self.status();
     }
 
     /// Moves the server's monotonic clock forward. On the leader, the session ticks of that time
@@ -145,25 +116,10 @@ impl EmbeddedServer {
     ///
     /// `advanced` is the sum of all earlier calls, so that fractions of a tick add up.
     pub fn advance_clock(&self, advanced: Duration, time: Duration, active: Vec<SessionId>) {
-        self.send(move |server| {
-            let config = server.replica().config();
-            let me = config.sid;
-            let tick = config.session_tick;
-            let count = |time: Duration| time.as_nanos() / tick.as_nanos().max(1);
-            let is_leader = server.state().service().leader(me) == Some(me);
-            // After this number of ticks, every inactive session has expired.
-            let longest =
-                Duration::from_millis(config.max_session_timeout_ms.unsigned_abs().into());
-            let most = count(longest) + 3;
-            let ticks = (count(advanced + time) - count(advanced)).min(most);
-            server.io.clock.advance(time);
-            server.update_clock();
-            // The jump has ended the leases of this server's connections.
-            server.step(Input::Renew(active.clone()));
-            for _ in 0..ticks * u128::from(is_leader) {
-                server.step(Input::Renew(active.clone()));
-                server.step(Input::Timeout(Timer::Session));
-            }
+        self.send(Control::AdvanceClock {
+            advanced,
+            time,
+            active,
         });
     }
 
@@ -174,12 +130,7 @@ impl EmbeddedServer {
         }
         let (pause, resumed) = channel::<()>();
         let (confirm, confirmed) = channel::<()>();
-        let _ = self.events.send(Control::Call(Box::new(move |server| {
-            // The lock also stops the keepalive thread.
-            let _transport = server.link_layer.transport();
-            drop(confirm);
-            resumed.recv().map_or(Break(()), Continue)
-        })));
+        self.send(Control::Pause { confirm, resumed });
         let _ = confirmed.recv();
         self.pause = Some(pause);
     }
@@ -198,14 +149,15 @@ impl EmbeddedServer {
 
     /// Makes the server end without notifying its peers or clients. Does not wait.
     pub fn kill(&mut self) {
-        let _ = self.events.send(Control::Call(Box::new(|_| Break(()))));
+        self.send(Control::Kill);
         self.pause = None;
     }
 
     /// Makes the server end as at SIGTERM. A paused server resumes first. Does not wait.
     pub fn stop(&mut self) {
         self.resume();
-        let _ = self.events.send(Control::Stop);
+        let max_wait = Duration::ZERO;
+        self.send(Control::Event(Event::Stop { max_wait }));
     }
 
     /// Waits until the server has released its data. Call [`Self::kill`] or [`Self::stop`] first.
@@ -218,25 +170,9 @@ impl EmbeddedServer {
         thread.map_or(Ok(()), |thread| thread.join().unwrap_or_else(panicked))
     }
 
-    /// Runs `function` on the server's thread. Returns `None` if the server is paused or has ended.
-    fn call<T: Send + 'static>(
-        &self,
-        function: impl FnOnce(&mut Server) -> T + Send + 'static,
-    ) -> Option<T> {
-        if self.is_paused() {
-            return None;
-        }
-        let (sender, result) = channel();
-        self.send(move |server| drop(sender.send(function(server))));
-        result.recv().ok()
-    }
-
-    /// Queues `function` for the server's thread. It never runs if the server has ended.
-    fn send(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
-        let _ = self.events.send(Control::Call(Box::new(|server| {
-            function(server);
-            Continue(())
-        })));
+    /// Queues a message for the server's thread. It has no effect if the server has ended.
+    fn send(&self, control: Control) {
+        let _ = self.events.send(control);
     }
 }
 

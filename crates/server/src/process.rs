@@ -1,6 +1,7 @@
 //! Starts a server on a real machine.
 //!
 //! This module opens the ports, recovers the data, starts the event loop, and passes signals to it.
+//! The [event loop](crate::runtime::event_loop) decides when and why the server ends.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -17,19 +18,19 @@ use crate::peer::network::Network;
 use crate::platform::{SignalAction, Signals};
 use crate::port::auth::audit;
 use crate::port::{AlarmLog, ClientPort, Listener, OutputBuffer, Threads};
-use crate::recovery::{Examined, Recovered, examine};
-use crate::runtime::EventLoop;
+use crate::recovery::{Examined, examine};
+use crate::runtime::control::{Control, Controls};
 use crate::runtime::driver::{self, TimedLogEvent};
-use crate::runtime::machine::{Control, Exit, Machine, Server, memory_limit, update_resources};
-use crate::runtime::setup::{actor_configs, random, transport};
+use crate::runtime::machine::{Machine, Server, memory_limit};
+use crate::runtime::setup::{self, random};
+use crate::runtime::{Event, EventLoop, Exit};
 use crate::systemd;
 use crate::traces::{Traces, WriteTracer};
 use crate::zookeeper::ports::Ports;
 use keepright_service::capacity::Resources;
-use keepright_service::{Input, Replica, ZooKeeper, reconfig};
+use keepright_service::{Input, Replica, ZooKeeper};
 use keepright_types::Zxid;
 use keepright_zab::Zab;
-use std::ops::ControlFlow;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -94,30 +95,15 @@ async fn serve(
     let mut signals = Signals::listen()?;
     let (sender, events) = mpsc::unbounded_channel();
     let queue = (sender.clone(), events);
-    let (restart, mut corruption) = mpsc::unbounded_channel();
-    let _ = sender.send(Control::Call(Box::new(|server| {
-        server.io.restart = Some(restart);
-        ControlFlow::Continue(())
-    })));
-    // The result to return after a stop that was requested.
-    let mut outcome = None;
-    let mut is_corrupt = false;
+    let max_wait = config.shutdown_wait;
     let mut running = start(config, examined, None, journal.as_deref(), traces, queue).await?;
     spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
     loop {
         tokio::select! {
-            ended = running.join() => return ended.and(outcome.unwrap_or(Ok(()))),
-            Some(problem) = corruption.recv(), if !is_corrupt => {
-                is_corrupt = true;
-                outcome.get_or_insert(Err(RunError::CorruptMemory(problem)));
-                drop(sender.send(Control::Stop));
-            }
+            ended = running.join() => return ended,
             action = signals.next() => match action {
-                SignalAction::Stop => {
-                    outcome = Some(Ok(()));
-                    drop(sender.send(Control::StopSignal));
-                }
-                SignalAction::Report => drop(sender.send(Control::Report)),
+                SignalAction::Stop => drop(sender.send(Control::Event(Event::Stop { max_wait }))),
+                SignalAction::Report => drop(sender.send(Control::LogStatus)),
                 SignalAction::Reload => drop(hangups.send(())),
             },
         }
@@ -125,30 +111,20 @@ async fn serve(
 }
 
 /// Returns the function with which the scrubber's thread gets the tree from the event loop.
-fn current_tree(controls: mpsc::UnboundedSender<Control>) -> keepright_storage::CurrentTree {
+fn current_tree(controls: Controls) -> keepright_storage::CurrentTree {
     Box::new(move || {
         let (reply, response) = std::sync::mpsc::channel();
-        let call = Control::Call(Box::new(move |server| {
-            let _ = reply.send(server.state().service().tree().clone());
-            ControlFlow::Continue(())
-        }));
-        controls.send(call).ok()?;
+        controls.send(Control::Tree(reply)).ok()?;
         // A loop that has ended does not respond, and it waits for the scrubber.
         response.recv_timeout(TREE_TIMEOUT).ok()
     })
 }
 
 /// Returns the function with which the AdminServer purges the history.
-fn purge_history(controls: mpsc::UnboundedSender<Control>) -> admin::PurgeHistory {
+fn purge_history(controls: Controls) -> admin::PurgeHistory {
     Box::new(move |through| {
         let (reply, response) = tokio::sync::oneshot::channel();
-        let _ = controls.send(Control::Call(Box::new(move |server| {
-            let done = Box::new(|result| drop(reply.send(result)));
-            server.io.log.purge_history(through, done);
-            server.update_clock();
-            server.step(Input::TakeSnapshot);
-            ControlFlow::Continue(())
-        })));
+        let _ = controls.send(Control::PurgeHistory(through, reply));
         response
     })
 }
@@ -186,163 +162,79 @@ pub(crate) async fn start(
     sockets: Option<Sockets>,
     journal: Option<&Path>,
     traces: Option<Arc<Traces>>,
-    (queue, events): (
-        mpsc::UnboundedSender<Control>,
-        mpsc::UnboundedReceiver<Control>,
-    ),
+    (queue, events): (Controls, mpsc::UnboundedReceiver<Control>),
 ) -> Result<Running, RunError> {
-    if let Some(bytes) = memory_limit(config.memory_bytes) {
-        let limit = &mut config.service.max_queued_event_bytes;
-        *limit = usize::try_from(bytes / 4).unwrap_or(usize::MAX).min(*limit);
-    }
-    let (client_socket, on_client_port, peer_socket) = match sockets {
-        Some(it) => (Some(it.client), Some(it.on_client_port), it.peer),
-        None => (None, None, None),
-    };
-    let (status_sender, mut status_requests) = mpsc::unbounded_channel();
-    let current_tree = current_tree(queue.clone());
-    let purge_history = purge_history(queue.clone());
-    let controls = queue.clone();
-    let on_space = move |space| {
-        let _ = controls.send(Control::Call(Box::new(move |server| {
-            update_resources(server, |it| it.disk = Some(space));
-            ControlFlow::Continue(())
-        })));
-    };
-    let (log_sender, log_events) = mpsc::unbounded_channel();
-    let mut zookeeper = None;
-    if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
-        if examined.history.has_membership() {
-            return Err(RunError::Reconfigured);
-        }
-        zookeeper = Some(Ports::open(&config, members, queue.clone()).await?);
-    }
-    spawn_local(async move {
-        while let Some(request) = status_requests.recv().await
-            && queue.send(Control::Status(request)).is_ok()
-        {}
-    });
-    let moves = examined
-        .files
-        .as_ref()
-        .map(MemberFiles::moves)
-        .cloned()
-        .unwrap_or_default();
-    let stored = reconfig::servers(None, &examined.history, &moves).remove(&config.my_id);
-    let mut transport = transport(&config, u64::from_ne_bytes(random()?), random()?)?;
-    // Only tests bind the sockets in advance, and they need a fast start more than throughput.
-    transport.large_loopback_packets = client_socket.is_none();
-    let link_layer = LinkLayer::new(transport);
-    let listed = (config.members.as_ref()).and_then(|all| all.servers().get(&config.my_id));
-    let own = listed.map(|listed| stored.as_ref().unwrap_or(listed));
-    let network = Network::open(&config, own, peer_socket, &link_layer).await?;
+    let memory_bytes = memory_limit(config.memory_bytes);
+    setup::fit_to_memory(&mut config, memory_bytes);
+    let is_embedded = sockets.is_some();
     // A journal must record every request before its response is sent, so no read may bypass the
     // actor.
     let has_views = journal.is_none();
-    let threads = if has_views {
-        config.throttling.threads
-    } else {
-        0
-    };
-    let (_threads, dispatcher) = Threads::start(threads)?;
-    let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
-    let admin_tls = admin::Acceptors::load(&config.monitoring)?;
-    let client_socket = client_socket.map(Listener::plaintext).transpose()?;
-    let listeners = port.bind(client_socket).await?;
-    // Nothing above may write to the data directory: a server that holds a port may still use it.
-    let Recovered {
-        mut storage,
-        end,
-        files,
-        times: start,
-        space,
-        spawn_log,
-    } = examined.recover(&config, Box::new(on_space))?;
-    // Zero disables epoch ids.
-    if zookeeper.is_some() {
-        // ZooKeeper does not identify its epochs, and may have written to this directory since the
-        // lineage was recorded.
-        (storage.incarnation, storage.lineage) = Default::default();
-    } else {
-        storage = storage.for_process(u64::from_ne_bytes(random()?));
-    }
-    log_start(&config, &storage, &listeners);
-    let (mut zab, service) = actor_configs(&config, random()?, u64::from_ne_bytes(random()?));
-    let resources = Resources {
-        memory_bytes: memory_limit(config.memory_bytes),
-        disk: space,
-    };
-    resources.restrict(&mut zab);
-    let clock = Clock::since_boot();
-    let boot_id = clock.boot_id;
-    let replica = Replica::new(
-        Zab::new(zab),
-        keepright_service::Config {
-            boot_id,
-            moves,
-            ..service
-        },
-    );
-    let journal = journal.map(|dir| {
-        Journal::create(dir, &replica).map_err(|error| RunError::Journal(dir.to_owned(), error))
-    });
-    let journal = journal.transpose()?;
-    if let Some(journal) = &journal {
-        tracing::info!(path = %journal.path().display(), "recording journal");
-    }
+    // Binding must precede all writes to the data directory: a server that holds a port may still
+    // use it.
+    let bound = bind(&config, &examined, sockets, has_views, &traces, &queue).await?;
+    let port = bound.port;
 
-    let mut log = spawn_log(log_sender)?;
-    log.start_scrubber(
-        config.scrub_bytes_per_second,
-        config.scrub_interval,
-        current_tree,
-    )?;
+    let moves = examined.moves();
+    let controls = queue.clone();
+    let on_space = move |space| drop(controls.send(Control::Event(Event::DiskSpace(space))));
+    let recovered = examined.recover(&config, Box::new(on_space))?;
+    let storage = setup::initial_storage(&config, recovered.storage, random_u64()?);
+    log_start(&config, &storage, &bound.listeners);
+
+    let disk = recovered.space;
+    let resources = Resources { memory_bytes, disk };
+    let clock = Clock::since_boot();
+    let (zab, mut service) = setup::actor_configs(&config, resources, random()?, random_u64()?);
+    service.boot_id = clock.boot_id;
+    service.moves = moves;
+    let replica = Replica::new(Zab::new(zab), service);
+    let journal = journal.map(|dir| open_journal(dir, &replica)).transpose()?;
+
+    let (log_sender, log_events) = mpsc::unbounded_channel();
+    let mut log = (recovered.spawn_log)(log_sender)?;
+    let tree = current_tree(queue.clone());
+    log.start_scrubber(config.scrub_bytes_per_second, config.scrub_interval, tree)?;
+    let client_ports = recovered.files.as_ref().map(MemberFiles::ports);
     let machine = Machine {
-        network,
-        zookeeper,
-        client_ports: files
-            .as_ref()
-            .map(MemberFiles::ports)
-            .cloned()
-            .unwrap_or_default(),
-        files,
+        network: bound.network,
+        zookeeper: bound.zookeeper,
+        client_ports: client_ports.cloned().unwrap_or_default(),
+        files: recovered.files,
         port: Arc::clone(&port),
-        on_client_port,
-        admin_tls: admin_tls.clone(),
+        on_client_port: bound.on_client_port,
+        admin_tls: bound.admin_tls.clone(),
         output: OutputBuffer::default(),
         has_views,
         log,
-        log_dir: config.data_log_dir.clone(),
         clock,
         flushes: FsyncMonitor::new(config.slow_fsync_threshold),
         progress: ProtocolTracker::new(Instant::now()),
         writes: traces.map(WriteTracer::new),
-        start,
+        start: recovered.times,
         audited: config.audit.then_some(storage.history.last_zxid()),
         counted: storage.history.last_zxid(),
         applied: Zxid::ZERO,
-        shutdown: None,
-        stop_at: None,
         has_queued_small_save: false,
         alarm_log: AlarmLog::default(),
         memory_read_at: Instant::now(),
-        corrupt_since: None,
-        restart: None,
+        is_embedded,
     };
-    let seed = u64::from_ne_bytes(random()?);
-    let mut server = EventLoop::start(replica, journal, storage, link_layer, seed, machine);
-    server.set_recovered_state(end);
+    let seed = random_u64()?;
+    let mut server = EventLoop::start(replica, journal, storage, bound.link_layer, seed, machine);
+    server.set_recovered_state(recovered.end);
     server.step(Input::Resources(resources));
+
     port.watch_certificates();
-    for listener in listeners {
+    for listener in bound.listeners {
         port.open(listener);
     }
     // This runs in its own task, because resolving the host name may be slow.
     spawn_local(admin::open(
         Arc::clone(&port),
         config.monitoring.clone(),
-        admin_tls,
-        purge_history,
+        bound.admin_tls,
+        purge_history(queue),
     ));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.
@@ -350,8 +242,80 @@ pub(crate) async fn start(
     Ok(Running {
         port,
         loop_task,
-        _threads,
+        _threads: bound.threads,
     })
+}
+
+/// The ports of a server that serves no client yet.
+struct Bound {
+    zookeeper: Option<Ports>,
+    link_layer: LinkLayer,
+    network: Arc<Network>,
+    port: Arc<ClientPort>,
+    admin_tls: admin::Acceptors,
+    listeners: Vec<Listener>,
+    on_client_port: Option<Box<dyn Fn(u16) + Send>>,
+    threads: Threads,
+}
+
+/// Loads the keys, and binds the ports for peers and clients. Writes no file.
+async fn bind(
+    config: &Config,
+    examined: &Examined,
+    sockets: Option<Sockets>,
+    has_views: bool,
+    traces: &Option<Arc<Traces>>,
+    queue: &Controls,
+) -> Result<Bound, RunError> {
+    let (client_socket, on_client_port, peer_socket) = match sockets {
+        Some(it) => (Some(it.client), Some(it.on_client_port), it.peer),
+        None => (None, None, None),
+    };
+    let mut zookeeper = None;
+    if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
+        if examined.history.has_membership() {
+            return Err(RunError::Reconfigured);
+        }
+        zookeeper = Some(Ports::open(config, members, queue.clone()).await?);
+    }
+    let mut transport = setup::transport(config, random_u64()?, random()?)?;
+    // Only tests bind the sockets in advance, and they need a fast start more than throughput.
+    transport.large_loopback_packets = client_socket.is_none();
+    let link_layer = LinkLayer::new(transport);
+    let own = examined.own_address(config);
+    let network = Network::open(config, own.as_ref(), peer_socket, &link_layer).await?;
+
+    let (status_sender, mut status_requests) = mpsc::unbounded_channel();
+    let queue = queue.clone();
+    spawn_local(async move {
+        while let Some(request) = status_requests.recv().await
+            && queue.send(Control::Status(request)).is_ok()
+        {}
+    });
+    let count = config.throttling.threads;
+    let (threads, dispatcher) = Threads::start(if has_views { count } else { 0 })?;
+    let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
+    let client_socket = client_socket.map(Listener::plaintext).transpose()?;
+    Ok(Bound {
+        zookeeper,
+        link_layer,
+        network,
+        admin_tls: admin::Acceptors::load(&config.monitoring)?,
+        listeners: port.bind(client_socket).await?,
+        port,
+        on_client_port,
+        threads,
+    })
+}
+
+fn open_journal(dir: &Path, replica: &Replica) -> Result<Journal, RunError> {
+    let journal = Journal::create(dir, replica).map_err(|it| RunError::Journal(dir.into(), it))?;
+    tracing::info!(path = %journal.path().display(), "recording journal");
+    Ok(journal)
+}
+
+fn random_u64() -> std::io::Result<u64> {
+    random().map(u64::from_ne_bytes)
 }
 
 /// Runs the event loop until the server stops.
@@ -364,19 +328,19 @@ async fn run_loop(
     if config.audit {
         audit::on_server("serverStart");
     }
-    if let Exit::Kill = driver::run(&mut server, &mut log_events, &mut events).await? {
-        server.io.network.close();
-        return Ok(());
-    }
+    let exit = driver::run(&mut server, &mut log_events, &mut events).await?;
+    server.io.network.close();
+    let Some(exit) = exit else { return Ok(()) };
     tracing::info!("shutting down; flushing queued writes");
     systemd::notify_stopping();
     if config.audit {
         audit::on_server("serverStop");
     }
-    server.send_shutdown_notice();
-    server.io.network.close();
     drop(server);
-    Ok(())
+    match exit {
+        Exit::Stop => Ok(()),
+        Exit::Restart(problem) => Err(RunError::CorruptMemory(problem)),
+    }
 }
 
 fn log_start(config: &Config, storage: &keepright_zab::Storage<ZooKeeper>, listeners: &[Listener]) {

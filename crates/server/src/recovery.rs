@@ -7,11 +7,12 @@ use crate::member_files::MemberFiles;
 use crate::port::StartupTimes;
 use crate::runtime::bootstrap;
 use crate::runtime::driver::{TimedLogEvent, report_to};
-use keepright_service::ZooKeeper;
+use keepright_service::{ZooKeeper, reconfig};
 use keepright_storage::{
     ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
 };
 use keepright_types::storage::DiskSpace;
+use keepright_wire::members::{Moves, PeerAddress};
 use keepright_wire::znode::Tree;
 use keepright_zab::{DiskState, History, Snapshot, Storage};
 use std::io;
@@ -43,7 +44,7 @@ pub(crate) struct Recovered {
 /// The data of a server that has not yet changed anything. It determines the ports to bind.
 pub(crate) struct Examined {
     pub(crate) history: History<ZooKeeper>,
-    pub(crate) files: Option<MemberFiles>,
+    files: Option<MemberFiles>,
     source: Source,
 }
 
@@ -86,6 +87,19 @@ pub fn on_corruption(config: &Config) -> OnCorruption {
 }
 
 impl Examined {
+    /// Returns the addresses that the operator has changed since the last reconfiguration.
+    pub(crate) fn moves(&self) -> Moves {
+        let moves = self.files.as_ref().map(MemberFiles::moves);
+        moves.cloned().unwrap_or_default()
+    }
+
+    /// Returns the server's own line of the member list, or `None` if it is standalone.
+    pub(crate) fn own_address(&self, config: &Config) -> Option<PeerAddress> {
+        let listed = config.members.as_ref()?.servers().get(&config.my_id)?;
+        let stored = reconfig::servers(None, &self.history, &self.moves()).remove(&config.my_id);
+        Some(stored.unwrap_or_else(|| listed.clone()))
+    }
+
     /// Locks and recovers the data directory. Call this only after all ports are bound.
     /// `on_space` receives the later changes of the disk space.
     pub(crate) fn recover(

@@ -8,10 +8,12 @@
 
 use crate::peer::status::{Availability, Shutdown};
 use keepright_types::ServerId;
-use keepright_types::quorum::{Membership, ServerSet};
+use keepright_zab::VoterConfig;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+/// The interval between two checks. They cause no wake-up of the event loop.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of consecutive checks that must allow the stop. Meanwhile, servers that were signaled
 /// together receive each other's announcements.
 const STABLE_CHECKS: u32 = 3;
@@ -20,34 +22,24 @@ const STABLE_CHECKS: u32 = 3;
 const LEADERLESS_CHECKS: u32 = 15;
 
 /// The state of the ensemble, as one server observes it.
-pub(crate) struct View {
+pub(crate) struct View<'a> {
     pub(crate) me: ServerId,
     pub(crate) is_serving: bool,
-    /// The active membership, and the proposed one during a reconfiguration.
-    pub(crate) memberships: Vec<Membership>,
+    pub(crate) config: VoterConfig<'a>,
     /// The peers whose links work.
     pub(crate) peers: BTreeMap<ServerId, Availability>,
 }
 
-impl View {
+impl View<'_> {
     /// Returns whether this server votes, and the others are a quorum when all of them run.
     pub(crate) fn can_benefit_from_waiting(&self) -> bool {
-        let mut voters = self.voters();
-        voters.remove(self.me) && self.is_quorum(&voters)
-    }
-
-    fn voters(&self) -> ServerSet {
-        let all = self.memberships.iter();
-        all.flat_map(|it| it.voters.iter()).collect()
-    }
-
-    fn is_quorum(&self, servers: &ServerSet) -> bool {
-        self.memberships.iter().all(|it| it.is_quorum(servers))
+        let mut voters = self.config.voters();
+        voters.remove(self.me) && self.config.is_quorum(&voters)
     }
 
     /// Returns whether one of the voters that stay could lead a quorum of them.
     fn has_quorum_without_me(&self) -> bool {
-        let voters = self.voters();
+        let voters = self.config.voters();
         let staying = self.peers.iter().filter(|(id, peer)| {
             let stays = match peer.shutdown {
                 None => true,
@@ -63,21 +55,23 @@ impl View {
                     || peer.receives_from.contains(*leader)
                         && candidate.receives_from.contains(**id)
             });
-            self.is_quorum(&linked.map(|(id, _)| *id).collect())
+            self.config.is_quorum(&linked.map(|(id, _)| *id).collect())
         })
     }
 
     /// Returns whether the operator is stopping all voters that still run.
     fn is_full_stop(&self) -> bool {
-        let voters = self.voters();
+        let voters = self.config.voters();
         let mut running = voters.iter().filter_map(|id| self.peers.get(&id));
         running.all(|peer| peer.shutdown.is_some())
     }
 }
 
 /// A shutdown that has been requested and has not started.
+#[derive(Clone, Copy)]
 pub(crate) struct DelayedShutdown {
     deadline: Instant,
+    checked_at: Instant,
     /// The numbers of consecutive checks that allowed the stop, and that found no leader.
     allowed: u32,
     leaderless: u32,
@@ -88,14 +82,20 @@ impl DelayedShutdown {
     pub(crate) fn new(now: Instant, limit: Duration) -> Self {
         Self {
             deadline: now + limit,
+            checked_at: now,
             allowed: 0,
             leaderless: 0,
             has_warned: false,
         }
     }
 
-    /// Returns whether the server must stop now. Call it once per second.
-    pub(crate) fn check(&mut self, now: Instant, view: &View) -> bool {
+    pub(crate) fn next_check(&self) -> Instant {
+        self.deadline.min(self.checked_at + CHECK_INTERVAL)
+    }
+
+    /// Returns whether the server must stop now. Call it at [`Self::next_check`].
+    pub(crate) fn check(&mut self, now: Instant, view: &View<'_>) -> bool {
+        self.checked_at = now;
         let is_allowed =
             !view.can_benefit_from_waiting() || view.has_quorum_without_me() || view.is_full_stop();
         self.allowed = if is_allowed { self.allowed + 1 } else { 0 };
@@ -119,13 +119,15 @@ impl DelayedShutdown {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use keepright_types::Zxid;
+    use keepright_types::quorum::{Membership, ServerSet};
 
     const LIMIT_S: u64 = 60;
 
     /// Each letter is a voter: this server (`M`, or `m` without a leader), or a peer that is ready
     /// (`r`), not ready (`n`), waiting (`w`), stopping (`s`), cut off from the others (`c`) or
     /// down.
-    fn view(servers: &str) -> View {
+    fn view(servers: &str) -> View<'static> {
         let all = || (1..).map(ServerId).zip(servers.chars());
         let voters = ServerSet::from_iter(all().map(|(id, _)| id));
         let me = all().find(|(_, it)| "Mm".contains(*it)).unwrap().0;
@@ -146,12 +148,12 @@ mod tests {
             me,
             is_serving: servers.contains('M'),
             peers: peers.map(|(id, letter)| (id, peer(letter))).collect(),
-            memberships: vec![Membership::majority(voters)],
+            config: VoterConfig::single(Box::leak(Box::new(Membership::majority(voters)))),
         }
     }
 
     /// Returns the second at which a server stops if it observes `views` in a cycle.
-    fn stops_at(views: &[View]) -> u64 {
+    fn stops_at(views: &[View<'_>]) -> u64 {
         let start = Instant::now();
         let mut shutdown = DelayedShutdown::new(start, Duration::from_secs(LIMIT_S));
         let mut checks = (1..=LIMIT_S).zip(views.iter().cycle());
@@ -178,7 +180,7 @@ mod tests {
     #[test]
     fn a_reconfiguration_needs_both_quorums() {
         let mut both = view("-rMrr");
-        both.memberships.extend(view("-rM").memberships);
+        both.config.next = Some((Zxid::ZERO, view("-rM").config.now));
         assert_eq!(stops_at(&[both]), LIMIT_S);
     }
 }

@@ -5,13 +5,14 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::machine::{Control, Exit, Server};
+use super::Exit;
+use super::control::Control;
+use super::machine::Server;
 use super::wake_timer::WakeTimer;
 use crate::error::RunError;
 use crate::peer::stall::Iteration;
 use keepright_storage::LogEvent;
 use std::future::poll_fn;
-use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{self, Waker};
@@ -29,7 +30,8 @@ const MAX_SAVED_DELAY: Duration = Duration::from_millis(10);
 /// An event of the log writer, and the time at which it occurred.
 pub(crate) type TimedLogEvent = (Instant, LogEvent);
 
-/// Runs the event loop until the process asks to end. Call this on a `LocalSet`.
+/// Runs the event loop until it ends. Returns `None` if a test has killed the server. Call this on
+/// a `LocalSet`.
 ///
 /// # Errors
 ///
@@ -38,7 +40,7 @@ pub(crate) async fn run(
     server: &mut Server,
     log_events: &mut UnboundedReceiver<TimedLogEvent>,
     controls: &mut UnboundedReceiver<Control>,
-) -> Result<Exit, RunError> {
+) -> Result<Option<Exit>, RunError> {
     let network = Arc::clone(&server.io.network);
     let mut timer = WakeTimer::new().map_err(RunError::Timer)?;
     let mut housekeeping_at = Instant::now() + HOUSEKEEPING_INTERVAL;
@@ -58,8 +60,8 @@ pub(crate) async fn run(
             ended_at: now,
             cpu_limit: server.cpu_limit(),
         });
-        if server.should_stop() {
-            return Ok(Exit::Stop);
+        if let Some(exit) = server.poll_exit() {
+            return Ok(Some(exit));
         }
         let requests_paused = now < pause_until && server.io.port.has_requests();
         let deadline = server.deadline();
@@ -90,8 +92,8 @@ pub(crate) async fn run(
             event = next_log_event => log_event = Some(event.ok_or(RunError::WriterGone)?),
             () = timer.wait(now, deadline) => has_fired = true,
             Some(control) = controls.recv() => {
-                if let ControlFlow::Break(exit) = server.on_control(control) {
-                    return Ok(exit);
+                if server.on_control(control).is_break() {
+                    return Ok(None);
                 }
             }
         }

@@ -13,16 +13,20 @@ use super::timers::Timers;
 use crate::diagnosis::{Diagnosis, Links};
 use crate::journal::Journal;
 use crate::metrics::DiskMonitor;
-use crate::peer::link_layer::{Event, LinkLayer};
+use crate::peer::link_layer::{Event as LinkEvent, LinkLayer};
+use crate::peer::status::Shutdown;
 use crate::port::ConnectionId;
+use crate::shutdown::{DelayedShutdown, View};
 use crate::state_log::StateLogger;
 use crate::zookeeper::Migration;
+use keepright_service::capacity::Resources;
 use keepright_service::clock::Time;
 use keepright_service::migration;
 use keepright_service::replica::{State, Timer};
 use keepright_service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::{Save, Saves};
 use keepright_types::quorum::ServerSet;
+use keepright_types::storage::DiskSpace;
 use keepright_types::version::EnsembleVersion;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::members::PeerAddress;
@@ -36,6 +40,43 @@ use tracing::Level;
 const HAS_STATE: &str = "every step restores the state";
 /// The time after which an iteration leaves the remaining peer messages to the next one.
 const MESSAGE_TIME_SLICE: Duration = Duration::from_millis(3);
+/// The longest time for which a leader that is stopping waits for its successor.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A request or a measurement that the machine reports to the event loop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
+    /// The operator has requested a stop. Each further request ends the current wait: first that
+    /// for the quorum, and then that for a new leader.
+    Stop {
+        /// The longest time for which the server continues to serve while the quorum needs it.
+        max_wait: Duration,
+    },
+    /// A background thread has found this corruption in the server's memory.
+    CorruptMemory(String),
+    /// The server may use this number of bytes of memory.
+    MemoryLimit(u64),
+    /// The server may use this space for snapshots and logs.
+    DiskSpace(DiskSpace),
+}
+
+/// The reason why an event loop ends.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Exit {
+    /// The operator has requested it.
+    Stop,
+    /// The memory has this corruption, so a new process must reload the data from the files.
+    Restart(String),
+}
+
+/// The progress of a server toward its exit.
+enum Stage {
+    Running,
+    /// The server serves until the quorum can continue without it.
+    Waiting(DelayedShutdown),
+    /// The server waits only for its successor as leader, and at most until the given time.
+    Stopping(Instant, Exit),
+}
 
 /// The event loop of one server: the replica actor with its state, its timers and its I/O.
 pub struct EventLoop<S> {
@@ -61,6 +102,9 @@ pub struct EventLoop<S> {
     time: Time,
     /// An instant that is no later than those readings.
     time_read_at: Instant,
+    stage: Stage,
+    /// The first corruption of the memory, and the time at which the loop learned of it.
+    corruption: Option<(String, Instant)>,
     state_logger: StateLogger,
     diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
@@ -106,6 +150,8 @@ impl<S: Io> EventLoop<S> {
             state: None,
             journal,
             time: Time::default(),
+            stage: Stage::Running,
+            corruption: None,
             state_logger: StateLogger::new(me),
             diagnosis: Diagnosis::default(),
             servers: BTreeMap::new(),
@@ -137,11 +183,8 @@ impl<S: Io> EventLoop<S> {
         &self.servers
     }
 
-    /// Returns whether a leadership transfer is in progress and can succeed. After
-    /// [`Input::Stopping`], the server keeps running while this is true.
-    pub fn awaits_successor(&self) -> bool {
-        let state = self.state().zab();
-        state.yields && self.replica.zab().may_lead(self.me, state)
+    pub(super) fn is_memory_corrupt(&self) -> bool {
+        self.corruption.is_some()
     }
 
     /// Returns the state of the actor.
@@ -172,6 +215,16 @@ impl<S: Io> EventLoop<S> {
         if self.time != time {
             self.time = time;
             self.step(Input::Clock(time));
+        }
+    }
+
+    /// Handles a request or a measurement from the machine.
+    pub fn on_event(&mut self, event: Event) {
+        match event {
+            Event::Stop { max_wait } => self.on_stop(max_wait),
+            Event::CorruptMemory(problem) => self.on_corrupt_memory(problem),
+            Event::MemoryLimit(bytes) => self.update_resources(|it| it.memory_bytes = Some(bytes)),
+            Event::DiskSpace(space) => self.update_resources(|it| it.disk = Some(space)),
         }
     }
 
@@ -240,6 +293,8 @@ impl<S: Io> EventLoop<S> {
     pub fn end_iteration(&mut self) {
         self.fire_flexible_timer();
         self.report_progress();
+        self.restart_if_corrupt();
+        self.review_shutdown();
         self.message_time = Duration::ZERO;
         self.review_migration();
         while let Some(timer) = self.deferred.pop_first() {
@@ -280,12 +335,119 @@ impl<S: Io> EventLoop<S> {
         earliest.unwrap_or_else(|| now + Duration::from_secs(60))
     }
 
+    /// Returns the reason if the server must end now. Call this after each iteration.
+    ///
+    /// If it returns a reason, it has notified the peers. The caller must then flush the queued
+    /// saves and drop the loop.
+    pub fn poll_exit(&mut self) -> Option<Exit> {
+        let Stage::Stopping(deadline, exit) = &self.stage else {
+            return None;
+        };
+        let state = self.state().zab();
+        let awaits_successor = state.yields && self.replica.zab().may_lead(self.me, state);
+        if awaits_successor && self.io.now() < *deadline {
+            return None;
+        }
+        let exit = exit.clone();
+        self.send_shutdown_notice();
+        Some(exit)
+    }
+
     /// Notifies the peers that this server is stopping, so that they need not wait for a timeout.
     pub fn send_shutdown_notice(&mut self) {
         let now = self.io.now();
         let mut transport = self.link_layer.transport();
         transport.close(now);
         transport.transmit(now, |datagrams| self.io.send(datagrams));
+    }
+
+    fn on_stop(&mut self, max_wait: Duration) {
+        let now = self.io.now();
+        // ZooKeeper servers send no link heartbeats, so their state is unknown.
+        let may_wait = !max_wait.is_zero() && self.zookeeper_servers.is_empty();
+        match self.stage {
+            Stage::Running if may_wait && self.shutdown_view().can_benefit_from_waiting() => {
+                tracing::info!("shutdown requested; checking whether the quorum needs this server");
+                self.delay_shutdown(DelayedShutdown::new(now, max_wait));
+            }
+            Stage::Running | Stage::Waiting(_) => self.start_shutdown(Exit::Stop),
+            Stage::Stopping(..) => self.stage = Stage::Stopping(now, Exit::Stop),
+        }
+    }
+
+    fn on_corrupt_memory(&mut self, problem: String) {
+        if self.corruption.is_none() {
+            tracing::error!(problem, "memory is corrupt; the server will restart");
+            self.corruption = Some((problem, self.io.now()));
+        }
+    }
+
+    /// Ends a server whose memory is corrupt.
+    ///
+    /// The actor may delay that. The server writes no corrupt snapshot meanwhile, and no peer
+    /// accepts one.
+    fn restart_if_corrupt(&mut self) {
+        if let Some(problem) = self.link_layer.corruption() {
+            self.on_corrupt_memory(problem.clone());
+        }
+        let Some((problem, found_at)) = &self.corruption else {
+            return;
+        };
+        let zab = self.replica.zab();
+        let due = *found_at + zab.restart_delay(self.me, self.state().zab());
+        if self.io.can_restart() && self.io.now() >= due {
+            match self.stage {
+                Stage::Running => self.start_shutdown(Exit::Restart(problem.clone())),
+                Stage::Waiting(_) => self.start_shutdown(Exit::Stop),
+                Stage::Stopping(..) => {}
+            }
+        }
+    }
+
+    /// Starts a delayed shutdown if it is due.
+    fn review_shutdown(&mut self) {
+        if let Stage::Waiting(mut shutdown) = self.stage
+            && self.io.now() >= shutdown.next_check()
+        {
+            if shutdown.check(self.io.now(), &self.shutdown_view()) {
+                self.start_shutdown(Exit::Stop);
+            } else {
+                self.delay_shutdown(shutdown);
+            }
+        }
+    }
+
+    fn delay_shutdown(&mut self, shutdown: DelayedShutdown) {
+        // The next check needs recent heartbeats, which followers rarely exchange otherwise.
+        (self.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
+        self.stage = Stage::Waiting(shutdown);
+    }
+
+    fn start_shutdown(&mut self, exit: Exit) {
+        (self.link_layer.transport()).announce_shutdown(Shutdown::Started);
+        self.stage = Stage::Stopping(self.io.now() + TRANSFER_TIMEOUT, exit);
+        self.step(Input::Stopping);
+    }
+
+    fn shutdown_view(&self) -> View<'_> {
+        let state = self.state().zab();
+        View {
+            me: self.me,
+            is_serving: state.serving(),
+            config: self.replica.zab().voter_config(state),
+            peers: self.link_layer.transport().availability(),
+        }
+    }
+
+    /// Applies `change` to the resources that the actor knows.
+    fn update_resources(&mut self, change: impl FnOnce(&mut Resources)) {
+        let before = self.state().service().resources();
+        let mut resources = before;
+        change(&mut resources);
+        if resources != before {
+            self.update_clock();
+            self.step(Input::Resources(resources));
+        }
     }
 
     /// Returns the timer that needs no wake-up of its own. During an election or a synchronization,
@@ -331,21 +493,21 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    fn next_link_event(&mut self) -> Option<Event> {
+    fn next_link_event(&mut self) -> Option<LinkEvent> {
         let state = self.state.as_ref().expect(HAS_STATE);
         self.link_layer.next_event(self.replica.zab(), state.zab())
     }
 
-    fn on_link_event(&mut self, event: Event) {
+    fn on_link_event(&mut self, event: LinkEvent) {
         let input = match event {
-            Event::Message(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
+            LinkEvent::Message(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
                 return self.on_zookeeper(migration::Event::Peer(peer, message));
             }
-            Event::Message(peer, message) => Input::Peer(peer, message),
-            Event::Contact(contact) => Input::Contact(contact),
-            Event::Summary(peer, summary) => Input::Summary(peer, summary),
-            Event::Build(peer, build) => Input::Build(peer, build),
-            Event::Links(links) => Input::Links(links),
+            LinkEvent::Message(peer, message) => Input::Peer(peer, message),
+            LinkEvent::Contact(contact) => Input::Contact(contact),
+            LinkEvent::Summary(peer, summary) => Input::Summary(peer, summary),
+            LinkEvent::Build(peer, build) => Input::Build(peer, build),
+            LinkEvent::Links(links) => Input::Links(links),
         };
         self.step(input);
     }

@@ -36,6 +36,10 @@ pub trait Io {
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
     /// Sets the servers to communicate with, after a change of membership.
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
+    /// Returns whether a new process follows [`super::Exit::Restart`].
+    fn can_restart(&self) -> bool {
+        true
+    }
     /// Passes an input to the actor. The simulation overrides this method to check each step.
     fn run_actor(
         &mut self,

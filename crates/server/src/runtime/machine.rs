@@ -1,25 +1,21 @@
-//! Connects the event loop to a real machine: its client port, its log, signals and metrics.
+//! Connects the event loop to a real machine: its client port, its log and metrics.
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::{EventLoop, Io};
+use super::{Event, EventLoop, Io};
 use crate::clock::Clock;
 use crate::fsync::FsyncMonitor;
 use crate::member_files::MemberFiles;
 use crate::metrics::ProtocolTracker;
 use crate::peer::network::Network;
-use crate::peer::status::Shutdown;
 use crate::peer::transport::Datagrams;
 use crate::port::auth::audit;
 use crate::port::{
     Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, OutputBuffer, StartupTimes, Status,
-    StatusRequest,
 };
-use crate::shutdown::{DelayedShutdown, View};
 use crate::traces::WriteTracer;
 use crate::zookeeper::{Action, ports::Ports};
 use keepright_security::tls;
-use keepright_service::capacity::Resources;
 use keepright_service::clock::Time;
 use keepright_service::quorum::QuorumStatus;
 use keepright_service::replica::State;
@@ -31,11 +27,8 @@ use keepright_wire::members::{ClientPorts, PeerAddress, PortKind};
 use keepright_zab::StepOutcome;
 use stateright::actor::Id;
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
-use tokio::sync::mpsc;
 
 /// The time after which an iteration stops taking client requests.
 const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
@@ -45,8 +38,6 @@ const ITERATION_CPU_LIMIT: Duration = Duration::from_secs(1);
 const CPU_LIMIT_PER_ZNODE: Duration = Duration::from_micros(4);
 /// The size up to which one unsaved transaction is far from filling the leader's window.
 const SMALL_SAVE_BYTES: usize = 4 << 10;
-/// The longest time for which a leader that is stopping waits for its successor.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which a server reads its memory limit, which an operator can change.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -65,7 +56,6 @@ pub(crate) struct Machine {
     /// Whether connections may serve reads from a published view, without the actor.
     pub(crate) has_views: bool,
     pub(crate) log: LogWriter<ZooKeeper>,
-    pub(crate) log_dir: PathBuf,
     pub(crate) clock: Clock,
     pub(crate) flushes: FsyncMonitor,
     pub(crate) progress: ProtocolTracker,
@@ -78,43 +68,15 @@ pub(crate) struct Machine {
     pub(crate) counted: Zxid,
     /// The last transaction that was applied in an earlier iteration.
     pub(crate) applied: Zxid,
-    pub(crate) shutdown: Option<DelayedShutdown>,
-    /// The time at which a stopping server no longer waits for its successor.
-    pub(crate) stop_at: Option<Instant>,
     /// Whether the last iteration has queued a save with a single small transaction.
     pub(crate) has_queued_small_save: bool,
     pub(crate) alarm_log: AlarmLog,
     pub(crate) memory_read_at: Instant,
-    /// The time at which the event loop learned that the memory is corrupt.
-    pub(crate) corrupt_since: Option<Instant>,
-    /// Requests a restart for the given reason. An embedded server cannot restart.
-    pub(crate) restart: Option<mpsc::UnboundedSender<String>>,
+    /// Whether the server shares its process with a test.
+    pub(crate) is_embedded: bool,
 }
 
 pub(crate) type Server = EventLoop<Machine>;
-
-/// The infrequent events. They share one queue, because every iteration polls every queue.
-pub(crate) enum Control {
-    Status(StatusRequest),
-    Report,
-    /// Like [`Self::Stop`], but the first signal may be [delayed](crate::shutdown).
-    StopSignal,
-    Stop,
-    /// Runs a function between two iterations. If it breaks, the loop ends without notifying the
-    /// peers.
-    Call(Task),
-}
-
-/// A function that runs on the event loop.
-type Task = Box<dyn FnOnce(&mut Server) -> ControlFlow<()> + Send>;
-
-/// The way in which a process has asked to end.
-pub(crate) enum Exit {
-    /// An orderly stop. The server notifies its peers.
-    Stop,
-    /// An imitated crash, in a test.
-    Kill,
-}
 
 impl Io for Machine {
     fn now(&self) -> Instant {
@@ -147,6 +109,10 @@ impl Io for Machine {
         self.has_queued_small_save = matches!(&saves[..], [Save::Append(entries)]
             if matches!(&entries[..], [entry] if entry.txn.body.weight() <= SMALL_SAVE_BYTES));
         self.log.save_all(saves);
+    }
+
+    fn can_restart(&self) -> bool {
+        !self.is_embedded
     }
 
     fn act_on_zookeeper(&mut self, action: Action) {
@@ -265,32 +231,13 @@ impl Server {
         }
     }
 
-    /// Handles an infrequent event. If it breaks, the driver returns without ending the iteration.
-    pub(super) fn on_control(&mut self, control: Control) -> ControlFlow<Exit> {
-        match control {
-            // The requester may have disconnected.
-            Control::Status(reply) => drop(reply.send(status(self))),
-            Control::Report => tracing::info!(
-                "status report for SIGQUIT:\n{}",
-                self.io.port.report(&status(self))
-            ),
-            Control::Stop | Control::StopSignal if self.io.stop_at.is_some() => {
-                return ControlFlow::Break(Exit::Stop);
-            }
-            Control::Stop => start_shutdown(self),
-            Control::StopSignal => on_stop_signal(self),
-            Control::Call(function) => return function(self).map_break(|()| Exit::Kill),
-        }
-        ControlFlow::Continue(())
-    }
-
     /// Warns about a slow disk, which is the most common cause of a slow ensemble.
     pub(super) fn on_flush(&mut self, at: Instant, count: usize) {
         if let Some(elapsed) = self.io.flushes.on_saved(at, count) {
             tracing::warn!(
                 duration_ms = elapsed.as_millis() as u64,
                 threshold_ms = self.io.flushes.threshold.as_millis() as u64,
-                dir = %self.io.log_dir.display(),
+                dir = %self.io.port.config().data_log_dir.display(),
                 "slow fsync of transaction log"
             );
         }
@@ -315,8 +262,9 @@ impl Server {
     /// Runs the periodic checks, about once per second.
     pub(super) fn on_housekeeping(&mut self) {
         let now = Instant::now();
-        restart_if_corrupt(self, now);
-        review_shutdown(self, now);
+        if let Some(problem) = self.io.log.corruption() {
+            self.on_event(Event::CorruptMemory(problem.clone()));
+        }
         let alarms = alarms(self, &quorum(self));
         let io = &mut self.io;
         io.alarm_log.update(now, &alarms);
@@ -325,7 +273,7 @@ impl Server {
             // A process without a free file descriptor cannot read the limit, and keeps the last
             // one.
             if let Some(bytes) = memory_limit(io.port.config().memory_bytes) {
-                update_resources(self, |it| it.memory_bytes = Some(bytes));
+                self.on_event(Event::MemoryLimit(bytes));
             }
         }
     }
@@ -339,12 +287,6 @@ impl Server {
         let znodes = u32::try_from(service.tree().znode_count()).unwrap_or(u32::MAX);
         let leads = service.proposed().is_some() && self.servers().len() > 1;
         leads.then(|| ITERATION_CPU_LIMIT + CPU_LIMIT_PER_ZNODE * znodes)
-    }
-
-    /// Returns whether to stop after the iteration that has just ended.
-    pub(super) fn should_stop(&self) -> bool {
-        let is_due = |at| at <= Instant::now() || !self.awaits_successor();
-        self.io.stop_at.is_some_and(is_due)
     }
 }
 
@@ -376,7 +318,7 @@ fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
         quorum,
         tree: server.state().service().tree(),
         corrupt_file: io.log.scrub_report().and_then(|it| it.corruption),
-        is_memory_corrupt: memory_corruption(server).is_some(),
+        is_memory_corrupt: server.is_memory_corrupt(),
         snapshot_error: io.log.last_snapshot_error(),
         expiries: expiries(server),
         now: io.time_of_day(),
@@ -385,7 +327,7 @@ fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
 }
 
 /// Collects the server's status for four-letter commands, metrics and the AdminServer.
-fn status(server: &Server) -> Status {
+pub(super) fn status(server: &Server) -> Status {
     let replica = server.replica();
     let state = server.state();
     let quorum = quorum(server);
@@ -420,93 +362,6 @@ fn status(server: &Server) -> Status {
 pub(crate) fn memory_limit(configured: Option<u64>) -> Option<u64> {
     let limit = configured.or_else(keepright_platform::memory::limit);
     limit.filter(|bytes| *bytes > 0)
-}
-
-/// Requests a restart if a background thread has found that the server's memory is corrupt.
-///
-/// The actor may delay the restart. The server writes no corrupt snapshot meanwhile, and no peer
-/// accepts one.
-fn restart_if_corrupt(server: &mut Server, now: Instant) {
-    let problem = memory_corruption(server).cloned();
-    let Some((problem, restart)) = problem.zip(server.io.restart.clone()) else {
-        return;
-    };
-    let found_at = *server.io.corrupt_since.get_or_insert_with(|| {
-        tracing::error!(problem, "memory is corrupt; the server will restart");
-        now
-    });
-    let me = server.replica().config().sid;
-    if now - found_at
-        >= server
-            .replica()
-            .zab()
-            .restart_delay(me, server.state().zab())
-    {
-        // The receiver outlives the event loop.
-        let _ = restart.send(problem);
-    }
-}
-
-fn on_stop_signal(server: &mut Server) {
-    let limit = server.io.port.config().shutdown_wait;
-    // ZooKeeper servers send no link heartbeats, so their state is unknown.
-    if limit.is_zero()
-        || server.io.shutdown.is_some()
-        || !server.zookeeper_servers.is_empty()
-        || !shutdown_view(server).can_benefit_from_waiting()
-    {
-        return start_shutdown(server);
-    }
-    tracing::info!("shutdown requested; checking whether the quorum needs this server");
-    server.io.shutdown = Some(DelayedShutdown::new(Instant::now(), limit));
-    (server.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
-}
-
-/// Starts a delayed shutdown if it is due.
-fn review_shutdown(server: &mut Server, now: Instant) {
-    let Some(mut shutdown) = server.io.shutdown.take() else {
-        return;
-    };
-    if shutdown.check(now, &shutdown_view(server)) {
-        return start_shutdown(server);
-    }
-    server.io.shutdown = Some(shutdown);
-    // The next check needs recent heartbeats, which followers rarely exchange otherwise.
-    (server.link_layer.transport()).announce_shutdown(Shutdown::Waiting);
-}
-
-fn start_shutdown(server: &mut Server) {
-    (server.link_layer.transport()).announce_shutdown(Shutdown::Started);
-    server.io.shutdown = None;
-    server.io.stop_at = Some(Instant::now() + TRANSFER_TIMEOUT);
-    server.step(Input::Stopping);
-}
-
-fn shutdown_view(server: &Server) -> View {
-    let quorum = quorum(server);
-    let memberships = std::iter::once(quorum.membership).chain(quorum.next_membership);
-    View {
-        me: quorum.sid,
-        is_serving: server.state().zab().serving(),
-        memberships: memberships.collect(),
-        peers: server.link_layer.transport().availability(),
-    }
-}
-
-fn memory_corruption(server: &Server) -> Option<&String> {
-    let written = server.io.log.corruption();
-    written.or(server.link_layer.corruption())
-}
-
-/// Applies `change` to the resources that the actor knows.
-pub(crate) fn update_resources(server: &mut Server, change: impl FnOnce(&mut Resources)) {
-    let before = server.state().service().resources();
-    let mut resources = before;
-    change(&mut resources);
-    if resources != before {
-        server.update_clock();
-        server.step(Input::Resources(resources));
-    }
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 //! | module | job |
 //! | --- | --- |
 //! | [`event_loop`] | defines the work for each event and for the end of an iteration, without I/O |
-//! | `machine` | implements [`Io`] for a real machine, and handles its clients and signals |
+//! | `machine` | implements [`Io`] for a real machine, and handles its clients |
+//! | `control` | defines the messages from the other tasks and threads of a real machine |
 //! | `driver` | waits for the events of a real machine; the simulation takes its place |
-//! | [`setup`] | derives the settings of Zab and of the transport from the configuration |
+//! | [`setup`] | derives the settings of the actor and of the transport from the configuration |
 //! | [`bootstrap`] | classifies an empty data directory |
 //!
 //! The main duty of the runtime is to report a save to the actor only after it is durable. It also
@@ -14,6 +15,7 @@
 //! Spec: `spec/server/server.md`.
 
 pub mod bootstrap;
+pub(crate) mod control;
 pub(crate) mod driver;
 pub mod event_loop;
 mod io;
@@ -22,5 +24,5 @@ pub mod setup;
 mod timers;
 mod wake_timer;
 
-pub use event_loop::EventLoop;
+pub use event_loop::{Event, EventLoop, Exit};
 pub use io::Io;

@@ -1,12 +1,15 @@
-//! Derives the settings of Zab and of the transport from a server's configuration.
+//! Derives the settings of the actor and of the transport from a server's configuration.
 //!
 //! Spec: `spec/server/server.md`.
 
 use crate::config::Config;
 use crate::peer::identity::{Identity, IdentityError};
 use crate::peer::transport::{Settings, Transport};
+use keepright_service::ZooKeeper;
+use keepright_service::capacity::Resources;
 use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_types::version::Build;
+use keepright_zab::Storage;
 
 /// Returns random bytes from the operating system.
 ///
@@ -24,6 +27,7 @@ pub(crate) fn random<const N: usize>() -> std::io::Result<[u8; N]> {
 /// `entropy` and `incarnation` must be fresh random values at each start.
 pub fn actor_configs(
     config: &Config,
+    resources: Resources,
     entropy: [u8; SECRET_BYTES],
     incarnation: u64,
 ) -> (keepright_zab::Config, keepright_service::Config) {
@@ -33,7 +37,32 @@ pub fn actor_configs(
         members: config.members.clone(),
         ..config.service.clone()
     };
-    (zab_config(config), service)
+    let mut zab = zab_config(config);
+    resources.restrict(&mut zab);
+    (zab, service)
+}
+
+/// Limits the queued watch events to a quarter of the memory, if its size is known.
+pub fn fit_to_memory(config: &mut Config, memory_bytes: Option<u64>) {
+    if let Some(bytes) = memory_bytes {
+        let limit = &mut config.service.max_queued_event_bytes;
+        *limit = usize::try_from(bytes / 4).unwrap_or(usize::MAX).min(*limit);
+    }
+}
+
+/// Prepares the recovered `storage` for a new process. `incarnation` must be a fresh random value.
+pub fn initial_storage(
+    config: &Config,
+    mut storage: Storage<ZooKeeper>,
+    incarnation: u64,
+) -> Storage<ZooKeeper> {
+    if !config.service.is_migrating || config.members.is_none() {
+        return storage.for_process(incarnation);
+    }
+    // ZooKeeper does not identify its epochs, and may have written to this directory since the
+    // lineage was recorded. An incarnation of zero disables epoch ids.
+    (storage.incarnation, storage.lineage) = Default::default();
+    storage
 }
 
 /// Derives the configuration of the protocol from the server's configuration.
@@ -91,7 +120,7 @@ mod tests {
         );
         std::fs::write(&file, format!("{text}{dirs}")).unwrap();
         let config = Config::load(&file).unwrap();
-        let (zab, service) = actor_configs(&config, [0; SECRET_BYTES], 1);
+        let (zab, service) = actor_configs(&config, Resources::default(), [0; SECRET_BYTES], 1);
         let timeouts = [zab.peer_timeout, zab.establish_timeout, zab.heartbeat];
         assert_eq!(timeouts.map(|time| time.as_millis()), [3000, 7000, 100]);
         let sessions = (

@@ -3,8 +3,8 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
-use super::ports::{Context, READ_BYTES, limit, malformed, read};
-use crate::runtime::machine::{Control, Server};
+use super::AuditView;
+use super::ports::{Context, READ_BYTES, Report, limit, malformed, read};
 use keepright_service::digest::Comparison;
 use keepright_service::migration::audit::{self, Download, Progress};
 use keepright_service::migration::wire::{self, Decoder, Frame};
@@ -13,7 +13,6 @@ use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::znode::Tree;
 use keepright_zab::Snapshot;
 use std::io;
-use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
@@ -37,14 +36,8 @@ pub(super) fn start(context: &Rc<Context>, layout: Layout) -> Result<(), Storage
             hint = "see the alert KeeprightDiffersFromZooKeeper in the book",
             "data tree may have differed from ZooKeeper's before the restart"
         );
-        let restore = move |server: &mut Server| {
-            if let Some(migration) = &mut server.migration {
-                migration.audit.restore_alarm(zxid);
-            }
-            ControlFlow::Continue(())
-        };
         // Status requests use the same queue, so none of them misses the alarm.
-        let _ = context.queue.send(Control::Call(Box::new(restore)));
+        drop(context.report(Report::StoredAlarm(zxid)));
     }
     spawn_local(store_alarm(Rc::clone(context), layout, stored));
     spawn_local(run(Rc::clone(context)));
@@ -58,7 +51,7 @@ async fn store_alarm(
     mut stored: Option<Zxid>,
 ) -> io::Result<()> {
     loop {
-        let alarm = ask(&context, |it| it.migration.as_ref()?.audit.alarm()).await?;
+        let alarm = inspect(&context).await?.alarm;
         if alarm.is_some() != stored.is_some() {
             let layout = layout.clone();
             match spawn_blocking(move || layout.store_tree_alarm(alarm)).await? {
@@ -78,8 +71,9 @@ async fn run(context: Rc<Context>) {
     let mut previous = None;
     let mut backoff = MIN_BACKOFF;
     let mut not_before = Instant::now();
-    let query = |it: &mut Server| it.zookeeper_leader().zip(it.zookeeper_tree());
-    while let Ok(found) = ask(&context, query).await {
+    // The rest of the view would keep an old tree in memory during a comparison.
+    let select = |it: AuditView| it.leader.zip(it.comparison);
+    while let Ok(found) = inspect(&context).await.map(select) {
         if let Some(((leader, epoch), comparison)) = found {
             if previous.replace(epoch) != Some(epoch) {
                 // The first digest of a new leader may arrive before the next check.
@@ -113,24 +107,21 @@ async fn run(context: Rc<Context>) {
 async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Result<bool> {
     let theirs = download(context, leader, epoch).await?;
     let zxid = theirs.zxid;
-    let query = move |server: &mut Server| {
-        let history = &server.state().zab().storage().history;
-        let own = audit::latest_tree(history, server.state().service());
-        (server.zookeeper_leader() == Some((leader, epoch))).then(|| (history.clone(), own))
-    };
-    let (history, own) = loop {
-        let found = ask(context, query).await?;
-        let (history, own) = found.ok_or_else(|| io::Error::other("the leader has changed"))?;
-        if history.start() > zxid {
+    let own = loop {
+        let own = inspect(context).await?;
+        if own.leader != Some((leader, epoch)) {
+            return Err(io::Error::other("the leader has changed"));
+        }
+        if own.history.start() > zxid {
             return Err(io::Error::other("the log was compacted meanwhile"));
         }
         // No transaction has the zxid of the start of an epoch.
-        if history.last_zxid() >= zxid || zxid.counter() == 0 {
-            break (history, own);
+        if own.history.last_zxid() >= zxid || zxid.counter() == 0 {
+            break own;
         }
         sleep(CHECK_INTERVAL).await;
     };
-    let result = spawn_blocking(move || audit::compare(&history, own, theirs)).await?;
+    let result = spawn_blocking(move || audit::compare(&own.history, own.tree, theirs)).await?;
     match &result {
         Ok(()) => tracing::info!(%leader, "data tree equals ZooKeeper's"),
         Err(difference) => tracing::error!(
@@ -141,12 +132,8 @@ async fn compare(context: &Context, leader: ServerId, epoch: Epoch) -> io::Resul
         ),
     }
     let is_equal = result.is_ok();
-    let report = move |server: &mut Server| {
-        if let Some(migration) = &mut server.migration {
-            migration.audit.on_compared(epoch, zxid, is_equal);
-        }
-    };
-    context.call(report).await;
+    let compared = Report::Compared(epoch, zxid, is_equal);
+    context.report(compared).await;
     Ok(is_equal)
 }
 
@@ -190,12 +177,9 @@ async fn download(context: &Context, leader: ServerId, epoch: Epoch) -> io::Resu
     }
 }
 
-/// Returns the result of `query`, which runs on the event loop. Fails if the server stops.
-async fn ask<T: Send + 'static>(
-    context: &Context,
-    query: impl FnOnce(&mut Server) -> T + Send + 'static,
-) -> io::Result<T> {
+/// Requests the current state from the event loop. Fails if the server stops.
+async fn inspect(context: &Context) -> io::Result<AuditView> {
     let (sender, receiver) = oneshot::channel();
-    context.call(|it| drop(sender.send(query(it)))).await;
+    context.report(Report::Inspect(sender)).await;
     receiver.await.map_err(io::Error::other)
 }

@@ -12,14 +12,14 @@ pub(crate) mod secure;
 use crate::runtime::{EventLoop, Io};
 use keepright_service::digest::Comparison;
 use keepright_service::migration;
-use keepright_service::migration::audit::Audit;
+use keepright_service::migration::audit::{self, Audit};
 use keepright_service::migration::requests::Translator;
 use keepright_service::migration::{Event, Gateway, Host, Link, Notification, Output, Packet};
 use keepright_service::{Input, PeerMsg, ZooKeeper};
-use keepright_types::{Epoch, ServerId};
+use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::VersionedList;
-use keepright_wire::znode::Txn;
-use keepright_zab::{Entry, State, Zab};
+use keepright_wire::znode::{Tree, Txn};
+use keepright_zab::{Entry, History, Snapshot, State, Zab};
 use std::sync::Arc;
 
 /// An action on the connections to ZooKeeper servers.
@@ -55,6 +55,16 @@ impl Migration {
             })
         })
     }
+}
+
+/// The state that a comparison with the tree of a ZooKeeper leader needs.
+pub(crate) struct AuditView {
+    alarm: Option<Zxid>,
+    leader: Option<(ServerId, Epoch)>,
+    comparison: Option<Comparison>,
+    history: History<ZooKeeper>,
+    /// The most recent tree that `history` continues.
+    tree: Snapshot<Tree>,
 }
 
 /// The server as the host of its gateway.
@@ -96,6 +106,17 @@ impl<S: Io> EventLoop<S> {
     pub(crate) fn zookeeper_tree(&self) -> Option<Comparison> {
         let epoch = self.zookeeper_leader().map(|(_, epoch)| epoch);
         self.migration.as_ref()?.audit.status(epoch)
+    }
+
+    fn audit_view(&self) -> AuditView {
+        let history = &self.state().zab().storage().history;
+        AuditView {
+            alarm: self.migration.as_ref().and_then(|it| it.audit.alarm()),
+            leader: self.zookeeper_leader(),
+            comparison: self.zookeeper_tree(),
+            history: history.clone(),
+            tree: audit::latest_tree(history, self.state().service()),
+        }
     }
 
     fn with_gateway(&mut self, run: impl FnOnce(&mut Gateway<ZooKeeper>, &mut Server<'_, S>)) {

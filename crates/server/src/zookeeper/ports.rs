@@ -5,20 +5,21 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
-use super::Action;
 use super::secure::{Security, Stream};
+use super::{Action, AuditView};
 use crate::config::Config;
 use crate::error::RunError;
-use crate::runtime::machine::{Control, Server};
+use crate::runtime::control::{Control, Controls};
+use crate::runtime::machine::Server;
 use keepright_service::ZooKeeper;
+use keepright_service::migration::audit::Audit;
 use keepright_service::migration::wire::{self, Decoder, Frame, WireError};
 use keepright_service::migration::{Event, Link, POLL_INTERVAL, Packet};
-use keepright_types::ServerId;
+use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::{Endpoint, Members, PeerAddress};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -42,7 +43,7 @@ pub(super) const READ_BYTES: usize = 128 << 10;
 
 /// Identifies a connection's purpose. A server has at most one connection for each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+pub(crate) enum Key {
     Election(ServerId),
     Quorum(Link),
 }
@@ -78,17 +79,27 @@ pub(super) struct Context {
     pub(super) security: Security,
     /// The silence after which a connection to a quorum port ends (initLimit).
     pub(super) read_timeout: Duration,
-    pub(super) queue: mpsc::UnboundedSender<Control>,
-    /// The accepted connections that wait for the event loop.
-    accepted: RefCell<Vec<Accepted>>,
+    queue: Controls,
     /// The last error of each connection. A server that is down fails alike at every poll.
     errors: RefCell<BTreeMap<Key, String>>,
 }
 
 /// An open connection with the bytes that were read ahead.
 type Open = (Stream, Decoder);
-/// A connection that a caller has opened, and the events from its first message.
-type Accepted = (Key, Open, Vec<Event<ZooKeeper>>);
+
+/// A message from a task to the event loop. A key and a serial number identify a connection.
+pub(crate) enum Report {
+    Poll,
+    /// A caller has opened a connection. The events are from its first message.
+    Accepted(Key, Box<Open>, Vec<Event<ZooKeeper>>),
+    Received(Key, u64, Vec<Event<ZooKeeper>>),
+    Ended(Key, u64),
+    /// The previous process had an alarm about the tree at this zxid.
+    StoredAlarm(Zxid),
+    /// Whether the leader of this epoch had an equal tree at this zxid.
+    Compared(Epoch, Zxid, bool),
+    Inspect(oneshot::Sender<AuditView>),
+}
 
 /// This server's connections to ZooKeeper servers.
 pub(crate) struct Ports {
@@ -105,7 +116,7 @@ impl Ports {
     pub(crate) async fn open(
         config: &Config,
         members: &Members,
-        queue: mpsc::UnboundedSender<Control>,
+        queue: Controls,
     ) -> Result<Self, RunError> {
         let context = Rc::new(Context {
             me: config.my_id,
@@ -115,7 +126,6 @@ impl Ports {
             security: Security::reloading(config.peers.credentials.as_ref())?,
             read_timeout: config.tick_time * config.init_limit,
             queue,
-            accepted: Default::default(),
             errors: Default::default(),
         });
         let mut listeners = Vec::new();
@@ -131,7 +141,7 @@ impl Ports {
         spawn_local(async move {
             loop {
                 sleep(POLL_INTERVAL).await;
-                polling.call(|it| it.on_zookeeper(Event::Poll)).await;
+                polling.report(Report::Poll).await;
             }
         });
         Ok(Self {
@@ -209,6 +219,41 @@ impl Ports {
     }
 }
 
+/// Handles a task's report. Ignores those of a connection that the loop has dropped.
+pub(crate) fn on_report(server: &mut Server, report: Report) {
+    server.update_clock();
+    match report {
+        Report::Poll => server.on_zookeeper(Event::Poll),
+        Report::Accepted(key, open, events) => {
+            end_connection(server, key);
+            let ports = ports(server);
+            // Of two servers, the one with the higher id opens the connection for their election.
+            let must_call_back = matches!(key, Key::Election(peer) if peer < ports.context.me);
+            ports.start(key, (!must_call_back).then_some(*open));
+            events.into_iter().for_each(|it| server.on_zookeeper(it));
+        }
+        Report::Received(key, serial, events) => {
+            for event in events {
+                if is_open(server, key, serial) {
+                    server.on_zookeeper(event);
+                }
+            }
+        }
+        Report::Ended(key, serial) if is_open(server, key, serial) => end_connection(server, key),
+        Report::Ended(..) => {}
+        Report::StoredAlarm(zxid) => audit(server).restore_alarm(zxid),
+        Report::Compared(epoch, zxid, is_equal) => audit(server).on_compared(epoch, zxid, is_equal),
+        Report::Inspect(reply) => drop(reply.send(server.audit_view())),
+    }
+    // The ZooKeeper servers count as links.
+    server.process_peer_messages();
+}
+
+fn audit(server: &mut Server) -> &mut Audit {
+    let migration = server.migration.as_mut();
+    &mut migration.expect("only a migration opens the ports").audit
+}
+
 fn ports(server: &mut Server) -> &mut Ports {
     (server.io.zookeeper.as_mut()).expect("only the tasks of open ports call this")
 }
@@ -221,19 +266,6 @@ fn end_connection(server: &mut Server, key: Key) {
             Key::Quorum(link) => Event::Closed(link),
         };
         server.on_zookeeper(event);
-    }
-}
-
-/// Replaces connections by those that callers have opened since.
-fn adopt_callers(server: &mut Server) {
-    for (key, open, events) in ports(server).context.accepted.take() {
-        end_connection(server, key);
-        // Of two servers, the one with the higher id opens the connection for their election.
-        let must_call_back = matches!(key, Key::Election(peer) if peer < ports(server).context.me);
-        ports(server).start(key, (!must_call_back).then_some(open));
-        for event in events {
-            server.on_zookeeper(event);
-        }
     }
 }
 
@@ -276,20 +308,12 @@ impl Context {
         }
     }
 
-    /// Runs `function` on the event loop, and waits for it. That limits the data in the queue.
-    pub(super) async fn call(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
-        let (done, finished) = oneshot::channel::<()>();
-        let task = move |server: &mut Server| {
-            server.update_clock();
-            function(server);
-            // The ZooKeeper servers count as links.
-            server.process_peer_messages();
-            drop(done);
-            ControlFlow::Continue(())
-        };
-        // Both operations fail only when the server stops.
-        let _ = self.queue.send(Control::Call(Box::new(task)));
-        let _ = finished.await;
+    /// Queues a report at once. The result completes when the event loop has handled the report or
+    /// has ended. Waiting for it limits the data in the queue.
+    pub(super) fn report(&self, report: Report) -> impl Future<Output = ()> {
+        let (done, finished) = oneshot::channel();
+        let _ = self.queue.send(Control::ZooKeeper(report, done));
+        async { finished.await.unwrap_or_default() }
     }
 
     async fn listen(self: Rc<Self>, listener: TcpListener, is_election: bool) {
@@ -302,7 +326,7 @@ impl Context {
             let context = Rc::clone(&self);
             spawn_local(async move {
                 match limit(OPEN_TIMEOUT, context.identify(socket, is_election)).await {
-                    Ok(()) => context.call(adopt_callers).await,
+                    Ok(accepted) => context.report(accepted).await,
                     Err(error) => log(&from.to_string(), &error),
                 }
                 drop(permit);
@@ -311,7 +335,7 @@ impl Context {
     }
 
     /// Reads the first message of an accepted connection, which names the caller.
-    async fn identify(&self, socket: TcpStream, is_election: bool) -> io::Result<()> {
+    async fn identify(&self, socket: TcpStream, is_election: bool) -> io::Result<Report> {
         let (mut stream, caller) = self.security.accept(socket).await?;
         let mut decoder = Decoder::default();
         let mut events = Vec::new();
@@ -339,9 +363,7 @@ impl Context {
             return Err(io::Error::other("the caller has the id of this server"));
         }
         caller.verify(&self.address(id, is_election)?.host)?;
-        let accepted = (key, (stream, decoder), events);
-        self.accepted.borrow_mut().push(accepted);
-        Ok(())
+        Ok(Report::Accepted(key, Box::new((stream, decoder)), events))
     }
 }
 
@@ -372,8 +394,8 @@ impl Task {
                 log(&format!("server {}", self.peer()), &error);
             }
         }
-        let key = self.key;
-        self.call(move |server| end_connection(server, key)).await;
+        let ended = Report::Ended(self.key, self.serial);
+        self.context.report(ended).await;
     }
 
     fn peer(&self) -> ServerId {
@@ -382,29 +404,9 @@ impl Task {
         }
     }
 
-    /// Runs `function` on the event loop, unless the loop has dropped this connection by then.
-    async fn call(&self, function: impl FnOnce(&mut Server) + Send + 'static) {
-        let key = self.key;
-        let serial = self.serial;
-        let if_open = move |server: &mut Server| {
-            if is_open(server, key, serial) {
-                function(server);
-            }
-        };
-        self.context.call(if_open).await;
-    }
-
     async fn report(&self, events: Vec<Event<ZooKeeper>>) {
-        let key = self.key;
-        let serial = self.serial;
-        let each = move |server: &mut Server| {
-            for event in events {
-                if is_open(server, key, serial) {
-                    server.on_zookeeper(event);
-                }
-            }
-        };
-        self.context.call(each).await;
+        let received = Report::Received(self.key, self.serial, events);
+        self.context.report(received).await;
     }
 
     async fn dial(&self) -> io::Result<Stream> {

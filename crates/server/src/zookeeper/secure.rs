@@ -25,9 +25,9 @@ const TRIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A plaintext or TLS connection.
 pub(super) type Stream = Box<dyn Duplex>;
 
-pub(super) trait Duplex: AsyncRead + AsyncWrite + Unpin {}
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
 
-impl<T: AsyncRead + AsyncWrite + Unpin> Duplex for T {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
 
 /// The TLS settings for both roles, or `None` for plaintext.
 pub(super) struct Security(Rc<RefCell<Option<Tls>>>);

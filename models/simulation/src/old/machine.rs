@@ -422,14 +422,15 @@ impl Machine {
         }
         bootstrap::resolve_disk_state(&config, &mut dir).map_err(refused)?;
         let entropy = [rng.next_u64() as u8; SECRET_BYTES];
-        let (mut zab, service) = setup::actor_configs(&config, entropy, rng.next_u64());
+        let resources = Default::default();
+        let (mut zab, service) = setup::actor_configs(&config, resources, entropy, rng.next_u64());
         zab.max_counter = self.settings.max_counter;
         zab.retain = self.settings.retain.unwrap_or(zab.retain);
         if let (Some(limit), Some(flow)) = (self.settings.memory_limit, &mut zab.flow_control) {
             (zab.learner_log_bytes, flow.unsaved_bytes) = (limit, limit);
         }
         let replica = Replica::new(self.settings.variant.actor(zab), service);
-        let storage = dir.storage().clone().for_process(rng.next_u64());
+        let storage = setup::initial_storage(&config, dir.storage().clone(), rng.next_u64());
         let journal = self
             .journals
             .as_ref()
