@@ -23,6 +23,6 @@ pub mod network;
 pub mod stall;
 pub mod status;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub mod transport;
 mod versions;

@@ -21,6 +21,8 @@ pub mod event_loop;
 mod io;
 pub(crate) mod machine;
 pub mod setup;
+#[cfg(test)]
+mod tests;
 mod timers;
 mod wake_timer;
 

@@ -23,14 +23,17 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 const PORT: u16 = 2888;
-const STEP: Duration = Duration::from_millis(5);
+pub(crate) const STEP: Duration = Duration::from_millis(5);
+
+/// A datagram with its source and its destination.
+pub(crate) type Packet = (SocketAddr, SocketAddr, Vec<u8>);
 
 /// Hosts that are numbered by the last byte of their address. Their members are numbered from 1.
 struct Net {
     now: Instant,
     hosts: BTreeMap<u8, LinkLayer>,
-    /// The datagrams in transit, each with its source and destination. They take one step.
-    in_transit: Vec<(SocketAddr, SocketAddr, Vec<u8>)>,
+    /// The datagrams in transit. They take one step.
+    in_transit: Vec<Packet>,
     /// Decides by the two hosts whether a datagram is lost.
     drops: fn(u8, u8) -> bool,
     /// Whether a host without a process responds with ICMP port unreachable.
@@ -49,15 +52,50 @@ struct Net {
     step: Duration,
 }
 
-fn address(host: u8) -> SocketAddr {
+pub(crate) fn address(host: u8) -> SocketAddr {
     ([10, 0, 0, host], PORT).into()
 }
 
-fn host_of(address: SocketAddr) -> u8 {
+pub(crate) fn host_of(address: SocketAddr) -> u8 {
     let SocketAddr::V4(address) = address else {
         panic!("all hosts have IPv4 addresses")
     };
     address.ip().octets()[3]
+}
+
+fn socket(address: SocketAddr) -> Socket {
+    match address.port() - PORT {
+        0 => Socket::Listening(address),
+        number => Socket::Dialed((number >> 8).into(), ServerId((number & 0xff).into())),
+    }
+}
+
+/// Splits the datagrams that `host` sends.
+pub(crate) fn packets(host: u8, sent: &Datagrams<'_>) -> Vec<Packet> {
+    let mut from = address(host);
+    if let Socket::Dialed(attempt, peer) = sent.socket {
+        let number = attempt << 8 | peer.0;
+        from.set_port(PORT + number as u16);
+    }
+    let each = sent.bytes.chunks(sent.segment_size);
+    each.map(|it| (from, sent.remote, it.to_vec())).collect()
+}
+
+pub(crate) fn receive(
+    layer: &LinkLayer,
+    now: Instant,
+    from: SocketAddr,
+    to: SocketAddr,
+    bytes: &[u8],
+) {
+    let datagrams = Datagrams {
+        socket: socket(to),
+        remote: from,
+        local_ip: None,
+        bytes,
+        segment_size: bytes.len(),
+    };
+    layer.transport().on_datagrams(now, datagrams);
 }
 
 fn ids<const N: usize>(ids: [u8; N]) -> ServerSet {
@@ -199,14 +237,8 @@ impl Net {
                 };
                 layer.transmit(self.now, partners, |sent| {
                     self.sent += sent.bytes.len().div_ceil(sent.segment_size);
-                    let mut from = address(*host);
-                    if let Socket::Dialed(attempt, peer) = sent.socket {
-                        let number = attempt << 8 | peer.0;
-                        from.set_port(PORT + number as u16);
-                    }
                     if !(self.drops)(*host, host_of(sent.remote)) {
-                        let each = sent.bytes.chunks(sent.segment_size);
-                        (self.in_transit).extend(each.map(|it| (from, sent.remote, it.to_vec())));
+                        self.in_transit.extend(packets(*host, &sent));
                     }
                 });
             }
@@ -214,19 +246,8 @@ impl Net {
     }
 
     fn deliver(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
-        let socket = |address: SocketAddr| match address.port() - PORT {
-            0 => Socket::Listening(address),
-            number => Socket::Dialed((number >> 8).into(), ServerId((number & 0xff).into())),
-        };
         if let Some(layer) = self.hosts.get(&host_of(to)) {
-            let datagrams = Datagrams {
-                socket: socket(to),
-                remote: from,
-                local_ip: None,
-                bytes,
-                segment_size: bytes.len(),
-            };
-            layer.transport().on_datagrams(self.now, datagrams);
+            receive(layer, self.now, from, to, bytes);
         } else if let Some(sender) = self.hosts.get(&host_of(from)).filter(|_| self.has_icmp) {
             sender.transport().on_port_closed(self.now, socket(from));
         }
