@@ -185,6 +185,7 @@ fn bugs() -> Vec<simulate::Bug> {
     of_protocol
         .chain(of_service)
         .chain(simulate::Bug::of_capacity())
+        .chain(simulate::Bug::of_events())
         .collect()
 }
 

@@ -2,13 +2,14 @@
 
 use crate::network::{Envelope, Link};
 use crate::setup::{File, Setup};
+use crate::user::FromClient;
 use keepright_engine::explore::display::svg::{LaneRole, LaneState};
 use keepright_properties::refinement::Monitor;
 use keepright_service::clock::Time;
 use keepright_service::migration::Gateway;
 use keepright_service::migration::requests::Translator;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{PeerMsg, Replica, ZooKeeper};
 use keepright_storage::metrics::DiskMonitor;
 use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
@@ -83,7 +84,7 @@ pub struct Process {
 /// An event that waits while its process is paused.
 pub enum ProcessEvent {
     Message(Box<Envelope>),
-    Requests(u64, Vec<ClientInput>),
+    Client(u64, FromClient),
     Timer(Timer),
     Flushed,
     /// The periodic poll of the gateway.

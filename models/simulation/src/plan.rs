@@ -1,6 +1,6 @@
 //! The input of one run. The same plan always gives the same run.
 
-use crate::promises::faults::{Fault, FaultKind, Generator, ParseFaultError};
+use crate::promises::faults::{CLIENT_KINDS, Fault, FaultKind, Generator, ParseFaultError};
 use crate::setup::Setup;
 use keepright_types::rng::Rng;
 use std::fmt::{self, Display, Formatter};
@@ -57,6 +57,8 @@ const MIXED_PREFIX: &str = "mixed/";
 const LIMITED_PREFIX: &str = "limited/";
 /// The start of the text of a plan in which the operator acts against clients.
 const TENANTS_PREFIX: &str = "tenants/";
+/// The start of the text of a plan with applications. Another prefix may follow.
+const APPLICATIONS_PREFIX: &str = "applications/";
 
 pub(crate) fn kinds(is_mixed: bool) -> &'static [FaultKind] {
     if is_mixed { &MIXED_KINDS } else { &KINDS }
@@ -90,6 +92,8 @@ pub struct Plan {
     pub(crate) is_limited: bool,
     /// Whether the operator limits the ephemerals and ends sessions.
     pub(crate) has_tenants: bool,
+    /// Whether the ordinary clients follow the rules of real libraries, and use every operation.
+    pub(crate) has_applications: bool,
     /// The number of ordinary clients.
     pub(crate) clients: u64,
     pub(crate) faults: Vec<Fault>,
@@ -146,12 +150,15 @@ impl Plan {
         }
         let clients = 1 + rng.below(MAX_CLIENTS);
         let is_limited = !is_mixed && rng.one_in(8);
+        let has_tenants = !is_mixed && !is_limited && rng.one_in(8);
+        faults.extend(draw_client_faults(&mut rng, generator.duration_ms));
         Self {
             seed,
             is_mixed,
             clients,
             is_limited,
-            has_tenants: !is_mixed && !is_limited && rng.one_in(8),
+            has_tenants,
+            has_applications: rng.one_in(2),
             faults,
         }
     }
@@ -189,6 +196,7 @@ impl Plan {
             };
             attempt(&|plan| plan.is_limited = false);
             attempt(&|plan| plan.has_tenants = false);
+            attempt(&|plan| plan.has_applications = false);
             attempt(&|plan| plan.clients = 0);
             attempt(&|plan| plan.clients = plan.clients.saturating_sub(1));
             for index in 0..before.faults.len() {
@@ -205,7 +213,20 @@ impl Plan {
     }
 }
 
-/// Formats the plan as `[mixed/|limited/|tenants/]SEED/CLIENTS/FAULT/FAULT...`.
+/// Draws faults of the clients in half of the calls. They come in addition to those of the servers.
+fn draw_client_faults(rng: &mut Rng, duration_ms: u64) -> Vec<Fault> {
+    if rng.one_in(2) {
+        return Vec::new();
+    }
+    let generator = Generator {
+        kinds: &[(); 3].map(|()| rng.pick(&CLIENT_KINDS)),
+        duration_ms,
+        interval_ms: rng.pick(&[2000, 6000]),
+    };
+    generator.draw(rng)
+}
+
+/// Formats the plan as `[applications/][mixed/|limited/|tenants/]SEED/CLIENTS/FAULT/FAULT...`.
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let prefix = if self.is_mixed {
@@ -217,6 +238,9 @@ impl Display for Plan {
         } else {
             ""
         };
+        if self.has_applications {
+            f.write_str(APPLICATIONS_PREFIX)?;
+        }
         write!(f, "{prefix}{}/{}", self.seed, self.clients)?;
         self.faults
             .iter()
@@ -242,6 +266,8 @@ impl FromStr for Plan {
     type Err = ParsePlanError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let applications = text.strip_prefix(APPLICATIONS_PREFIX);
+        let text = applications.unwrap_or(text);
         let mixed = text.strip_prefix(MIXED_PREFIX);
         let kinds = kinds(mixed.is_some());
         let limited = text.strip_prefix(LIMITED_PREFIX);
@@ -256,10 +282,15 @@ impl FromStr for Plan {
             is_mixed: mixed.is_some(),
             is_limited: limited.is_some(),
             has_tenants: tenants.is_some(),
+            has_applications: applications.is_some(),
             clients: number(MAX_CLIENTS)?,
             faults: parts.map(str::parse).collect::<Result<_, _>>()?,
         };
-        match plan.faults.iter().find(|it| !kinds.contains(&it.kind)) {
+        match plan
+            .faults
+            .iter()
+            .find(|it| !kinds.contains(&it.kind) && !CLIENT_KINDS.contains(&it.kind))
+        {
             Some(fault) => Err(ParsePlanError::Kind(fault.kind, kinds)),
             None => Ok(plan),
         }

@@ -3,6 +3,7 @@
 use crate::campaign::Stats;
 use crate::overload::CLEANUPS;
 use crate::plan::kinds;
+use crate::promises::faults::CLIENT_KINDS;
 use crate::promises::{Promise, known};
 use crate::world::{self, MIXED_WITNESSES, WITNESSES};
 use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
@@ -61,7 +62,10 @@ impl Report {
             print_trace(&plan, subject, if number == 0 { files } else { &none })?;
         }
         let count = |event: &str| stats.events.get(event).copied().unwrap_or(0) as usize;
-        let kinds = kinds(self.is_mixed).iter().map(|kind| format!("{kind:?}"));
+        let kinds = kinds(self.is_mixed)
+            .iter()
+            .chain(&CLIENT_KINDS)
+            .map(|kind| format!("{kind:?}"));
         let mixed = MIXED_WITNESSES.into_iter().filter(|_| self.is_mixed);
         let kinds = Vec::from_iter(kinds.chain(mixed.map(str::to_owned)));
         // A ZooKeeper leader has no admission rule.

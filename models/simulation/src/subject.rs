@@ -44,6 +44,20 @@ impl Bug {
         })
     }
 
+    /// Returns the mutants of the service that need real time and watches in the same run.
+    pub fn of_events() -> [Self; 2] {
+        use keepright_server_models::service::Mutant::{EventsNeedNoLease, EventsWaitForRenewal};
+        [
+            ("events_need_no_lease", &EventsNeedNoLease),
+            ("events_wait_for_renewal", &EventsWaitForRenewal),
+        ]
+        .map(|(name, mutant)| Self {
+            name: Some(name),
+            service: Some(mutant),
+            ..Self::default()
+        })
+    }
+
     /// Changes an input of a server whose own capacity is `own`.
     pub(crate) fn change_input(&self, input: &mut Input, own: impl FnOnce() -> Capacity) {
         if let Input::Peer(_, PeerMsg::Capacity(capacity)) = input

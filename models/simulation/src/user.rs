@@ -1,9 +1,18 @@
 //! The simulated clients and their connections.
 
-use crate::promises::client::{Client, Workload};
+use crate::promises::client::{Client, Library, Workload};
 use crate::setup::Setup;
+use keepright_server_models::reference::privileged_id;
+use keepright_service::ClientInput;
 use keepright_types::rng::Rng;
-use std::time::Instant;
+use keepright_types::small::VecMap;
+use keepright_wire::jute::{self, Request, Response};
+use keepright_wire::znode::AuthId;
+use std::net::Ipv4Addr;
+use std::time::{Duration, Instant};
+
+/// The shortest one-way latency between a client and a server.
+const LATENCY: Duration = Duration::from_micros(150);
 
 /// The index of the operator's client. The probes follow it, and then the ordinary clients.
 pub const ADMINISTRATOR: usize = 0;
@@ -14,9 +23,85 @@ pub struct User {
     /// For a probe, the only machine that it connects to. A probe is a client that writes during a
     /// stall, so that the progress check does not depend on the other clients.
     pub probes: Option<usize>,
+    pub path: Path,
+    /// The application sends no requests until this time. Its library still sends pings.
+    pub idle_until: Duration,
 }
 
-#[derive(Clone, Copy)]
+/// The network between one client and the servers. As with TCP, a partition delays the messages of
+/// a connection until it ends.
+#[derive(Default)]
+pub struct Path {
+    pub latency: Duration,
+    /// For each machine and direction, the end of a partition.
+    pub cut_until: VecMap<(usize, Direction), Duration>,
+    pub delayed_until: Duration,
+    /// The longest additional delay of a message until then.
+    pub max_delay_ms: u64,
+    /// Until this time, neither end learns that the other has closed a connection.
+    pub loses_closes_until: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Direction {
+    ToServer,
+    ToClient,
+}
+
+/// The data that reaches a server on a client connection. Messages include their length prefix.
+pub enum FromClient {
+    Connect {
+        message: Vec<u8>,
+        is_superuser: bool,
+    },
+    Requests(Vec<Vec<u8>>),
+    Closed,
+}
+
+impl FromClient {
+    /// Decodes the messages and accepts their credentials, as the client port does.
+    pub fn decode(self) -> Vec<ClientInput> {
+        let decode = |message: &Vec<u8>| {
+            let decoded = jute::decode_request_in(jute::Dialect::Keeper, &message[4..]);
+            match decoded.expect("the request is valid") {
+                (xid, Request::Auth { .. }) => ClientInput::Auth {
+                    xid,
+                    auth_ids: vec![privileged_id()],
+                    result: Ok(Response::Empty),
+                },
+                (xid, request) => ClientInput::Request { xid, request },
+            }
+        };
+        match self {
+            Self::Connect {
+                message,
+                is_superuser,
+            } => vec![ClientInput::Connect {
+                request: jute::decode_connect(&message[4..]).expect("the handshake is valid"),
+                from: Ipv4Addr::LOCALHOST.into(),
+                auth_ids: Vec::from_iter(is_superuser.then(AuthId::superuser)),
+            }],
+            Self::Requests(messages) => messages.iter().map(decode).collect(),
+            Self::Closed => vec![ClientInput::Disconnected],
+        }
+    }
+}
+
+impl Path {
+    /// Returns the time for which a partition holds a message.
+    pub fn wait(&self, now: Duration, machine: usize, direction: Direction) -> Duration {
+        let end = self.cut_until.get(&(machine, direction));
+        end.map_or(Duration::ZERO, |end| end.saturating_sub(now))
+    }
+
+    /// Returns whether at least one direction between the client and a machine fails.
+    pub fn is_cut(&self, now: Duration, machine: usize) -> bool {
+        let mut cuts = self.cut_until.iter();
+        cuts.any(|((other, _), end)| *other == machine && now < *end)
+    }
+}
+
+#[derive(Clone, Copy, Default)]
 pub struct Connection {
     pub user: usize,
     pub machine: usize,
@@ -24,20 +109,53 @@ pub struct Connection {
     /// connection if that snapshot hides a response or an event
     /// (`spec/service/elections-and-clients.md`).
     pub spans_snapshot: bool,
+    /// Whether the connection exists only for the client.
+    pub is_half_open: bool,
+    /// For each [`Direction`], the time at which the last message arrives.
+    pub arrivals: [Duration; 2],
 }
 
 impl User {
+    fn new(client: Client, probes: Option<usize>, rng: &mut Rng) -> Self {
+        Self {
+            client,
+            rng: Rng::new(rng.next_u64()),
+            probes,
+            path: Path {
+                latency: LATENCY,
+                ..Path::default()
+            },
+            idle_until: Duration::ZERO,
+        }
+    }
+
+    /// Makes this client an application: draws its library, timeout, clock, distance and identity.
+    pub fn draw_application(&mut self, setup: &Setup) {
+        let Self { client, rng, .. } = self;
+        let tick = setup.settings.tick;
+        client.library = Some(rng.pick(&Library::ALL));
+        // The servers raise a timeout below two ticks. Most timeouts are not multiples of a tick.
+        let most = tick * rng.pick(&[3, 5, 10, 20, 20, 100]);
+        client.timeout = most * (50 + rng.below(51) as u32) / 100;
+        // The drift during a timeout and the latency stay within the assumption of the leases.
+        let drift = (tick / 16).div_duration_f64(client.timeout).min(0.01);
+        client.clock_scale = 1.0 + drift * rng.pick(&[-1.0, 0.0, 1.0]);
+        self.path.latency = rng.pick(&[LATENCY, tick / 200, tick / 20]);
+        client.is_privileged = rng.one_in(2);
+        client.workload = Workload::Complete {
+            has_extensions: !setup.is_mixed(),
+        };
+    }
+
     /// Adds a runaway client, and then the client that will delete its data.
     pub fn add_runaway(users: &mut Vec<Self>, setup: &Setup, now: Instant, rng: &mut Rng) {
         for (workload, is_absent) in [(Workload::Growth, false), (Workload::Pings, true)] {
             let mut client = Client::new(users.len(), setup.settings.tick * 10, now);
             client.workload = workload;
             client.is_absent = is_absent;
-            users.push(Self {
-                client,
-                rng: Rng::new(rng.next_u64()),
-                probes: None,
-            });
+            // Applications set ACLs that would stop the cleanup.
+            client.is_privileged = users.iter().any(|it| it.client.library.is_some());
+            users.push(Self::new(client, None, rng));
         }
     }
 
@@ -59,11 +177,7 @@ impl User {
                 None if setup.is_mixed() => Workload::Anything,
                 None => Workload::Extended,
             };
-            Self {
-                client,
-                rng: Rng::new(rng.next_u64()),
-                probes,
-            }
+            Self::new(client, probes, rng)
         };
         (0..=machines + ordinary).map(user).collect()
     }

@@ -23,6 +23,11 @@ pub enum Condition {
     WatcherMayRead,
     /// A connection may have to receive events before its next response.
     EventsArePending,
+    /// The lease of a connection allows an output.
+    LeaseAllows {
+        /// Whether the output consists of watch events.
+        is_event: bool,
+    },
     /// Some connection watches the data of a znode's children.
     ContentsAreWatched,
     /// A znode in a recursive removal has children, so its ACL must allow deleting them.

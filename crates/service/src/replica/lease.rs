@@ -15,11 +15,15 @@ mod table;
 
 pub(super) use table::Leases;
 
+#[cfg(feature = "mutants")]
+use crate::hooks::Condition::LeaseAllows;
+
 use super::ActorStep;
 use crate::jobs::Job;
 use crate::{ClientInput, ClientOutput, Msg};
 use keepright_wire::jute::Request;
 use keepright_wire::znode::{ErrorCode, SessionId};
+use keepright_zab::mutant;
 use stateright::actor::Id;
 use table::{Lease, Scope};
 
@@ -71,6 +75,12 @@ impl ActorStep<'_> {
             self.change_lease(id, |it| *it = lease);
         }
         let is_valid = lease.is_valid(self.env.config, self.service.now_ms());
+        mutant!(
+            self.env.config.hooks,
+            is_valid = condition(LeaseAllows {
+                is_event: matches!(output, ClientOutput::Events(_))
+            })
+        );
         if is_valid && !self.leases.blocked.contains(&id) {
             self.replication.out.send(id, Msg::ToClient(output));
             return None;

@@ -80,6 +80,23 @@ fn mutants_of_the_admission_rule_violate_the_promise() {
     }
 }
 
+#[test]
+fn mutants_of_sessions_and_events_violate_their_promises() {
+    let plan = "applications/10/4/DeadClient,2000,0,500,1,1,41768/KillAll,2100,0,100,1,1,1/\
+                SilentClient,6000,0,1500,12,2500,41768";
+    assert_passes(plan);
+    for (mutant, promise) in [
+        ("events_need_no_lease", "sessions"),
+        ("new_leader_drops_deadlines", "expiry"),
+        ("events_wait_for_renewal", "events"),
+    ] {
+        let (text, _) = check(&format!(
+            "simulate --mutant {mutant} --only {promise} --plan {plan}"
+        ));
+        assert!(text.contains(&format!("BROKEN: {promise}")), "{text}");
+    }
+}
+
 /// A disk hangs during a counter rollover.
 #[test]
 fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {

@@ -371,6 +371,8 @@ impl ReferenceTree {
         znode.created = to;
         znode.stat.cversion = znode.stat.cversion.wrapping_add_unsigned(2 * more);
         znode.stat.pzxid = zxid;
+        // A persistent watch receives one event for the creation, and one for the deletion.
+        self.report(EventType::ChildrenChanged, path);
         self.report(EventType::ChildrenChanged, path);
         Ok(())
     }

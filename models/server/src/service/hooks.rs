@@ -83,6 +83,10 @@ pub enum Mutant {
     ReattachUnchecked,
     /// A write is applied although an earlier sync of its client waits for a later slice.
     WriteOvertakesSlice,
+    /// Watch events are sent without a lease.
+    EventsNeedNoLease,
+    /// Watch events are withheld until the next renewal, even under a valid lease.
+    EventsWaitForRenewal,
 
     /// The production code, without any change. Only the mutants above this one use hooks.
     Unmodified,
@@ -270,11 +274,13 @@ impl Hooks for Mutant {
             | (Self::LocalOwnsEphemerals, Condition::MayOwnEphemerals)
             | (Self::WatchIgnoresAcl, Condition::WatcherMayRead)
             | (Self::WriteOvertakesSlice, Condition::SyncsAreServed)
+            | (Self::EventsNeedNoLease, Condition::LeaseAllows { is_event: true })
             | (Self::ReattachUnchecked, Condition::SessionIsUnchanged) => true,
             (Self::ResumeWithoutSync, Condition::ServerIsBehind)
             | (Self::LocalOwnsEphemerals, Condition::MayUpgradeSession)
             | (Self::ReplyBeforeEvents, Condition::EventsArePending)
             | (Self::ChildDataUnwatched, Condition::ContentsAreWatched)
+            | (Self::EventsWaitForRenewal, Condition::LeaseAllows { is_event: true })
             | (Self::RemovalIgnoresAcl, Condition::RemovalHasChildren) => false,
             _ => value,
         }

@@ -417,6 +417,7 @@ impl World {
                 machine.break_disk(Plan::NoDescriptors);
                 self.end_later(End::Descriptors(sid), lasts);
             }
+            _ => unreachable!("{kind:?} is not one of `KINDS`"),
         }
     }
 

@@ -262,7 +262,7 @@ impl World {
                 waiting,
             );
             if kept.0 > streams
-                || kept.1 > watches
+                || kept.1 > watches && self.oracle.specification().is_some()
                 || kept.2 > 0
                 || process.port.scheduler.count() > streams
             {

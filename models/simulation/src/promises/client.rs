@@ -6,20 +6,29 @@
 //!
 //! Spec: `spec/promises.md` and `spec/service/service.md`.
 
+mod library;
+mod operations;
+mod watches;
+
+pub use library::Library;
+
 use super::oracle::Oracle;
+use super::specification::caller;
 use crate::promises::{Promise, Violation};
 use bytes::Bytes;
+use keepright_server_models::reference::Caller;
 use keepright_service::ClientOutput;
 use keepright_types::rng::Rng;
-use keepright_types::small::VecMap;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::jute;
 use keepright_wire::jute::{
     ConnectRequest, CreateMode, KeeperWrite, Reconfiguration, Request, SetWatches,
 };
 use keepright_wire::znode::{Acl, AuthId, CONFIG, ErrorCode, Perms, SessionId, acl};
+use library::Traffic;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
+use watches::Watches;
 
 /// The maximum number of outstanding requests of a normal client.
 const WINDOW: u64 = 4;
@@ -27,8 +36,9 @@ const WINDOW: u64 = 4;
 const GREEDY_WINDOW: u64 = 2000;
 /// The number of requests that a greedy client sends at once.
 const GREEDY_BATCH: u64 = 200;
-/// The reserved xids of watch events, `setWatches` and pings.
+/// The reserved xids of watch events, authentication, `setWatches` and pings.
 const EVENT: i32 = -1;
+const AUTH: i32 = -4;
 const SET_WATCHES: i32 = -8;
 const PING: i32 = -2;
 /// The number of znodes that all clients share.
@@ -57,6 +67,11 @@ pub enum Workload {
     Anything,
     /// The same mix, with changes of ACLs and with the writes of ClickHouse Keeper.
     Extended,
+    /// Every operation, including closeSession, persistent watches and ACLs that deny.
+    Complete {
+        /// Whether it includes the operations that ZooKeeper lacks.
+        has_extensions: bool,
+    },
     /// Writes of 1,000 bytes.
     Writes,
     /// Writes that grow the data in every way, as from a client with a leak.
@@ -74,24 +89,6 @@ struct Pending {
     at: Instant,
 }
 
-/// A one-time watch.
-struct Watch {
-    /// The zxid at which the watch was set.
-    since: Zxid,
-    awaits: WatchKind,
-}
-
-/// The change that triggers a watch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WatchKind {
-    /// The znode is set or deleted.
-    Change,
-    /// The missing znode is created.
-    Creation,
-    /// The znode's list of children changes.
-    Children,
-}
-
 /// The first reply after a session was resumed. A request from an earlier connection must be
 /// committed by `zxid`, or never.
 struct Resumption {
@@ -107,11 +104,11 @@ pub struct Client {
     /// The id of its current connection.
     pub stream: Option<u64>,
     opened: bool,
-    /// The time at which it began to open the connection.
-    connected_at: Instant,
-    /// The silence after which a client library reports the connection as lost.
-    read_timeout: Duration,
-    /// Whether such a silence has occurred on the connection.
+    /// The time at which it sent the last request that has a response, or else the handshake.
+    confirmed_at: Instant,
+    /// The session timeout that the server has granted, as the client's clock measures it.
+    granted: Duration,
+    /// Whether the connection has been silent for a read timeout.
     has_timed_out: bool,
     session: SessionId,
     password: Bytes,
@@ -122,8 +119,21 @@ pub struct Client {
     waiting: VecDeque<Pending>,
     /// The time of the last received message or connection attempt.
     last_contact: Instant,
-    /// The active watches, at most one per path.
-    watches: VecMap<String, Watch>,
+    /// The time of the last request or ping.
+    last_sent: Instant,
+    /// The last time at which it ended a silence of more than a third of the session timeout.
+    last_late_ping: Instant,
+    watches: Watches,
+    /// Whether it has sent closeSession.
+    is_closing: bool,
+    /// The library that sends its pings. A client without one sends something at each action.
+    pub library: Option<Library>,
+    /// The real duration of one second on its clock, in seconds.
+    pub clock_scale: f64,
+    /// Whether it authenticates on each connection.
+    pub is_privileged: bool,
+    /// A fault of its network, or its own silence, affects the client until this time.
+    disturbed_until: Instant,
     /// The requests whose error code promises that they had no effect.
     denied: Vec<(SessionId, i32)>,
     resumptions: Vec<Resumption>,
@@ -172,8 +182,8 @@ impl Client {
             number,
             stream: None,
             opened: false,
-            connected_at: now,
-            read_timeout: timeout * 2 / 3,
+            confirmed_at: now,
+            granted: timeout,
             has_timed_out: false,
             session: SessionId(0),
             password: Bytes::from_static(&[0; 16]),
@@ -182,7 +192,14 @@ impl Client {
             seen: Zxid::ZERO,
             waiting: VecDeque::new(),
             last_contact: now,
-            watches: VecMap::new(),
+            last_sent: now,
+            last_late_ping: now,
+            watches: Watches::default(),
+            is_closing: false,
+            library: None,
+            clock_scale: 1.0,
+            is_privileged: false,
+            disturbed_until: now,
             denied: Vec::new(),
             resumptions: Vec::new(),
             resumes_with: None,
@@ -213,7 +230,7 @@ impl Client {
 
     /// Returns the number of watches that have not fired.
     pub fn watch_count(&self) -> usize {
-        self.watches.len()
+        self.watches.count()
     }
 
     /// Sets the reconfiguration to request next, unless one is already outstanding.
@@ -230,11 +247,13 @@ impl Client {
         }
         if self.stream.is_none() {
             self.last_contact = now;
-            self.connected_at = now;
+            self.last_sent = now;
+            self.confirmed_at = now;
             self.has_timed_out = false;
             return Step::Connect(self.connect_request());
         }
-        let waits = !self.opened || !self.waiting.is_empty();
+        let has_timers = self.library.is_some() && !self.is_closing;
+        let waits = !self.opened || !has_timers && !self.waiting.is_empty();
         let silent_since = self.last_contact.max(self.not_reading_until);
         if waits && now.saturating_duration_since(silent_since) > self.timeout * 2 / 3 {
             return Step::Disconnect;
@@ -244,10 +263,10 @@ impl Client {
         let is_full = self.waiting.len() as u64 >= window;
         // Client libraries send pings also while requests are outstanding.
         let has_sent = |last: &Pending| now - last.at < self.timeout / 16;
-        if !self.opened || is_full && self.waiting.back().is_some_and(has_sent) {
+        if !self.opened || self.is_closing || is_full && self.waiting.back().is_some_and(has_sent) {
             return Step::Idle;
         }
-        let requests = if self.only_pings || is_full {
+        let mut requests = if self.only_pings || is_full {
             vec![Request::Ping]
         } else if !self.burst.is_empty() {
             std::mem::take(&mut self.burst)
@@ -268,8 +287,57 @@ impl Client {
                 })
                 .collect()
         };
+        requests.retain(|it| !has_timers || *it != Request::Ping);
+        if let Some(last) = requests.iter().position(|it| *it == Request::CloseSession) {
+            requests.truncate(last + 1);
+            self.is_closing = true;
+        }
         let encode = |request: Request| self.encode_request(now, oracle, request);
         Step::Send(requests.into_iter().map(encode).collect())
+    }
+
+    /// Runs the timers of the library. Returns the action, and the time until the next call.
+    pub fn poll(&mut self, now: Instant, oracle: &mut Oracle) -> (Step, Duration) {
+        // No library sets a timer for less than this.
+        let interval = (self.granted / 8).min(Duration::from_secs(1));
+        let is_running = self.opened && !self.is_closing && self.paused_until <= now;
+        let Some(library) = self.library.filter(|_| is_running) else {
+            return (Step::Idle, interval);
+        };
+        if self.waiting.is_empty() && now - self.last_sent > self.granted * 3 / 4 {
+            // Events postpone the pings of some libraries, until any server must end the session.
+            self.disturb(now);
+        }
+        let traffic = Traffic {
+            timeout: self.granted,
+            last_sent: self.last_sent,
+            last_received: self.last_contact,
+            awaits_response: !self.waiting.is_empty(),
+            awaits_ping: self.waiting.iter().any(|it| it.xid == PING),
+        };
+        let [deadline, ping] = [library.read_deadline(&traffic), library.next_ping(&traffic)]
+            .map(|at| at.map_or(interval, |at| at.saturating_duration_since(now)));
+        if deadline.is_zero() {
+            (Step::Disconnect, interval)
+        } else if ping.is_zero() {
+            let message = self.encode_request(now, oracle, Request::Ping);
+            (Step::Send(vec![message]), interval.min(deadline))
+        } else {
+            (Step::Idle, interval.min(deadline).min(ping))
+        }
+    }
+
+    fn caller(&self) -> Caller {
+        caller(self.session, self.is_privileged)
+    }
+
+    /// Returns the longest read timeout of any library that has one.
+    fn read_timeout(&self) -> Duration {
+        self.granted * 2 / 3
+    }
+
+    fn is_ping_late(&self, now: Instant) -> bool {
+        self.library.is_some_and(Library::pings_late) && now - self.last_sent > self.granted / 3
     }
 
     fn connect_request(&self) -> Vec<u8> {
@@ -287,13 +355,18 @@ impl Client {
         let xid = match &request {
             Request::SetWatches(_) => SET_WATCHES,
             Request::Ping => PING,
+            Request::Auth { .. } => AUTH,
             _ => {
                 self.xid += 1;
                 self.xid
             }
         };
         let bytes = jute::encode_request(xid, &request);
-        oracle.on_request(self.session, xid, &request);
+        oracle.on_request(self.caller(), xid, &request);
+        if self.is_ping_late(now) {
+            self.last_late_ping = now;
+        }
+        self.last_sent = now;
         self.waiting.push_back(Pending {
             xid,
             request,
@@ -305,8 +378,16 @@ impl Client {
 
     fn next_request(&self, rng: &mut Rng) -> Request {
         match self.workload {
-            Workload::Extended if rng.one_in(10) => rare_write(rng),
-            Workload::Anything | Workload::Extended => self.random_request(rng),
+            Workload::Complete { has_extensions } if rng.one_in(2) => {
+                operations::draw(rng, has_extensions)
+            }
+            Workload::Extended
+            | Workload::Complete {
+                has_extensions: true,
+            } if rng.one_in(10) => rare_write(rng),
+            Workload::Anything | Workload::Extended | Workload::Complete { .. } => {
+                self.random_request(rng)
+            }
             Workload::Writes => Request::SetData {
                 path: "/".to_owned(),
                 data: vec![0; 1000].into(),
@@ -402,6 +483,22 @@ impl Client {
         self.opened = false;
         self.waiting.clear();
         self.resumes_with = None;
+        if self.is_closing {
+            self.forget_session();
+        }
+    }
+
+    /// Abandons the session, so that the next connection opens a new one.
+    pub fn forget_session(&mut self) {
+        self.session = SessionId(0);
+        self.password = Bytes::from_static(&[0; 16]);
+        self.watches = Watches::default();
+        self.is_closing = false;
+    }
+
+    /// Records that the client or its network is faulty until the given time.
+    pub fn disturb(&mut self, until: Instant) {
+        self.disturbed_until = self.disturbed_until.max(until);
     }
 
     /// Handles and checks a message from the server. Returns the messages to send in response.
@@ -415,7 +512,7 @@ impl Client {
         message: &[u8],
         oracle: &mut Oracle,
     ) -> Result<Vec<Vec<u8>>, Violation> {
-        self.has_timed_out |= self.opened && now - self.last_contact >= self.read_timeout;
+        self.has_timed_out |= self.opened && now - self.last_contact >= self.read_timeout();
         let messages = self.handle(now, message, oracle);
         let messages = messages.map_err(|what| Promise::Consistency.violation(what))?;
         self.check_session(now, oracle).map(|()| messages)
@@ -426,15 +523,19 @@ impl Client {
         self.opened
     }
 
-    /// Returns whether the connection is open, and the client has had no fault since it began.
-    fn is_responsive(&self) -> bool {
+    /// Returns whether the connection is open, and has worked since the client's last fault.
+    pub fn is_responsive(&self) -> bool {
         let faults = [
             self.paused_until,
             self.not_reading_until,
             self.stalled_until,
             self.greedy_until,
+            self.disturbed_until,
         ];
-        self.opened && !self.is_absent && faults.iter().all(|end| *end <= self.connected_at)
+        self.opened
+            && !self.is_absent
+            && !self.is_closing
+            && faults.iter().all(|end| *end <= self.confirmed_at)
     }
 
     /// Checks that the client cannot believe in a lock that it has lost. Call it after each commit.
@@ -445,12 +546,12 @@ impl Client {
     pub fn check_session(&self, now: Instant, oracle: &Oracle) -> Result<(), Violation> {
         let silence = now - self.last_contact;
         let is_connected =
-            self.is_responsive() && !self.has_timed_out && silence < self.read_timeout;
+            self.is_responsive() && !self.has_timed_out && silence < self.read_timeout();
         match oracle.expiry_of(self.session) {
             Some(at) if is_connected => Err(Promise::Sessions.violation(format!(
                 "the session of client {} has expired at {at:?}, but the client is still connected; \
                  its last response is {silence:?} old, and its read timeout is {:?}",
-                self.number, self.read_timeout
+                self.number, self.read_timeout()
             ))),
             Some(_) | None => Ok(()),
         }
@@ -492,6 +593,35 @@ impl Client {
         )))
     }
 
+    /// Checks a responsive client of `server`, which has served in a healthy quorum for `limit`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the event of a change that was committed before that time has not arrived.
+    pub fn check_events(
+        &self,
+        now: Instant,
+        limit: Duration,
+        server: ServerId,
+        oracle: &Oracle,
+    ) -> Result<(), Violation> {
+        let due = oracle
+            .specification()
+            .and_then(|it| self.watches.due(self.caller(), it));
+        let Some((_, due)) = due.filter(|(_, it)| it.at + limit < oracle.now) else {
+            return Ok(());
+        };
+        let violation = Promise::Events.violation(format!(
+            "client {} has waited for the event {due} for {:?}, although server {server} is part \
+             of a healthy quorum; its last request or ping is {:?} old",
+            self.number,
+            oracle.now - due.at,
+            now - self.last_sent
+        ));
+        let is_late = self.is_ping_late(now) || now - self.last_late_ping < limit;
+        Err(violation.during(is_late.then_some("late-ping")))
+    }
+
     fn handle(
         &mut self,
         now: Instant,
@@ -507,9 +637,16 @@ impl Client {
             return self.on_connected(now, response, oracle);
         }
         let (xid, zxid, _) = jute::decode_reply_header(message).map_err(malformed)?;
+        let caller = self.caller();
+        let of_client = |what| format!("client {} {what}", self.number);
         if xid == EVENT {
             let event = jute::decode_event(message).map_err(malformed)?;
-            self.on_event(&event.path, oracle)?;
+            if let Some(specification) = oracle.specification() {
+                self.watches
+                    .on_event(&event, caller, specification)
+                    .map_err(of_client)?;
+            }
+            oracle.events += 1;
             return Ok(Vec::new());
         }
         let pending = match self.waiting.pop_front() {
@@ -527,6 +664,11 @@ impl Client {
             self.denied.push((self.session, xid));
             return Ok(Vec::new());
         }
+        if xid == AUTH {
+            // This response has no zxid.
+            let result = reply.result.map(|_| Vec::new());
+            return result.map_err(|error| of_client(format!("cannot authenticate: {error:?}")));
+        }
         if zxid < self.seen {
             return Err(format!(
                 "client {} has seen zxid {}, but {:?} got the older reply {reply:?}",
@@ -534,12 +676,14 @@ impl Client {
             ));
         }
         self.seen = zxid;
-        if matches!(pending.request, Request::SetWatches(_)) {
-            self.advance_creation_watches(zxid, oracle);
-        }
-        self.check_watches(zxid, oracle)?;
+        self.confirmed_at = pending.at;
         let checked = oracle.check_reply(self.session, &pending.request, pending.floor, &reply);
         checked.map_err(|error| format!("client {}: {error}", self.number))?;
+        if let Some(specification) = oracle.specification() {
+            self.watches
+                .on_reply(&pending.request, &reply, caller, specification)
+                .map_err(of_client)?;
+        }
         if self.resumes_with == Some(xid) {
             self.resumes_with = None;
             self.resumptions.push(Resumption {
@@ -550,21 +694,6 @@ impl Client {
         }
         self.has_reconfigured =
             matches!(pending.request, Request::Reconfig(_)) && reply.result.is_ok();
-        let awaits = match (&pending.request, &reply.result) {
-            (Request::GetData { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
-            (Request::Exists { watch: true, .. }, Ok(_)) => Some(WatchKind::Change),
-            (Request::Exists { watch: true, .. }, Err(_)) => Some(WatchKind::Creation),
-            (Request::GetChildren { watch: true, .. }, Ok(_)) => Some(WatchKind::Children),
-            _ => None,
-        };
-        if let Request::GetData { path, .. }
-        | Request::Exists { path, .. }
-        | Request::GetChildren { path, .. } = pending.request
-            && let Some(awaits) = awaits
-        {
-            let since = zxid;
-            self.watches.insert(path, Watch { since, awaits });
-        }
         self.completed += 1;
         self.took.push((pending.at, now - pending.at));
         Ok(Vec::new())
@@ -584,74 +713,31 @@ impl Client {
                     "client {number} was informed that its open session {session} has expired"
                 ));
             }
-            self.session = SessionId(0);
-            self.password = Bytes::from_static(&[0; 16]);
-            self.watches.clear();
+            self.forget_session();
             self.expirations += 1;
             return Ok(Vec::new());
         }
         self.opened = true;
-        self.read_timeout =
-            Duration::from_millis(response.timeout_ms.unsigned_abs().into()) * 2 / 3;
+        let granted = Duration::from_millis(response.timeout_ms.unsigned_abs().into());
+        self.granted = granted.mul_f64(self.clock_scale);
         let resumes = self.session != SessionId(0);
         self.session = response.session;
         self.password = response.password;
         self.resumes_with = resumes.then_some(self.xid + 1);
-        if self.watches.is_empty() {
-            return Ok(Vec::new());
-        }
-        let all = |wanted: WatchKind| {
-            let watches = self.watches.iter();
-            let watches = watches.filter(|(_, watch)| watch.awaits == wanted);
-            watches.map(|(path, _)| path.clone()).collect()
-        };
-        let again = Request::SetWatches(SetWatches {
-            relative_zxid: self.counts_from.unwrap_or(self.seen),
-            data: all(WatchKind::Change),
-            exists: all(WatchKind::Creation),
-            children: all(WatchKind::Children),
-            persistent: Vec::new(),
-            recursive: Vec::new(),
+        let authentication = self.is_privileged.then(|| Request::Auth {
+            scheme: "digest".to_owned(),
+            auth: b"insider:password".to_vec().into(),
         });
-        Ok(vec![self.encode_request(now, oracle, again)])
-    }
-
-    fn on_event(&mut self, path: &str, oracle: &Oracle) -> Result<(), String> {
-        let is_true = self.watches.remove(path).is_some_and(|watch| {
-            oracle.has_changed(path, watch.awaits, watch.since, oracle.last())
+        let watches = self.watches.restore(self.seen).map(|all| {
+            Request::SetWatches(SetWatches {
+                relative_zxid: self.counts_from.unwrap_or(self.seen),
+                ..all
+            })
         });
-        if is_true {
-            return Ok(());
-        }
-        Err(format!(
-            "client {} received an event for {path}, which it does not watch or which has not changed",
-            self.number
-        ))
-    }
-
-    /// Advances creation watches after `setWatches`. A znode that was created and deleted while the
-    /// client was disconnected triggers no event.
-    fn advance_creation_watches(&mut self, zxid: Zxid, oracle: &Oracle) {
-        let tree = oracle.tree(zxid);
-        for (path, watch) in self.watches.iter_mut() {
-            let is_missing = tree.is_some_and(|tree| !tree.contains(path));
-            if watch.awaits == WatchKind::Creation && is_missing {
-                watch.since = zxid;
-            }
-        }
-    }
-
-    /// Checks that the client received every watch event up to `zxid` before it sees that state.
-    fn check_watches(&self, zxid: Zxid, oracle: &Oracle) -> Result<(), String> {
-        let mut watches = self.watches.iter();
-        let missed =
-            watches.find(|(path, watch)| oracle.has_changed(path, watch.awaits, watch.since, zxid));
-        missed.map_or(Ok(()), |(path, Watch { since, awaits })| {
-            Err(format!(
-                "client {} watches {path} since {since} ({awaits:?}), and sees zxid {zxid} without an event",
-                self.number
-            ))
-        })
+        let requests = authentication.into_iter().chain(watches);
+        Ok(requests
+            .map(|it| self.encode_request(now, oracle, it))
+            .collect())
     }
 
     /// Checks at the end of a run that no rejected request was committed, and that no request from

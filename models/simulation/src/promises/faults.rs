@@ -42,6 +42,14 @@ pub enum FaultKind {
     Connections,
     /// A client pauses for longer than its session timeout.
     SilentClient,
+    /// A client dies, with or without closing its connection. Its successor opens a new session.
+    DeadClient,
+    /// The network delays the messages to and from a client.
+    ClientDelay,
+    /// A client is partitioned from all servers, or a server from all clients.
+    ClientPartition,
+    /// The network loses the closes of client connections.
+    LostCloses,
     /// The operator restarts all servers, one at a time.
     RollingRestart,
     /// The directory of a server is copied, or replaced by an old copy.
@@ -99,7 +107,7 @@ pub enum FaultKind {
     Corruption,
 }
 
-/// All kinds of faults. The order determines which faults a seed selects.
+/// All kinds of faults but the [`CLIENT_KINDS`]. The order determines which faults a seed selects.
 pub const KINDS: [FaultKind; 42] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
@@ -143,6 +151,14 @@ pub const KINDS: [FaultKind; 42] = [
     FaultKind::OldDisk,
     FaultKind::MoveLeader,
     FaultKind::Corruption,
+];
+
+/// The faults of the clients' machines and networks.
+pub const CLIENT_KINDS: [FaultKind; 4] = [
+    FaultKind::DeadClient,
+    FaultKind::ClientDelay,
+    FaultKind::ClientPartition,
+    FaultKind::LostCloses,
 ];
 
 /// The longest time for which a fault [waits](Fault::waits) for a server to change its state.
@@ -230,7 +246,10 @@ impl FromStr for Fault {
             let name = fields.next()?;
             let mut number = |most: u64| fields.next()?.parse().ok().filter(|it| *it <= most);
             let fault = Self {
-                kind: KINDS.into_iter().find(|kind| format!("{kind:?}") == name)?,
+                kind: KINDS
+                    .into_iter()
+                    .chain(CLIENT_KINDS)
+                    .find(|kind| format!("{kind:?}") == name)?,
                 at_ms: number(MAX_TIME_MS)?,
                 waits: number(1)? == 1,
                 lasts_ms: number(MAX_TIME_MS)?,

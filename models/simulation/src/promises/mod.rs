@@ -12,6 +12,7 @@ pub mod faults;
 pub mod known;
 pub mod oracle;
 pub mod progress;
+pub mod sessions;
 mod specification;
 
 /// A promise to clients and operators.
@@ -31,17 +32,23 @@ pub enum Promise {
     OneEnsemble,
     /// Clients cannot fill a quorum, and a full ensemble can be restarted and cleaned up.
     Capacity,
+    /// The session of a silent client ends within a bounded time.
+    Expiry,
+    /// A healthy quorum delivers watch events promptly.
+    Events,
 }
 
 impl Promise {
     /// All promises, in the order of `spec/promises.md`.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 8] = [
         Self::Consistency,
         Self::Sessions,
         Self::Availability,
         Self::Readiness,
         Self::OneEnsemble,
         Self::Capacity,
+        Self::Expiry,
+        Self::Events,
     ];
 
     /// Returns the name of the promise in reports and on the command line.
@@ -53,6 +60,8 @@ impl Promise {
             Self::Readiness => "readiness",
             Self::OneEnsemble => "one_ensemble",
             Self::Capacity => "capacity",
+            Self::Expiry => "expiry",
+            Self::Events => "events",
         }
     }
 

@@ -5,9 +5,9 @@
 //!
 //! Spec: `spec/promises.md`.
 
-use super::client::WatchKind;
 use crate::promises::specification::{Specification, is_denied, is_rejected};
 use crate::promises::{Promise, Violation};
+use keepright_server_models::reference::Caller;
 use keepright_service::replica::State;
 use keepright_service::{ZooKeeper, reconfig};
 use keepright_types::quorum::Membership;
@@ -15,9 +15,7 @@ use keepright_types::small::VecMap;
 use keepright_types::{Epoch, Zxid};
 use keepright_wire::jute::{MultiResult, Reply, Request, Response};
 use keepright_wire::members::Members;
-use keepright_wire::znode::{
-    CONFIG, ErrorCode, Lifetime, SessionId, Tree, TreeEventKind, Txn, TxnBody,
-};
+use keepright_wire::znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Broadcast, Change, Entry, History, Payload};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Excluded;
@@ -55,10 +53,10 @@ pub struct Oracle {
     pub last_rejection: Duration,
     /// Whether the history has ended because a backup was restored. Nothing is checked afterwards.
     pub has_ended: bool,
-    /// For each path, the transactions that created, deleted or set the znode.
-    changes: BTreeMap<String, Vec<Zxid>>,
-    /// For each path, the transactions that changed its list of children.
-    changes_of_children: BTreeMap<String, Vec<Zxid>>,
+    /// The sessions whose clients have sent closeSession.
+    closing: BTreeSet<SessionId>,
+    /// The number of watch events that have reached their clients.
+    pub events: u64,
     /// The simulated time since the run began.
     pub now: Duration,
     /// The first violation that was found while appending a transaction.
@@ -77,8 +75,8 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Creates an oracle that also executes each write on the sequential specification. The history
-    /// must start empty, and all writes must come from a
+    /// Creates an oracle that also executes each request on the sequential specification. The
+    /// history must start empty, and all writes must come from a
     /// [`Client`](crate::promises::client::Client).
     pub fn with_specification() -> Self {
         Self {
@@ -95,14 +93,26 @@ impl Oracle {
     }
 
     /// Records a request that a client sends.
-    pub(crate) fn on_request(&mut self, session: SessionId, xid: i32, request: &Request) {
+    pub(crate) fn on_request(&mut self, caller: Caller, xid: i32, request: &Request) {
+        if *request == Request::CloseSession {
+            self.closing.insert(caller.session);
+        }
         if let Some(specification) = self
             .specification
             .as_mut()
             .filter(|_| request.class().is_write())
         {
-            specification.on_write(session, xid, request);
+            specification.on_write(caller, xid, request);
         }
+    }
+
+    pub(crate) fn specification(&self) -> Option<&Specification> {
+        self.specification.as_ref()
+    }
+
+    /// Returns whether the client of a session has sent closeSession.
+    pub(super) fn is_closing(&self, session: SessionId) -> bool {
+        self.closing.contains(&session)
     }
 
     /// Returns the time at which a session has expired, if it has.
@@ -377,15 +387,9 @@ impl Oracle {
         if let Err(wrong) = verdict.and(self.check_unused(&entry.txn, &tree)) {
             self.wrong.get_or_insert(wrong);
         }
-        for event in tree.apply(entry.zxid, &entry.txn).events {
-            let changes = match event.kind {
-                TreeEventKind::ChildrenChanged => &mut self.changes_of_children,
-                _ => &mut self.changes,
-            };
-            changes.entry(event.path).or_default().push(entry.zxid);
-        }
+        tree.apply(entry.zxid, &entry.txn);
         if let Some(specification) = &mut self.specification
-            && let Err(wrong) = specification.on_commit(entry.zxid, &entry.txn, &tree)
+            && let Err(wrong) = specification.on_commit(entry.zxid, &entry.txn, &tree, self.now)
         {
             self.wrong.get_or_insert(wrong);
         }
@@ -465,17 +469,6 @@ impl Oracle {
         }
     }
 
-    /// Returns whether a transaction with `after < zxid <= until` triggers a watch on `path`.
-    pub fn has_changed(&self, path: &str, awaits: WatchKind, after: Zxid, until: Zxid) -> bool {
-        let changes = match awaits {
-            WatchKind::Change | WatchKind::Creation => &self.changes,
-            WatchKind::Children => &self.changes_of_children,
-        };
-        let changes = changes.get(path).map_or(&[][..], Vec::as_slice);
-        let next = changes.partition_point(|zxid| *zxid <= after);
-        changes.get(next).is_some_and(|zxid| *zxid <= until)
-    }
-
     /// Returns whether a session was closed or never created.
     pub fn is_over(&self, session: SessionId) -> bool {
         let mut own = self
@@ -522,14 +515,15 @@ impl Oracle {
             return wrong(&format!("it was sent after a client had seen zxid {floor}"));
         }
         if !request.class().is_write() {
-            return match read(tree, request) {
-                Some(expected) if expected != reply.result => {
-                    wrong(&format!("the state at its zxid gives {expected:?}"))
-                }
-                Some(_) | None => Ok(()),
-            };
+            return Ok(()); // The result of a read can depend on the watches of its client.
         }
         if (entry.txn.session, entry.txn.cxid) != (session, reply.xid) {
+            if *request == Request::CloseSession
+                && reply.result.is_ok()
+                && !tree.sessions().contains_key(&session)
+            {
+                return Ok(()); // A local session ends without a transaction.
+            }
             if matches!(request, Request::Reconfig(_))
                 && reply.result == Err(ErrorCode::ReconfigDisabled)
             {
@@ -556,9 +550,8 @@ impl Oracle {
             Ok(_) => false,
         };
         if let (Request::Reconfig(_), Ok(_)) = (request, &reply.result) {
-            let path = CONFIG.to_owned();
-            let watch = false;
-            let list = read(tree, &Request::GetData { path, watch });
+            let node = tree.node(CONFIG);
+            let list = node.map(|it| Ok(Response::Data(it.data.into(), it.stat())));
             if list.as_ref() != Some(&reply.result) {
                 return wrong(&format!("the members are {list:?}"));
             }
@@ -576,17 +569,4 @@ impl Oracle {
         }
         Ok(())
     }
-}
-
-/// Returns the expected result of a read, or `None` for other requests.
-fn read(tree: &Tree, request: &Request) -> Option<Result<Response, ErrorCode>> {
-    let found = match request {
-        Request::GetData { path, .. } => tree
-            .node(path)
-            .map(|node| Response::Data(node.data.into(), node.stat())),
-        Request::Exists { path, .. } => tree.stat(path).map(Response::Stat),
-        Request::GetChildren { path, .. } => tree.children(path).map(Response::Children),
-        _ => return None,
-    };
-    Some(found.ok_or(ErrorCode::NoNode))
 }

@@ -11,19 +11,22 @@ use std::time::Duration;
 
 const WRITES: &str = "acknowledged writes";
 const EXPIRIES: &str = "expired sessions";
+const EVENTS: &str = "delivered watch events";
 const DEGRADED: &str = "quorums that served while a voter was faulty";
 const READY: &str = "failures while all voters served";
 const RIVALS: &str = "periods with two leading servers";
 
 /// For each of [`Promise::ALL`], the situations that test it.
-pub const WITNESSES: [&str; 6] = [WRITES, EXPIRIES, DEGRADED, READY, RIVALS, CLEANUPS];
+pub const WITNESSES: [&str; 8] = [
+    WRITES, EXPIRIES, DEGRADED, READY, RIVALS, CLEANUPS, EXPIRIES, EVENTS,
+];
 
 #[derive(Default)]
 pub struct Checks {
     pub has_ended: bool,
     progress: Progress,
     conditions: Conditions,
-    quorums: Vec<ServerSet>,
+    pub quorums: Vec<ServerSet>,
     /// The last time at which a fault began or ended, or the operator changed the ensemble.
     changed_at: Duration,
     /// The members that must serve, because they have been part of a healthy quorum for long
@@ -325,6 +328,7 @@ impl World<'_> {
         self.check(clients.try_for_each(|client| client.check_history(&self.oracle)));
         let events = &mut self.outcome.events;
         events.insert(WRITES.to_owned(), self.oracle.acknowledged);
+        events.insert(EVENTS.to_owned(), self.oracle.events);
         events.insert(EXPIRIES.to_owned(), self.oracle.expiries() as u64);
         self.checks.has_ended = true;
     }

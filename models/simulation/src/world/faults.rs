@@ -170,6 +170,10 @@ impl World<'_> {
                 self.users.get_mut(number)?.client.paused_until = self.origin + until;
                 format!("client {number} pauses")
             }
+            FaultKind::DeadClient
+            | FaultKind::ClientDelay
+            | FaultKind::ClientPartition
+            | FaultKind::LostCloses => self.disturb_clients(kind, index, until, rng)?,
             FaultKind::Reconfiguration => return self.reconfigure(lasts, rng),
             FaultKind::MoveLeader => return self.move_leader(index, rng),
             FaultKind::EditedFile => return self.edit_file(index, lasts, rng),

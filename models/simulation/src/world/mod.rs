@@ -12,6 +12,7 @@ mod links;
 mod migration;
 mod operator;
 mod processes;
+mod sessions;
 mod tcp;
 mod tenants;
 
@@ -102,6 +103,8 @@ enum Event {
     ZooKeeperFlushed(usize),
     /// A client takes its next action.
     Client(usize),
+    /// The library of a client runs its timers.
+    ClientTimer(usize),
     /// A message, or the end of the connection, reaches a client.
     ToClient(u64, Option<Vec<u8>>),
 }
@@ -122,6 +125,7 @@ struct World<'a> {
     transactions: keepright_server_models::mixed::process::Transactions,
     users: Vec<User>,
     connections: VecMap<u64, Connection>,
+    sessions: sessions::Sessions,
     operator: Operator,
     overload: Option<Overload>,
     tenants: Option<tenants::Tenants>,
@@ -152,6 +156,7 @@ impl<'a> World<'a> {
             network: Network::new(setup.ids.len(), rng.next_u64()),
             users: User::all(&setup, plan.clients as usize, origin, &mut rng),
             connections: VecMap::new(),
+            sessions: Default::default(),
             tcp: tcp::Tcp::default(),
             transactions: Default::default(),
             operator: Operator::default(),
@@ -170,6 +175,9 @@ impl<'a> World<'a> {
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
         if self.setup.is_mixed() {
             self.install_zookeeper();
+        }
+        if plan.has_applications {
+            self.start_applications();
         }
         if plan.has_tenants {
             self.tenants = Some(tenants::Tenants::new(plan.seed.rotate_left(16)));
@@ -218,6 +226,7 @@ impl<'a> World<'a> {
                 self.restrict_tenants();
                 self.check_capacity();
                 self.check_progress();
+                self.check_clients();
             }
             Event::Fault(fault) if fault.waits => {
                 self.waiting.push(fault);
@@ -236,6 +245,7 @@ impl<'a> World<'a> {
             Event::ZooKeeperFlushed(index) => self.flush_zookeeper(index),
             Event::Resume(index) => self.resume(index),
             Event::Client(number) => self.on_client(number),
+            Event::ClientTimer(number) => self.on_client_timer(number),
             Event::ToClient(connection, message) => self.on_response(connection, message),
         }
     }

@@ -126,7 +126,9 @@ impl World<'_> {
         }
         match event {
             ProcessEvent::Message(envelope) => self.deliver(index, *envelope),
-            ProcessEvent::Requests(id, inputs) => self.step(index, Input::from_client(id, inputs)),
+            ProcessEvent::Client(id, data) => {
+                self.step(index, Input::from_client(id, data.decode()))
+            }
             ProcessEvent::Poll => {
                 self.post(migration::POLL_INTERVAL, index, event);
                 self.on_gateway_event(index, migration::Event::Poll);
@@ -172,7 +174,7 @@ impl World<'_> {
         let ranks = [(); 3].map(|()| machine.rng.below(3));
         backlog.sort_by_key(|event| match event {
             ProcessEvent::Message(_) => ranks[0],
-            ProcessEvent::Requests(..) => ranks[1],
+            ProcessEvent::Client(..) => ranks[1],
             ProcessEvent::Timer(_) | ProcessEvent::Poll | ProcessEvent::Flushed => ranks[2],
         });
         self.note(Some(index), Mark::Step, |it| {

@@ -93,8 +93,9 @@ pub fn negative_zxid(world: &mut World) {
         },
     );
     world.within(SOON, "the watch is set", |world| {
-        world.clients[1].watch_count() > 0
+        world.clients[1].plan.is_empty() && world.clients[1].completed > 8
     });
+    let events = world.oracle.events;
     world.clients[1].paused_until = world.now + 2 * SECOND;
     world.direct_clients(Workload::Pings, None);
     let data = vec![1].into();
@@ -108,7 +109,7 @@ pub fn negative_zxid(world: &mut World) {
         },
     );
     world.within(SOON, "the watch has fired", |world| {
-        world.clients[1].watch_count() == 0
+        world.oracle.events > events
     });
 }
 
