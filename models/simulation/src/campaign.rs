@@ -84,9 +84,14 @@ impl Campaign<'_> {
                 let mut behaviours = outcome.behaviours;
                 behaviours.retain(|it| !stats.behaviours.contains(it));
                 let is_kept = !behaviours.is_empty() && outcome.violation.is_none();
-                if outcome.violation.is_some() && stats.failures.len() + 1 < self.max_failures {
+                if let Some(violation) = &outcome.violation
+                    && stats.failures.len() + 1 < self.max_failures
+                {
                     // The report may be hours away, and a killed process prints none.
-                    keepright_platform::errln!("A run failed. To repeat it, use --plan '{plan}'");
+                    keepright_platform::errln!(
+                        "A run violates {}: {violation}. To repeat it, use --plan '{plan}'",
+                        violation.id
+                    );
                 }
                 let checked_ms = outcome.checked.iter().map(|((promise, check), samples)| {
                     let time_ms = samples * world::SAMPLE_INTERVAL.as_millis() as u64;

@@ -10,6 +10,7 @@
 //! Spec: `spec/promises.md`.
 
 mod campaign;
+mod export;
 mod machine;
 mod network;
 pub mod old;
@@ -18,6 +19,7 @@ mod plan;
 pub mod promises;
 mod report;
 mod setup;
+mod sites;
 mod subject;
 mod trace;
 mod user;
@@ -69,6 +71,9 @@ pub struct Options {
     /// Simulate migrations, in which some servers run a model of Apache ZooKeeper
     #[arg(long, conflicts_with = "plan")]
     mixed: bool,
+    /// Make no run, but print a plan for real processes as JSON. It depends only on --seed
+    #[arg(long, conflicts_with_all = ["plan", "runs", "mixed", "mutant"])]
+    print_plan: bool,
     /// Stop after this many failed runs
     #[arg(long, value_name = "N", default_value = "1")]
     max_failures: NonZeroUsize,
@@ -129,6 +134,10 @@ pub fn simulate(
     limits: Limits,
     files: &OutputFiles,
 ) -> Result<bool, Error> {
+    if options.print_plan {
+        keepright_platform::outln!("{}", export::plan(options.seed));
+        return Ok(true);
+    }
     let subject = options.run.subject(options.mutant.as_deref(), bugs)?;
     if let Some(plan) = &options.run.plan {
         return report::print_run(plan, &subject, files);

@@ -20,6 +20,8 @@ use std::collections::VecDeque;
 use std::mem::discriminant;
 use std::time::Duration;
 
+const MILLION: u32 = 1_000_000;
+
 pub type Disk = Storage<ZooKeeper>;
 
 /// Each field that ends with `until` is the time at which a fault ends.
@@ -51,6 +53,8 @@ pub struct Machine {
     pub slow_flush: Duration,
     pub skewed_until: Duration,
     pub skew_ms: i64,
+    /// The microseconds that the monotonic clock counts in a second.
+    pub clock_rate: u32,
 }
 
 pub struct Process {
@@ -165,7 +169,18 @@ impl Machine {
             slow_flush: Duration::ZERO,
             skewed_until: Duration::ZERO,
             skew_ms: 0,
+            clock_rate: MILLION - setup.max_drift_ppm + (seed % 3) as u32 * setup.max_drift_ppm,
         }
+    }
+
+    /// Returns the time since the last boot on the monotonic clock of the machine.
+    pub fn uptime(&self, now: Duration) -> Duration {
+        (now - self.booted_at) * self.clock_rate / MILLION
+    }
+
+    /// Returns the state of the protocol, if a keepright server runs.
+    pub fn zab(&self) -> Option<&keepright_zab::State<ZooKeeper>> {
+        Some(self.process.as_ref()?.state().zab())
     }
 
     /// Returns the process, unless it is paused.
@@ -268,4 +283,10 @@ pub fn empty_disk(setup: &Setup) -> Disk {
         disk_state,
         ..Disk::default()
     }
+}
+
+/// Returns the real time in which a clock with this [rate](Machine::clock_rate) advances by
+/// `duration`.
+pub fn real_time(duration: Duration, rate: u32) -> Duration {
+    (duration * MILLION + Duration::from_nanos((rate - 1).into())) / rate
 }

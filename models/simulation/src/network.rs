@@ -1,15 +1,30 @@
 //! The state of the network between the servers, with its faults.
 
+use crate::sites::Sites;
 use keepright_service::PeerMsg;
 use keepright_types::rng::Rng;
 use std::time::Duration;
 
+/// The additional one-way delay on a congested link.
+const NARROW_DELAY: Duration = Duration::from_millis(200);
+
 /// One end of a link.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub struct Link {
     /// The number that both ends share.
     pub number: u64,
     pub silence: Duration,
+    /// The long message that this end is sending. It ends with the link.
+    pub transfer: Option<Transfer>,
+}
+
+/// A message that needs longer than a sample to pass its path.
+#[derive(Clone)]
+pub struct Transfer {
+    /// The message, until its last byte is sent.
+    pub envelope: Option<Box<Envelope>>,
+    /// The remaining time until the last byte is sent, and then until it is acknowledged.
+    pub remaining: Duration,
 }
 
 /// A message in flight.
@@ -22,6 +37,9 @@ pub struct Envelope {
 
 pub struct Network {
     pub rng: Rng,
+    sites: Sites,
+    /// For each sender and recipient, the time until which earlier data occupies the path.
+    busy_until: Vec<Vec<Duration>>,
     /// For each sender and recipient, the time until which nothing arrives.
     pub cut_until: Vec<Vec<Duration>>,
     /// For each machine, the time until which its links are congested.
@@ -34,15 +52,44 @@ pub struct Network {
 }
 
 impl Network {
-    pub fn new(machines: usize, seed: u64) -> Self {
+    pub fn new(sites: Sites, machines: usize, seed: u64) -> Self {
         Self {
             rng: Rng::new(seed),
+            sites,
+            busy_until: vec![vec![Duration::ZERO; machines]; machines],
             cut_until: vec![vec![Duration::ZERO; machines]; machines],
             narrow_until: vec![Duration::ZERO; machines],
             degraded_until: Duration::ZERO,
             loss_percent: 0,
             jitter_ms: 0,
         }
+    }
+
+    /// Queues `bytes` on a path, and returns the time until they arrive. The caller applies cuts
+    /// and the effects of a degraded network.
+    pub fn transmit(&mut self, now: Duration, from: usize, to: usize, bytes: usize) -> Duration {
+        let path = self.sites.path(from, to);
+        let mut delay = self.queue(now, from, to) + path.time_for(bytes as u64);
+        self.busy_until[from][to] = now + delay;
+        if path.reorder_percent > 0 && self.rng.below(100) < path.reorder_percent {
+            delay += path.late;
+        }
+        delay + self.latency(now, from, to)
+    }
+
+    /// Returns the time for which new data would wait for a path.
+    pub fn queue(&self, now: Duration, from: usize, to: usize) -> Duration {
+        self.busy_until[from][to].saturating_sub(now)
+    }
+
+    /// Returns the one-way latency between two machines, without the queue.
+    pub fn latency(&self, now: Duration, one: usize, other: usize) -> Duration {
+        self.sites.path(one, other).latency + NARROW_DELAY * self.is_narrow(now, one, other).into()
+    }
+
+    /// Returns whether all links lose or delay so many messages that no progress is promised.
+    pub fn is_unusable(&self, now: Duration) -> bool {
+        now < self.degraded_until && (self.loss_percent > 3 || self.jitter_ms > 50)
     }
 
     /// Returns whether at least one direction between two machines fails.

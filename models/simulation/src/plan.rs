@@ -1,7 +1,7 @@
 //! The input of one run. The same plan always gives the same run.
 
-use crate::promises::faults::{CLIENT_KINDS, Fault, FaultKind, Generator, ParseFaultError};
-use crate::setup::Setup;
+use crate::promises::faults::{Aim, CLIENT_KINDS, Fault, FaultKind, Generator, ParseFaultError};
+use crate::setup::{MAX_DRIFT_PPM, Setup};
 use keepright_types::rng::Rng;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
@@ -78,6 +78,8 @@ const LAST_OUTAGE_MS: u64 = 18_000;
 const LAST_MIXED_OUTAGE_MS: u64 = 40_000;
 /// The time within which faults begin.
 pub(crate) const DURATION_MS: u64 = 30_000;
+/// The time for which a short disturbance recurs.
+pub(crate) const RECURRING_MS: u64 = 60_000;
 /// The largest number of ordinary clients.
 const MAX_CLIENTS: u64 = 4;
 
@@ -94,6 +96,10 @@ pub struct Plan {
     pub(crate) has_tenants: bool,
     /// Whether the ordinary clients follow the rules of real libraries, and use every operation.
     pub(crate) has_applications: bool,
+    /// Whether the machines are at distant sites.
+    pub(crate) has_sites: bool,
+    /// Whether the servers' clocks run at different rates.
+    pub(crate) has_drift: bool,
     /// The number of ordinary clients.
     pub(crate) clients: u64,
     pub(crate) faults: Vec<Fault>,
@@ -101,11 +107,18 @@ pub struct Plan {
 
 impl Plan {
     pub(crate) fn setup(&self) -> Setup {
-        if self.is_mixed {
+        let mut setup = if self.is_mixed {
             Setup::draw_mixed(self.seed)
         } else {
             Setup::draw(self.seed)
+        };
+        if self.has_sites {
+            setup.spread(self.seed);
         }
+        if self.has_drift {
+            setup.max_drift_ppm = MAX_DRIFT_PPM;
+        }
+        setup
     }
 
     /// Draws a plan. It has only some kinds of faults, so that those occur often (swarm testing).
@@ -152,15 +165,53 @@ impl Plan {
         let is_limited = !is_mixed && rng.one_in(8);
         let has_tenants = !is_mixed && !is_limited && rng.one_in(8);
         faults.extend(draw_client_faults(&mut rng, generator.duration_ms));
-        Self {
+        let mut plan = Self {
             seed,
             is_mixed,
             clients,
             is_limited,
             has_tenants,
             has_applications: rng.one_in(2),
+
+            has_sites: rng.one_in(3),
+            has_drift: rng.one_in(4),
             faults,
+        };
+        plan.add_correlated_faults(&mut rng);
+        plan
+    }
+
+    /// Adds the combinations of faults that independent draws would rarely give.
+    fn add_correlated_faults(&mut self, rng: &mut Rng) {
+        let has_large_tree = self.setup().sites.tree_bytes > 0;
+        let recurs = rng.one_in(if has_large_tree { 3 } else { 8 });
+        let has_incidents = rng.one_in(if self.has_sites { 2 } else { 8 });
+        if recurs || has_incidents && has_large_tree {
+            // Many other faults would hide a slow effect.
+            self.faults.truncate(rng.pick(&[0, 1, 3, 10]));
         }
+        if has_incidents {
+            for number in 0..=rng.below(3) {
+                let at_ms = 2000 + 5000 * number + rng.below(2000);
+                self.faults.extend(Generator::draw_incident(rng, at_ms));
+            }
+        }
+        if has_large_tree && !rng.one_in(4) {
+            // A large tree matters only if some server has fallen behind.
+            let lasts_ms = 5000 + rng.below(5000);
+            self.faults.iter_mut().for_each(|it| it.at_ms += lasts_ms);
+            let kinds = [FaultKind::Kill, FaultKind::Isolation];
+            self.faults.push(Generator::draw_aimed(
+                rng,
+                &kinds,
+                Aim::Farthest,
+                3000,
+                lasts_ms,
+            ));
+        }
+        self.faults
+            .extend(recurs.then(|| Generator::draw_recurring(rng, RECURRING_MS)));
+        self.faults.sort_by_key(|fault| fault.at_ms);
     }
 
     /// Returns a plan that differs in a few faults.
@@ -197,6 +248,8 @@ impl Plan {
             attempt(&|plan| plan.is_limited = false);
             attempt(&|plan| plan.has_tenants = false);
             attempt(&|plan| plan.has_applications = false);
+            attempt(&|plan| plan.has_sites = false);
+            attempt(&|plan| plan.has_drift = false);
             attempt(&|plan| plan.clients = 0);
             attempt(&|plan| plan.clients = plan.clients.saturating_sub(1));
             for index in 0..before.faults.len() {
@@ -229,6 +282,12 @@ fn draw_client_faults(rng: &mut Rng, duration_ms: u64) -> Vec<Fault> {
 /// Formats the plan as `[applications/][mixed/|limited/|tenants/]SEED/CLIENTS/FAULT/FAULT...`.
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.has_sites {
+            f.write_str("sites/")?;
+        }
+        if self.has_drift {
+            f.write_str("drift/")?;
+        }
         let prefix = if self.is_mixed {
             MIXED_PREFIX
         } else if self.is_limited {
@@ -266,6 +325,10 @@ impl FromStr for Plan {
     type Err = ParsePlanError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let sites = text.strip_prefix("sites/");
+        let text = sites.unwrap_or(text);
+        let drift = text.strip_prefix("drift/");
+        let text = drift.unwrap_or(text);
         let applications = text.strip_prefix(APPLICATIONS_PREFIX);
         let text = applications.unwrap_or(text);
         let mixed = text.strip_prefix(MIXED_PREFIX);
@@ -283,6 +346,8 @@ impl FromStr for Plan {
             is_limited: limited.is_some(),
             has_tenants: tenants.is_some(),
             has_applications: applications.is_some(),
+            has_sites: sites.is_some(),
+            has_drift: drift.is_some(),
             clients: number(MAX_CLIENTS)?,
             faults: parts.map(str::parse).collect::<Result<_, _>>()?,
         };

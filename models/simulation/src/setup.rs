@@ -4,12 +4,17 @@
 //! that a few transactions reach the code beyond them.
 
 use crate::Bug;
+use crate::sites::Sites;
 use keepright_service::Replica;
 use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_types::ServerId;
 use keepright_types::rng::Rng;
 use keepright_wire::members::{Members, ZooKeeperLists};
 use std::time::Duration;
+
+const MAX_MACHINES: usize = 6;
+/// Twice the largest rate at which NTP slews a clock.
+pub const MAX_DRIFT_PPM: u32 = 1000;
 
 /// The choices that stay the same during a run.
 #[derive(Clone, Debug)]
@@ -26,8 +31,9 @@ pub struct Setup {
     pub local_sessions: bool,
     /// Whether servers can rewrite their configuration files after a reconfiguration.
     pub rewrites_files: bool,
-    /// The one-way latency between servers.
-    pub latency: Duration,
+    pub sites: Sites,
+    /// The largest error in the rate of a server's monotonic clock, in parts per million.
+    pub max_drift_ppm: u32,
     /// The duration of a flush on a healthy disk.
     pub flush: Duration,
     /// The silence after which a server reports a link as down.
@@ -41,6 +47,7 @@ pub struct Setup {
     /// In a mixed ensemble, a member that always runs keepright, so that clients can connect.
     pub anchor: Option<ServerId>,
     max_counter: u32,
+    has_sites: bool,
 }
 
 impl Setup {
@@ -71,13 +78,18 @@ impl Setup {
             autocreates,
             local_sessions: rng.one_in(4),
             rewrites_files: rng.one_in(2),
-            latency: Duration::from_micros(rng.pick(&[200, 1000, 5000])),
+            sites: Sites::single(
+                MAX_MACHINES,
+                Duration::from_micros(rng.pick(&[200, 1000, 5000])),
+            ),
+            max_drift_ppm: 0,
             flush: Duration::from_millis(rng.pick(&[1, 3, 10])),
             link_timeout: Duration::from_millis(rng.pick(&[250, 500, 500, 1500])),
             retransmits: rng.one_in(2),
             think_time_ms: rng.pick(&[300, 1000, 4000]),
             file_seed: seed.wrapping_add(1 << 62),
             anchor: None,
+            has_sites: false,
             max_counter: rng.pick(&[20, 200, u32::MAX, u32::MAX]),
         }
     }
@@ -104,6 +116,22 @@ impl Setup {
         }
     }
 
+    /// Spreads the machines over several sites, and raises the timeouts to suit their distance.
+    pub fn spread(&mut self, seed: u64) {
+        let rng = &mut Rng::new(seed.rotate_left(8) ^ 1 << 61);
+        self.sites = Sites::draw(rng, self.ids.len(), self.sites.path(0, 0).latency);
+        if self.is_mixed() {
+            self.sites.tree_bytes = 0; // The model of TCP has no sizes.
+        }
+        let round_trip = self.sites.max_round_trip();
+        self.settings.tick = self.settings.tick.max(5 * round_trip);
+        self.settings.bootstrap_wait = self.autocreates.then_some(self.sync_limit());
+        self.link_timeout = (self.link_timeout + 2 * round_trip).min(Duration::from_millis(1500));
+        // A rollover every few seconds would leave no time for writes and transfers.
+        self.max_counter = u32::MAX;
+        self.has_sites = true;
+    }
+
     pub fn is_mixed(&self) -> bool {
         self.anchor.is_some()
     }
@@ -124,14 +152,20 @@ impl Setup {
         vary(rng, &mut zab.learner_log_bytes, &[1, 2000]);
         vary(rng, &mut zab.repeat_window, &[1, 2]);
         vary(rng, &mut zab.max_batch_bytes, &[1, 500]);
-        if let Some(flow) = &mut zab.flow_control {
+        if self.sites.tree_bytes > 0 {
+            // A short absence must be enough to need a snapshot. A leader keeps as much log for its
+            // learners as its snapshot has bytes.
+            zab.retain = zab.retain.min(20);
+            zab.learner_log_bytes += self.sites.tree_bytes as usize;
+        }
+        if let Some(flow) = zab.flow_control.as_mut().filter(|_| !self.has_sites) {
             vary(rng, &mut flow.max_window_bytes, &[1000, 5000]);
             vary(rng, &mut flow.min_window_bytes, &[200, 500]);
 
             vary(rng, &mut flow.early_bytes, &[1, 1000]);
             vary(rng, &mut flow.unsaved_bytes, &[2000, 5000]);
             // On a slow path, such small limits would make catching up look like a stall.
-            if self.latency + self.flush > Duration::from_millis(4) {
+            if self.sites.path(0, 0).latency + self.flush > Duration::from_millis(4) {
                 flow.min_window_bytes = flow.min_window_bytes.max(5000);
                 flow.max_window_bytes = flow.max_window_bytes.max(10_000);
                 flow.unsaved_bytes = flow.unsaved_bytes.max(20_000);
@@ -185,8 +219,13 @@ impl Setup {
         vary(rng, &mut service.snap_count, &[5, 30, 100]);
         vary(rng, &mut service.share_interval, &[2]);
         vary(rng, &mut service.max_queued_response_bytes, &[100]);
-        vary(rng, &mut service.forwarding.window_writes, &[1, 2]);
-        vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
+        if self.sites.tree_bytes > 0 {
+            service.snap_count = service.snap_count.min(30);
+        }
+        if !self.has_sites {
+            vary(rng, &mut service.forwarding.window_writes, &[1, 2]);
+            vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
+        }
         vary(rng, &mut service.job_budget, &[1, 1, 10]);
         Replica::new(bug.protocol.actor(zab), service)
     }
@@ -269,10 +308,11 @@ fn parse(lines: impl IntoIterator<Item = String>) -> Members {
 
 pub fn describe_setup(setup: &Setup) -> String {
     format!(
-        "the ensemble starts with {}; tickTime {:?}, link timeout {:?}",
+        "the ensemble starts with {}; tickTime {:?}, link timeout {:?}{}",
         describe_members(&setup.initial),
         setup.settings.tick,
-        setup.link_timeout
+        setup.link_timeout,
+        setup.sites.describe()
     )
 }
 

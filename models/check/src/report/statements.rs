@@ -44,8 +44,9 @@ pub const OF_ZAB: Outline = Outline {
         other protocols, whose default searches are tiny and do not test all their invariants.",
     only_in_all: "Progress after faults, the repair of corrupt disks, and more combinations of faults.",
     not_covered: &[
-        "Clients, sessions, storage, availability, readiness and capacity. A second program checks \
-         or simulates them: cargo run --bin check-server",
+        "Clients, sessions, expiry, events, storage, durability, availability, readiness, capacity, \
+         learners that catch up, and a stable leader. A second program checks or simulates them: \
+         cargo run --bin check-server",
         "The network transport, threads and real clocks.",
     ],
     example: "check explore ZOOKEEPER-962",

@@ -140,7 +140,7 @@ impl World {
             {
                 continue;
             }
-            if fault.waits {
+            if fault.trigger == crate::promises::faults::Trigger::Status {
                 self.await_change();
             }
             if is_first {

@@ -161,14 +161,61 @@ pub const CLIENT_KINDS: [FaultKind; 4] = [
     FaultKind::LostCloses,
 ];
 
-/// The longest time for which a fault [waits](Fault::waits) for a server to change its state.
+/// The longest time for which a fault waits for its [`Trigger`].
 pub const MAX_WAIT_MS: u64 = 1500;
 /// The longest time that the text of a fault may contain: one hour.
 const MAX_TIME_MS: u64 = 3_600_000;
 /// The largest number of occurrences of one fault.
 const MAX_TIMES: u64 = 24;
 
+/// The shortest gap of a disturbance that [recurs](Fault::recurs).
+const MIN_RECURRING_GAP_MS: u64 = 2000;
+
+/// The event for which a fault waits. Few faults would otherwise occur in the milliseconds of an
+/// election or a write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trigger {
+    /// The fault does not wait.
+    Time,
+    /// A server changes its role, its mode or its membership.
+    Status,
+    /// A leader has proposed a transaction, and has not committed it yet.
+    Write,
+    /// A server accepts or adopts an epoch, and has not saved it yet.
+    Epoch,
+}
+
+/// The servers that a fault affects. Each occurrence selects them again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aim {
+    /// The server that the seed selects.
+    Any,
+    /// The leader with the latest epoch.
+    Leader,
+    /// A server that does not lead. One that needs a large snapshot is preferred.
+    Follower,
+    /// The server with the longest round trip to the leader.
+    Farthest,
+    /// All servers at the site of the leader, as if they shared a storage system or a host.
+    Site,
+}
+
 impl FaultKind {
+    /// Draws the duration of a flush on a slow disk.
+    pub fn draw_flush_ms(rng: &mut Rng) -> u64 {
+        rng.pick(&[30, 200, 700, 1500])
+    }
+
+    /// Draws the loss in percent and the jitter in milliseconds of a degraded network.
+    pub fn draw_degradation(rng: &mut Rng) -> (u64, u64) {
+        (rng.pick(&[0, 3, 10, 30]), rng.pick(&[0, 5, 50, 300]))
+    }
+
+    /// Draws whether an isolated server can still send, and whether it can still receive.
+    pub fn draw_directions(rng: &mut Rng) -> (bool, bool) {
+        rng.pick(&[(false, false), (false, false), (true, false), (false, true)])
+    }
+
     fn may_repeat(self) -> bool {
         use FaultKind::{Connections, HungDisk, Isolation, Kill, Links, Pause, Power, Restart};
         matches!(
@@ -185,9 +232,10 @@ pub struct Fault {
     pub kind: FaultKind,
     /// The time of the first occurrence, from the start of the schedule.
     pub at_ms: u64,
-    /// Whether the fault waits until any server changes its role, its mode or its membership. Few
-    /// faults would otherwise occur in the milliseconds of an election.
-    pub waits: bool,
+    /// The event for which each occurrence waits.
+    pub trigger: Trigger,
+    /// The affected servers.
+    pub aim: Aim,
     /// The duration of each occurrence.
     pub lasts_ms: u64,
     /// The number of occurrences.
@@ -199,6 +247,22 @@ pub struct Fault {
 }
 
 impl Fault {
+    /// Returns whether the ensemble has time to recover between the occurrences.
+    pub fn recurs(self) -> bool {
+        self.gap_ms >= MIN_RECURRING_GAP_MS
+    }
+
+    /// Derives an aim from the seed.
+    fn aimed(self) -> Self {
+        use FaultKind::{HungDisk, Pause, Power, SlowDisk};
+        let aim = match (self.seed % 8, self.kind) {
+            (0 | 1, _) => Aim::Leader,
+            (2, Pause | Power) | (2 | 3, SlowDisk | HungDisk) => Aim::Site,
+            _ => Aim::Any,
+        };
+        Self { aim, ..self }
+    }
+
     /// Returns each occurrence as a fault that does not repeat.
     pub fn occurrences(self) -> impl Iterator<Item = Self> {
         (0..self.times).map(move |number| Self {
@@ -210,30 +274,34 @@ impl Fault {
 }
 
 /// Formats the fault as its kind and its other fields in order, such as `Pause,900,0,250,3,40,7`.
+/// An aim follows the kind, as in `Pause@Leader`.
 impl Display for Fault {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let Self {
             kind,
             at_ms,
-            waits,
+            trigger,
+            aim,
             lasts_ms,
             times,
             gap_ms,
             seed,
         } = *self;
-        let waits = u8::from(waits);
-        write!(
-            f,
-            "{kind:?},{at_ms},{waits},{lasts_ms},{times},{gap_ms},{seed}"
-        )
+        let trigger = trigger as u8;
+        write!(f, "{kind:?}")?;
+        if aim != Aim::Any {
+            write!(f, "@{aim:?}")?;
+        }
+        write!(f, ",{at_ms},{trigger},{lasts_ms},{times},{gap_ms},{seed}")
     }
 }
 
 /// The error for text that is not a fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a fault; write KIND,AT_MS,WAITS,LASTS_MS,TIMES,GAP_MS,SEED, with durations of at \
-     most an hour and at most {MAX_TIMES} occurrences, such as Pause,900,0,250,3,40,7"
+    "{0:?} is not a fault; write KIND[@AIM],AT_MS,TRIGGER,LASTS_MS,TIMES,GAP_MS,SEED, with \
+     durations of at most an hour and at most {MAX_TIMES} occurrences, such as \
+     Pause,900,0,250,3,40,7"
 )]
 pub struct ParseFaultError(String);
 
@@ -244,6 +312,20 @@ impl FromStr for Fault {
         let parse = || {
             let mut fields = text.split(',');
             let name = fields.next()?;
+            let (name, aim) = name.split_once('@').unwrap_or((name, "Any"));
+            let aims = [
+                Aim::Any,
+                Aim::Leader,
+                Aim::Follower,
+                Aim::Farthest,
+                Aim::Site,
+            ];
+            let triggers = [
+                Trigger::Time,
+                Trigger::Status,
+                Trigger::Write,
+                Trigger::Epoch,
+            ];
             let mut number = |most: u64| fields.next()?.parse().ok().filter(|it| *it <= most);
             let fault = Self {
                 kind: KINDS
@@ -251,7 +333,8 @@ impl FromStr for Fault {
                     .chain(CLIENT_KINDS)
                     .find(|kind| format!("{kind:?}") == name)?,
                 at_ms: number(MAX_TIME_MS)?,
-                waits: number(1)? == 1,
+                trigger: triggers[number(3)? as usize],
+                aim: aims.into_iter().find(|it| format!("{it:?}") == aim)?,
                 lasts_ms: number(MAX_TIME_MS)?,
                 times: number(MAX_TIMES)?,
                 gap_ms: number(MAX_TIME_MS)?,
@@ -314,7 +397,79 @@ impl Generator<'_> {
             } else {
                 1
             },
-            waits: rng.one_in(4),
+            trigger: match rng.below(16) {
+                0 | 4 | 8 | 12 => Trigger::Status,
+                1 | 2 => Trigger::Write,
+                3 | 5 => Trigger::Epoch,
+                _ => Trigger::Time,
+            },
+            aim: Aim::Any,
+            seed: rng.below(1 << 16),
+        }
+        .aimed()
+    }
+
+    /// Draws a short disturbance that recurs for the whole duration, such as a pause of 0.7 s
+    /// every 8 s.
+    pub fn draw_recurring(rng: &mut Rng, duration_ms: u64) -> Fault {
+        use FaultKind::{HungDisk, Isolation, Pause, SlowDisk};
+        let at_ms = 2000 + rng.below(4000);
+        let lasts_ms = rng.pick(&[300, 700, 700, 1300, 2000, 2000]);
+        let gap_ms = rng.pick(&[3000, 5000, 8000, 8000]);
+        Fault {
+            kind: rng.pick(&[Pause, Pause, Isolation, Isolation, HungDisk, SlowDisk]),
+            at_ms,
+            trigger: Trigger::Time,
+            aim: rng.pick(&[Aim::Leader, Aim::Follower]),
+            lasts_ms,
+            times: ((duration_ms + gap_ms).saturating_sub(at_ms) / (lasts_ms + gap_ms))
+                .min(MAX_TIMES),
+            gap_ms,
+            seed: rng.below(1 << 16),
+        }
+    }
+
+    /// Draws two correlated faults: the disks or the links of the leader's site degrade, and the
+    /// leader fails briefly meanwhile.
+    pub fn draw_incident(rng: &mut Rng, at_ms: u64) -> [Fault; 2] {
+        use FaultKind::{HungDisk, Isolation, Kill, NarrowLinks, Pause, Restart, SlowDisk};
+        let lasts_ms = 2000 + rng.below(4000);
+        let later_ms = at_ms + rng.below(lasts_ms);
+        let brief_ms = rng.pick(&[100, 700, 2000]);
+        [
+            Self::draw_aimed(
+                rng,
+                &[SlowDisk, SlowDisk, HungDisk, NarrowLinks],
+                Aim::Site,
+                at_ms,
+                lasts_ms,
+            ),
+            Self::draw_aimed(
+                rng,
+                &[Pause, Kill, Restart, Isolation],
+                Aim::Leader,
+                later_ms,
+                brief_ms,
+            ),
+        ]
+    }
+
+    /// Draws a fault that occurs once, at a given time and with a given aim.
+    pub fn draw_aimed(
+        rng: &mut Rng,
+        kinds: &[FaultKind],
+        aim: Aim,
+        at_ms: u64,
+        lasts_ms: u64,
+    ) -> Fault {
+        Fault {
+            kind: rng.pick(kinds),
+            at_ms,
+            trigger: Trigger::Time,
+            aim,
+            lasts_ms,
+            times: 1,
+            gap_ms: 0,
             seed: rng.below(1 << 16),
         }
     }
@@ -331,7 +486,7 @@ impl Generator<'_> {
         match rng.below(8) {
             0 => _ = faults.remove(index),
             1 => old.at_ms = (old.at_ms + rng.below(600)).saturating_sub(300),
-            2 => old.lasts_ms = new.lasts_ms,
+            2 if !old.recurs() => old.lasts_ms = new.lasts_ms,
             3 => old.seed = new.seed,
             4 if old.kind.may_repeat() => {
                 old.times = 1 + rng.below(MAX_TIMES);

@@ -36,11 +36,17 @@ pub enum Promise {
     Expiry,
     /// A healthy quorum delivers watch events promptly.
     Events,
+    /// The most recent disk of every quorum has the last committed transaction.
+    Durability,
+    /// A connected learner catches up if its link is faster than the writes.
+    CatchUp,
+    /// The leader does not keep changing.
+    StableLeader,
 }
 
 impl Promise {
     /// All promises, in the order of `spec/promises.md`.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 11] = [
         Self::Consistency,
         Self::Sessions,
         Self::Availability,
@@ -49,6 +55,9 @@ impl Promise {
         Self::Capacity,
         Self::Expiry,
         Self::Events,
+        Self::Durability,
+        Self::CatchUp,
+        Self::StableLeader,
     ];
 
     /// Returns the name of the promise in reports and on the command line.
@@ -62,13 +71,19 @@ impl Promise {
             Self::Capacity => "capacity",
             Self::Expiry => "expiry",
             Self::Events => "events",
+            Self::Durability => "durability",
+            Self::CatchUp => "catch_up",
+            Self::StableLeader => "stable_leader",
         }
     }
 
     /// Returns whether a violation can lose data or give a lock two holders. Such a promise has no
     /// [known failures](known).
     pub fn is_safety(self) -> bool {
-        matches!(self, Self::Consistency | Self::Sessions | Self::OneEnsemble)
+        matches!(
+            self,
+            Self::Consistency | Self::Sessions | Self::OneEnsemble | Self::Durability
+        )
     }
 
     /// Creates a violation of this promise.

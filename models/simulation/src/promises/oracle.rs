@@ -59,6 +59,8 @@ pub struct Oracle {
     pub events: u64,
     /// The simulated time since the run began.
     pub now: Duration,
+    /// The largest error in the rate of a server's clock, in parts per million.
+    pub max_drift_ppm: u32,
     /// The first violation that was found while appending a transaction.
     wrong: Option<String>,
     /// The latest zxid that any client has seen. A write that is sent later must get a higher zxid.
@@ -439,6 +441,7 @@ impl Oracle {
         };
         let set = self.index(node.mzxid).map(|index| self.commits[index].at);
         let idle = self.now - set.unwrap_or_default();
+        let idle = idle + idle * self.max_drift_ppm / 1_000_000;
         let is_unused = match node.lifetime() {
             // Servers count whole milliseconds.
             Lifetime::Ttl(ttl) => idle.as_millis() + 1 >= ttl.ms() as u128,

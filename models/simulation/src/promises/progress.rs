@@ -86,6 +86,11 @@ impl Progress {
         (!self.quorums.is_empty()).then(|| now.saturating_sub(self.stable_since))
     }
 
+    /// Returns each healthy, connected quorum with the time since which it has been one.
+    pub fn quorums(&self) -> impl Iterator<Item = (&ServerSet, &Duration)> {
+        self.quorums.iter()
+    }
+
     /// Returns the time for which the oldest quorum has existed without a write.
     ///
     /// # Errors

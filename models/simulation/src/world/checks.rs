@@ -1,5 +1,8 @@
 //! Applies the checks of the module `promises`, and decides when a run has ended.
 
+use super::catch_up::{CAUGHT_UP, Lag};
+use super::durability::BEHIND;
+use super::leadership::{ELECTIONS, Leadership};
 use super::{World, millis};
 use crate::overload::CLEANUPS;
 use crate::promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
@@ -7,6 +10,7 @@ use crate::promises::{Promise, Violation, known};
 use keepright_engine::explore::display::svg::Mark;
 use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::small::VecMap;
 use std::time::Duration;
 
 const WRITES: &str = "acknowledged writes";
@@ -17,20 +21,37 @@ const READY: &str = "failures while all voters served";
 const RIVALS: &str = "periods with two leading servers";
 
 /// For each of [`Promise::ALL`], the situations that test it.
-pub const WITNESSES: [&str; 8] = [
-    WRITES, EXPIRIES, DEGRADED, READY, RIVALS, CLEANUPS, EXPIRIES, EVENTS,
+pub const WITNESSES: [&str; 11] = [
+    WRITES, EXPIRIES, DEGRADED, READY, RIVALS, CLEANUPS, EXPIRIES, EVENTS, BEHIND, CAUGHT_UP,
+    ELECTIONS,
 ];
+
+/// The circumstance of a stall while a prospective leader needs a large snapshot.
+const LAGGING_LEADER: &str = "lagging-server-wins";
+/// The round trips of an election, discovery, synchronization, a new session and its first write.
+const ROUND_TRIPS: u32 = 12;
 
 #[derive(Default)]
 pub struct Checks {
     pub has_ended: bool,
-    progress: Progress,
+    pub progress: Progress,
+    /// The same check for the quorums that include servers which need a large snapshot.
+    progress_after_transfers: Progress,
+    lagging_quorums: Vec<ServerSet>,
     conditions: Conditions,
     pub quorums: Vec<ServerSet>,
     /// The last time at which a fault began or ended, or the operator changed the ensemble.
-    changed_at: Duration,
-    /// The members that must serve, because they have been part of a healthy quorum for long
-    /// enough, and no faulty server can reach that quorum.
+    pub changed_at: Duration,
+    /// The last time at which the ensemble had a reason to elect another leader.
+    unsettled_at: Duration,
+    /// The last time at which a prospective leader needed a large snapshot.
+    leader_lagged_at: Option<Duration>,
+    /// The longest recent round trip between two voters, and the last time at which it applied.
+    round_trip: (Duration, Duration),
+    pub lags: VecMap<usize, Lag>,
+    pub leadership: Leadership,
+    /// The members that must serve, because they have been in a healthy quorum with the leader for
+    /// long enough.
     pub settled: ServerSet,
     has_rivals: bool,
 }
@@ -41,6 +62,7 @@ struct Conditions {
     healthy: Vec<ServerId>,
     cut: Vec<(ServerId, ServerId)>,
     with_data: ServerSet,
+    lagging: ServerSet,
     memberships: Vec<Membership>,
 }
 
@@ -88,14 +110,23 @@ impl World<'_> {
         if was_ready {
             self.count(READY);
         }
-        self.checks
-            .progress
-            .on_failure(self.setup.ids[index], self.now, was_ready);
-        self.on_planned_change();
+        let id = self.setup.ids[index];
+        let checks = &mut self.checks;
+        checks.progress.on_failure(id, self.now, was_ready);
+        checks
+            .progress_after_transfers
+            .on_failure(id, self.now, was_ready);
+        checks.changed_at = self.now;
+        if !self.has_healthy_leader() {
+            self.checks.unsettled_at = self.now;
+        }
+        // The next sample determines which quorums the failure has left.
+        self.checks.settled = ServerSet::EMPTY;
     }
 
     /// Records a change after which servers may stop serving briefly.
     pub(super) fn on_planned_change(&mut self) {
+        self.checks.unsettled_at = self.now;
         self.checks.changed_at = self.now;
         self.checks.settled = ServerSet::EMPTY;
     }
@@ -116,8 +147,48 @@ impl World<'_> {
         }
     }
 
-    fn limits(&self) -> StallLimits {
-        let mut undisturbed = millis(2500) + self.setup.link_timeout;
+    /// Returns the longest recent round trip between two sites or voters.
+    pub(super) fn round_trip(&self) -> Duration {
+        self.checks.round_trip.0
+    }
+
+    fn update_round_trip(&mut self) {
+        let mut longest = self.setup.sites.max_round_trip();
+        if self.network.is_degraded(self.now) {
+            let memberships = &self.checks.conditions.memberships;
+            let votes = |index: &usize| {
+                memberships
+                    .iter()
+                    .any(|it| it.voters.contains(self.setup.ids[*index]))
+            };
+            for voter in self.indices().filter(votes) {
+                let latencies = self
+                    .indices()
+                    .filter(votes)
+                    .map(|it| self.network.latency(self.now, voter, it));
+                longest = longest.max(2 * latencies.max().unwrap_or_default());
+            }
+            if self.now < self.network.degraded_until {
+                longest += millis(2 * self.network.jitter_ms.min(50));
+            }
+        }
+        // An election that began on slow links may still be in progress.
+        let (recent, at) = self.checks.round_trip;
+        if longest >= recent || self.now > at + self.limits().undisturbed {
+            self.checks.round_trip = (longest, self.now);
+        }
+    }
+
+    /// Returns the time within which a healthy server must join a leader, apart from transfers.
+    pub(super) fn time_to_join(&self, index: usize) -> Duration {
+        // An empty server first waits for the voters that do not respond.
+        let search = self.setup.sync_limit() * (!self.machines[index].has_data).into();
+        self.limits().undisturbed + search
+    }
+
+    pub(super) fn limits(&self) -> StallLimits {
+        let mut undisturbed =
+            millis(2500) + self.setup.link_timeout + ROUND_TRIPS * self.round_trip();
         let init_limit = self.setup.settings.tick * self.setup.settings.init_limit;
         if self.setup.is_mixed() {
             // ZooKeeper detects a failure only after syncLimit, and each failed attempt takes
@@ -134,22 +205,24 @@ impl World<'_> {
         self.on_checked(Promise::Consistency, "all commits and responses");
         self.on_checked(Promise::Sessions, "no connected session expires");
         self.on_checked(Promise::OneEnsemble, "all leaders");
+        if self.knows_disks() {
+            self.on_checked(Promise::Durability, "all flushes and crashes");
+        }
         self.update_quorums();
+        self.update_round_trip();
+        self.check_leadership();
+        self.check_catch_up();
         if let Some(faulty) = self.disk_behind_partition() {
             self.checks.progress.on_failure(faulty, self.now, false);
+            self.checks
+                .progress_after_transfers
+                .on_failure(faulty, self.now, false);
         }
-        let limits = self.limits();
-        let mut quorums = self.checks.quorums.clone();
-        quorums.retain(|it| !self.setup.is_mixed() || self.must_commit(it));
-        if !quorums.is_empty() {
-            self.on_checked(Promise::Availability, "a quorum commits");
-        }
-        let progress = &mut self.checks.progress;
-        progress.update(self.now, &quorums);
-        let stall = progress.check(self.now, self.oracle.last_acknowledged, limits);
         let is_ending = self.now > self.faults_end;
-        let is_stalled = stall.as_ref().is_ok_and(|stall| *stall >= PROBE_AFTER);
-        self.check(stall.map(drop));
+        let is_stalled = self
+            .check_commits()
+            .max(self.check_commits_after_transfers())
+            >= PROBE_AFTER;
         for number in 0..self.users.len() {
             let user = &mut self.users[number];
             if user.probes.is_some()
@@ -168,6 +241,77 @@ impl World<'_> {
         if is_ending {
             self.check_recovery();
         }
+    }
+
+    /// Checks that a healthy, connected quorum commits writes. Returns the length of its stall.
+    fn check_commits(&mut self) -> Duration {
+        let limits = self.limits();
+        let mut quorums = self.checks.quorums.clone();
+        quorums.retain(|it| !self.setup.is_mixed() || self.must_commit(it));
+        if !quorums.is_empty() {
+            self.on_checked(Promise::Availability, "a quorum commits");
+        }
+        let checks = &mut self.checks;
+        let mut lagging = self
+            .machines
+            .iter()
+            .filter(|it| checks.conditions.lagging.contains(it.id));
+        if lagging.any(|it| it.leader() == Some(it.id) && !it.serves()) {
+            checks.leader_lagged_at = Some(self.now);
+        }
+        checks.progress.update(self.now, &quorums);
+        let stall = checks
+            .progress
+            .check(self.now, self.oracle.last_acknowledged, limits);
+        stall.unwrap_or_else(|mut violation| {
+            if self.has_lagging_leader() {
+                violation = Promise::Availability
+                    .violation(violation.what)
+                    .during(Some(LAGGING_LEADER));
+                // The other checks of progress would only report the same stall again.
+                self.checks.progress = Progress::default();
+            }
+            self.fail(violation);
+            Duration::ZERO
+        })
+    }
+
+    /// Applies the same check to the quorums that must first transfer a large snapshot: to the
+    /// leader, and then to its learners.
+    fn check_commits_after_transfers(&mut self) -> Duration {
+        let transfers = 2 * self.setup.sites.max_transfer_time();
+        if transfers.is_zero() {
+            return Duration::ZERO;
+        }
+        let limits = StallLimits {
+            undisturbed: self.limits().disturbed + transfers,
+            disturbed: Duration::MAX,
+        };
+        let progress = &mut self.checks.progress_after_transfers;
+        progress.update(self.now, &self.checks.lagging_quorums);
+        let stall = progress.check(self.now, self.oracle.last_acknowledged, limits);
+        stall.map_err(|it| self.fail(it)).unwrap_or_default()
+    }
+
+    /// Returns whether no fault affects a server or the quality of its links.
+    pub(super) fn is_healthy(&self, index: usize) -> bool {
+        self.machines[index].is_responsive(self.now)
+            && !self.network.is_unusable(self.now)
+            && self.network.narrow_until[index] <= self.now
+            && self.can_complete_history(index)
+    }
+
+    /// Returns whether a prospective leader has needed a large snapshot during the current stall.
+    fn has_lagging_leader(&self) -> bool {
+        self.checks
+            .leader_lagged_at
+            .is_some_and(|at| self.now < at + self.limits().undisturbed)
+    }
+
+    fn has_healthy_leader(&self) -> bool {
+        let mut quorums = self.checks.progress.quorums();
+        self.leader()
+            .is_some_and(|leader| quorums.any(|it| it.0.contains(self.setup.ids[leader])))
     }
 
     /// Returns a server with a faulty disk that a serving leader needs, because that leader is cut
@@ -195,19 +339,16 @@ impl World<'_> {
     }
 
     fn update_quorums(&mut self) {
-        let is_degraded = self.network.is_degraded(self.now);
-        let healthy = self
-            .indices()
-            .filter(|it| !is_degraded && self.can_complete_history(*it))
-            .map(|it| &self.machines[it])
-            .filter(|it| it.is_responsive(self.now));
+        let healthy = self.indices().filter(|it| self.is_healthy(*it));
+        let lagging = self.indices().filter(|it| self.needs_snapshot(*it));
         let pairs = self
             .indices()
             .flat_map(|one| (0..one).map(move |other| (one, other)));
         let cut = pairs.filter(|(one, other)| self.network.is_cut(self.now, *one, *other));
         let ids = &self.setup.ids;
         let conditions = Conditions {
-            healthy: healthy.map(|it| it.id).collect(),
+            healthy: healthy.map(|it| ids[it]).collect(),
+            lagging: lagging.map(|it| ids[it]).collect(),
             cut: cut.map(|(one, other)| (ids[one], ids[other])).collect(),
             with_data: self.servers_with_data(),
             memberships: self.deciding_memberships(),
@@ -217,6 +358,7 @@ impl World<'_> {
                 healthy,
                 cut,
                 with_data,
+                lagging,
                 memberships,
             } = &conditions;
             let mut sets = connected_sets(healthy, |from, to| cut.contains(&(from, to)));
@@ -225,39 +367,82 @@ impl World<'_> {
                     .iter()
                     .all(|it| it.is_quorum(&set.intersection(with_data)))
             });
+            self.checks.lagging_quorums = sets.clone();
+            sets.retain(|set| set.intersection(lagging).is_empty());
             self.checks.quorums = sets;
+            self.checks.changed_at = self.now;
+            if *memberships != self.checks.conditions.memberships {
+                self.on_planned_change();
+            }
             self.checks.conditions = conditions;
-            self.on_planned_change();
         }
     }
 
-    /// Checks that each member of a quorum serves, if no faulty server can reach that quorum.
-    fn check_members(&mut self) {
-        let limit = self.limits().undisturbed + self.setup.sync_limit();
-        let Some(quorum) = self.checks.quorums.first().cloned() else {
+    /// Records whether the ensemble has a reason for an election now.
+    fn update_unsettled(&mut self) {
+        let Some(leader) = self.leader().filter(|_| self.has_healthy_leader()) else {
+            self.checks.unsettled_at = self.now;
             return;
         };
-        if self.now < self.checks.changed_at + limit {
-            return;
+        // A server that has promised a later epoch can join only after an election. A ZooKeeper
+        // server that returns takes over the leadership.
+        let epoch = |index: usize| {
+            self.machines[index]
+                .zab()
+                .map(|it| it.storage().accepted_epoch)
+        };
+        for index in self.indices().filter(|it| {
+            epoch(leader).is_some()
+                && (epoch(*it) > epoch(leader) || self.machines[*it].runs_zookeeper)
+        }) {
+            if self.machines[index].is_awake(self.now)
+                && !self.network.is_cut(self.now, leader, index)
+            {
+                let at = if self.is_healthy(index) {
+                    self.checks.changed_at
+                } else {
+                    self.now
+                };
+                self.checks.unsettled_at = self.checks.unsettled_at.max(at);
+            }
         }
-        let inside = self
-            .indices()
-            .filter(|it| quorum.contains(self.setup.ids[*it]));
-        let interferes = |other: usize| {
-            !quorum.contains(self.setup.ids[other])
-                && self.machines[other].is_awake(self.now)
-                && inside
-                    .clone()
-                    .any(|it| !self.network.is_cut(self.now, it, other))
+    }
+
+    /// Returns the servers that have been in a healthy quorum with the leader for `time`, during
+    /// which there was no reason for an election.
+    fn with_leader_for(&self, time: Duration) -> ServerSet {
+        let leader = self.leader().map(|it| self.setup.ids[it]);
+        let mut servers = ServerSet::EMPTY;
+        for (quorum, since) in self.checks.progress.quorums() {
+            let age = self.now - self.checks.unsettled_at.max(*since);
+            if age >= time && leader.is_some_and(|it| quorum.contains(it)) {
+                servers = servers.union(quorum);
+            }
+        }
+        servers
+    }
+
+    /// Checks that the members in a healthy quorum with the leader serve, whatever the others do.
+    fn check_members(&mut self) {
+        self.update_unsettled();
+        let limit = self.limits().undisturbed;
+        let quorum = self.with_leader_for(limit);
+        let is_due = |index: &usize| {
+            let machine = &self.machines[*index];
+            quorum.contains(machine.id)
+                && self.members().servers().contains_key(&machine.id)
+                && (machine.has_data
+                    || self.now >= self.checks.changed_at + self.time_to_join(*index))
         };
-        if self.indices().any(interferes) || self.setup.is_mixed() && !self.must_commit(&quorum) {
+        let settled =
+            ServerSet::from_iter(self.indices().filter(is_due).map(|it| self.setup.ids[it]));
+        let settled = settled.difference(&self.excluded_servers());
+        if settled.is_empty() {
+            self.checks.settled = settled;
             return;
         }
         self.on_checked(Promise::Availability, "its members serve");
-        let members: ServerSet = self.members().servers().keys().copied().collect();
-        let settled = quorum
-            .intersection(&members)
-            .difference(&self.excluded_servers());
+        self.on_checked(Promise::Sessions, "no client is dropped");
         let is_new = std::mem::replace(&mut self.checks.settled, settled.clone()) != settled;
         if is_new
             && !self
@@ -274,18 +459,24 @@ impl World<'_> {
             .iter()
             .find(|it| settled.contains(it.id) && !it.serves())
         {
-            self.fail(Promise::Availability.violation(format!(
+            let violation = Promise::Availability.violation(format!(
                 "server {} does not serve, although the servers {quorum:?} have been a healthy, \
                  connected quorum for {limit:?}",
                 idle.id
-            )));
+            ));
+            self.fail(violation.during(self.has_lagging_leader().then_some(LAGGING_LEADER)));
+            if self.has_lagging_leader() {
+                self.on_planned_change();
+            }
         }
     }
 
     /// Checks that no running server keeps a client away from a healthy quorum.
     fn check_waiting_clients(&mut self) {
         let limit = self.setup.sync_limit() + self.setup.settings.tick + self.limits().undisturbed;
-        if self.checks.progress.stable_for(self.now) < Some(limit) {
+        if self.checks.progress.stable_for(self.now) < Some(limit)
+            && self.with_leader_for(limit).is_empty()
+        {
             return;
         }
         self.on_checked(Promise::Availability, "no client is kept waiting");
@@ -313,7 +504,9 @@ impl World<'_> {
             && self.oracle.last_acknowledged > self.faults_end
             && self.oracle.is_membership_active();
         if !has_recovered {
-            let limit = self.limits().disturbed + self.setup.sync_limit();
+            let limit = self.limits().disturbed
+                + self.setup.sync_limit()
+                + 3 * self.setup.sites.max_transfer_time();
             if self.now < self.faults_end + limit {
                 return;
             }

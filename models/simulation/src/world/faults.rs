@@ -1,10 +1,11 @@
 //! Injects the faults of a plan.
 
 use super::{Event, World, millis};
-use crate::promises::faults::{Fault, FaultKind};
+use crate::promises::faults::{Aim, Fault, FaultKind, Trigger};
 use keepright_engine::explore::display::svg::Mark;
 use keepright_service::Input;
 use keepright_types::rng::Rng;
+use std::cmp::Reverse;
 use std::time::Duration;
 
 /// The errors of a wall clock: three seconds, an hour and 30 days.
@@ -15,24 +16,77 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 const RESTORE_RETRY: Duration = Duration::from_millis(70);
 
 impl World<'_> {
+    /// Releases some of the faults that wait for an event, which has occurred on a machine.
+    pub(super) fn trigger(&mut self, index: usize, trigger: Trigger) {
+        for fault in self.waiting.clone() {
+            if fault.trigger == trigger && self.machines[index].rng.one_in(5) {
+                self.schedule(Duration::ZERO, Event::Overdue(fault));
+            }
+        }
+    }
+
+    pub(super) fn trigger_on_write(&mut self, index: usize) {
+        if !self.waiting.is_empty()
+            && let Some(zab) = self.machines[index].zab()
+            && zab.is_leading()
+            && zab.serving()
+            && zab.committed() < zab.storage().history.last_zxid()
+        {
+            self.trigger(index, Trigger::Write);
+        }
+    }
+
     pub(super) fn inject(&mut self, fault: Fault) {
         if self.now < self.operator.restores_until {
             return;
         }
         let mut rng = Rng::new(fault.seed);
-        let mut index = rng.below(self.machines.len() as u64) as usize;
-        while !self.machines[index].is_installed {
-            index = (index + 1) % self.machines.len();
+        let drawn = rng.below(self.machines.len() as u64) as usize;
+        for index in self.targets(fault.aim, drawn) {
+            self.inject_at(index, fault, rng.clone());
         }
+    }
+
+    /// Returns the machines that a fault affects now. `drawn` is the choice of its seed.
+    fn targets(&self, aim: Aim, drawn: usize) -> Vec<usize> {
+        let machines = &self.machines;
+        let order = (drawn..machines.len()).chain(0..drawn);
+        let mut targets = Vec::from_iter(order.filter(|it| machines[*it].is_installed));
+        let leaders = self
+            .indices()
+            .filter(|it| machines[*it].leader() == Some(machines[*it].id));
+        let leader =
+            leaders.max_by_key(|it| machines[*it].zab().map(|zab| zab.storage().accepted_epoch));
+        let sites = &self.setup.sites;
+        match (aim, leader) {
+            (Aim::Any, _) | (_, None) => {}
+            (Aim::Leader, Some(leader)) => return vec![leader],
+            (Aim::Follower, Some(leader)) => {
+                targets.sort_by_key(|it| (*it == leader, !self.needs_snapshot(*it)))
+            }
+            (Aim::Farthest, Some(leader)) => {
+                targets.sort_by_key(|it| (*it == leader, Reverse(sites.path(leader, *it).latency)))
+            }
+            (Aim::Site, Some(leader)) => {
+                targets.retain(|it| sites.of_machine[*it] == sites.of_machine[leader]);
+                return targets;
+            }
+        }
+        targets.truncate(1);
+        targets
+    }
+
+    fn inject_at(&mut self, index: usize, fault: Fault, mut rng: Rng) {
         let lasts = millis(fault.lasts_ms);
         if let Some(text) = self.apply(fault.kind, index, lasts, &mut rng) {
+            self.on_fault(index, fault);
             self.faults_end = self.faults_end.max(self.now + lasts);
             self.count(&format!("{:?}", fault.kind));
             self.note(Some(index), Mark::Fault, |_| text);
         } else if fault.kind == FaultKind::OldCopy && self.now < self.faults_end {
             // The conditions for a restore rarely hold at a given moment, so the operator waits.
             let again = Fault {
-                waits: false,
+                trigger: Trigger::Time,
                 ..fault
             };
             self.schedule(RESTORE_RETRY, Event::Fault(again));
@@ -54,8 +108,7 @@ impl World<'_> {
         let text = match kind {
             FaultKind::DegradedNetwork => {
                 let network = &mut self.network;
-                network.loss_percent = rng.pick(&[0, 3, 10, 30]);
-                network.jitter_ms = rng.pick(&[0, 5, 50, 300]);
+                (network.loss_percent, network.jitter_ms) = FaultKind::draw_degradation(rng);
                 extend(&mut network.degraded_until);
                 let text = format!(
                     "the network loses and repeats {} % of the messages, and delays them by up to {} ms,",
@@ -70,12 +123,12 @@ impl World<'_> {
                 format!("the links of server {id} are congested")
             }
             FaultKind::Isolation => {
-                let (sends, receives, text) = rng.pick(&[
-                    (false, false, "is isolated"),
-                    (false, false, "is isolated"),
-                    (true, false, "cannot receive"),
-                    (false, true, "cannot send"),
-                ]);
+                let (sends, receives) = FaultKind::draw_directions(rng);
+                let text = match (sends, receives) {
+                    (true, _) => "cannot receive",
+                    (_, true) => "cannot send",
+                    _ => "is isolated",
+                };
                 self.cut(until, |from, to| {
                     from == index && !sends || to == index && !receives
                 });
@@ -141,7 +194,7 @@ impl World<'_> {
                 return Some(format!("all servers fail, and restart within {lasts:?}"));
             }
             FaultKind::SlowDisk => {
-                let flush = millis(rng.pick(&[30, 200, 700, 1500]));
+                let flush = millis(FaultKind::draw_flush_ms(rng));
                 machine.slow_flush = flush;
                 extend(&mut machine.slow_until);
                 // The new delay also applies to the rest of an earlier fault.

@@ -4,17 +4,21 @@
 //! failure on its own, so the two ends can disagree for a while.
 
 use super::{ProcessEvent, SAMPLE_INTERVAL, World, millis};
-use crate::network::{Envelope, Link};
+use crate::network::{Envelope, Link, Transfer};
+use keepright_engine::explore::display::svg::Mark;
 use keepright_service::migration;
-use keepright_service::{Input, PeerMsg};
+use keepright_service::{Input, PeerMsg, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_zab::{Contact, Difference, Message};
+use keepright_zab::{Contact, Difference, Message, Payload};
 use stateright::actor::Id;
 use std::time::Duration;
 
 /// The time for which a process that has started waits for all voters before its first report.
 const FIRST_REPORT: Duration = Duration::from_millis(500);
+
+/// The approximate size of a message without its transactions.
+const HEADER_BYTES: usize = 60;
 
 impl World<'_> {
     pub(super) fn send(&mut self, from: usize, to: Id, message: PeerMsg) {
@@ -28,21 +32,30 @@ impl World<'_> {
         let Some((to, link)) = to.and_then(|to| Some((to, self.link(from, to)?))) else {
             return;
         };
-        let network = &mut self.network;
-        let mut delay = self.setup.latency;
-        let outage = network.cut_until[from][to].saturating_sub(self.now);
-        if !outage.is_zero() && !self.setup.retransmits {
-            return;
-        }
-        delay += outage;
-        if network.is_narrow(self.now, from, to) {
-            delay += millis(200);
-        }
+        let bytes = message_bytes(&message, self.setup.sites.tree_bytes as usize);
+        let remaining = self.setup.sites.path(from, to).time_for(bytes as u64);
         let envelope = Box::new(Envelope {
             from,
             link,
             message,
         });
+        if remaining > SAMPLE_INTERVAL && difference_in(&envelope.message).is_some() {
+            // Like the transport, a link drops a second long message.
+            if let Some(free @ None) = self.transfer(from, to) {
+                *free = Some(Transfer {
+                    envelope: Some(envelope),
+                    remaining,
+                });
+                self.note_transfer(from, to, "starts", remaining);
+            }
+            return;
+        }
+        let network = &mut self.network;
+        let outage = network.cut_until[from][to].saturating_sub(self.now);
+        if !outage.is_zero() && !self.setup.retransmits {
+            return;
+        }
+        let mut delay = outage + network.transmit(self.now, from, to, bytes);
         if self.now < network.degraded_until {
             if network.rng.below(100) < network.loss_percent {
                 return;
@@ -96,6 +109,70 @@ impl World<'_> {
         Some(self.machines[from].process.as_ref()?.links.get(&to)?.number)
     }
 
+    fn transfer(&mut self, from: usize, to: usize) -> Option<&mut Option<Transfer>> {
+        Some(
+            &mut self.machines[from]
+                .process
+                .as_mut()?
+                .links
+                .get_mut(&to)?
+                .transfer,
+        )
+    }
+
+    fn has_transfer(&self, from: usize, to: usize) -> bool {
+        let link = self.machines[from]
+            .process
+            .as_ref()
+            .and_then(|it| it.links.get(&to));
+        link.is_some_and(|it| it.transfer.is_some())
+    }
+
+    /// Continues the transfer on a working link for one sample. Like the transport, it abandons
+    /// the transfer if the actor no longer names the recipient as a partner.
+    fn advance_transfer(&mut self, from: usize, to: usize) -> Option<()> {
+        let mut transfer = self.transfer(from, to)?.take()?;
+        let partners = self.machines[from]
+            .process
+            .as_ref()?
+            .state()
+            .zab()
+            .partners();
+        if let Some(envelope) = &transfer.envelope
+            && !matches!(envelope.message, PeerMsg::Zab(Message::RepairResponse(_)))
+            && !partners.contains(self.setup.ids[to])
+        {
+            self.note_transfer(from, to, "abandons", transfer.remaining);
+            return None;
+        }
+        transfer.remaining = transfer.remaining.saturating_sub(SAMPLE_INTERVAL);
+        if transfer.remaining.is_zero() {
+            let latency = self.network.latency(self.now, from, to);
+            self.post(
+                latency,
+                to,
+                ProcessEvent::Message(transfer.envelope.take()?),
+            );
+            transfer.remaining = 2 * latency + SAMPLE_INTERVAL;
+        }
+        *self.transfer(from, to)? = Some(transfer);
+        Some(())
+    }
+
+    fn note_transfer(&mut self, from: usize, to: usize, verb: &str, remaining: Duration) {
+        let kinds = [from, to].map(|it| {
+            self.machines[it]
+                .process
+                .as_ref()
+                .map(|it| it.kind_of_state())
+        });
+        self.reach((verb, kinds));
+        self.note(Some(from), Mark::Step, |world| {
+            let [from, to] = [from, to].map(|it| world.setup.ids[it]);
+            format!("server {from} {verb} a transfer to server {to}, with {remaining:.1?} to go")
+        });
+    }
+
     fn detect_failure(&mut self, index: usize, peer: usize) {
         let Some(number) = self.link(index, peer) else {
             return;
@@ -114,8 +191,11 @@ impl World<'_> {
                 link.silence + SAMPLE_INTERVAL
             };
             if is_reset || link.silence >= self.setup.link_timeout {
-                process.links.remove(&peer);
+                if let Some(transfer) = process.links.remove(&peer).and_then(|it| it.transfer) {
+                    self.note_transfer(index, peer, "loses", transfer.remaining);
+                }
             } else if responds {
+                self.advance_transfer(index, peer);
                 self.report_contact(index, peer);
             }
         }
@@ -140,11 +220,12 @@ impl World<'_> {
         let link = Link {
             number: self.sequence,
             silence: Duration::ZERO,
+            transfer: None,
         };
         let ends = [(index, peer), (peer, index)];
         for (end, other) in ends {
             if let Some(process) = &mut self.machines[end].process {
-                process.links.insert(other, link);
+                process.links.insert(other, link.clone());
             }
         }
         for (end, other) in ends {
@@ -203,13 +284,49 @@ impl World<'_> {
         let is_busy =
             |peer: &&usize| network.is_narrow(self.now, index, **peer) && network.rng.one_in(2);
         let busy: ServerSet = process.links.keys().filter(is_busy).map(id).collect();
+        let mut congested = busy.clone();
+        let mut transferring = busy;
+        for peer in process.links.keys() {
+            let sends = self.has_transfer(index, *peer);
+            if sends || self.network.queue(self.now, index, *peer) > SAMPLE_INTERVAL {
+                congested.insert(id(peer));
+            }
+            if sends || self.has_transfer(*peer, index) {
+                transferring.insert(id(peer));
+            }
+        }
         let reports = [
             (are_known && zab.links() != Some(links.clone())).then_some(Input::Links(links)),
-            (zab.congested != busy).then_some(Input::Congested(busy.clone())),
-            (zab.transferring != busy).then_some(Input::Transferring(busy)),
+            (zab.congested != congested).then_some(Input::Congested(congested)),
+            (zab.transferring != transferring).then_some(Input::Transferring(transferring)),
         ];
         for report in reports.into_iter().flatten() {
             self.step(index, report);
         }
     }
+}
+
+fn difference_in(message: &PeerMsg) -> Option<&Difference<ZooKeeper>> {
+    match message {
+        PeerMsg::Zab(Message::Sync(sync)) => Some(&sync.step),
+        PeerMsg::Zab(Message::AckEpoch(ack)) => ack.newer.as_deref(),
+        PeerMsg::Zab(Message::RepairResponse(response)) => response.step.as_ref(),
+        _ => None,
+    }
+}
+
+/// Estimates the bytes of a message, if each snapshot has `tree_bytes` of other data.
+fn message_bytes(message: &PeerMsg, tree_bytes: usize) -> usize {
+    let (other, entries): (usize, &[_]) = match (message, difference_in(message)) {
+        (_, Some(Difference::Snap { snapshot, entries })) => (
+            tree_bytes + ZooKeeper::snapshot_weight(&snapshot.state),
+            entries,
+        ),
+        (_, Some(Difference::Diff { entries, .. })) => (0, entries),
+        (PeerMsg::Zab(Message::Propose(it) | Message::Inform(it)), _) => (0, &it.batch),
+        (PeerMsg::Forward(it), _) => (it.writes.iter().map(|it| it.write.weight()).sum(), &[]),
+        _ => (0, &[]),
+    };
+    let weights = entries.iter().map(|it| ZooKeeper::weight(&it.txn));
+    HEADER_BYTES + other + weights.sum::<usize>()
 }

@@ -4,10 +4,13 @@
 //! only the transport and the files, which `models/simulation` covers.
 
 mod capacity;
+mod catch_up;
 mod checks;
 mod clients;
 mod corruption;
+mod durability;
 mod faults;
+mod leadership;
 mod links;
 mod migration;
 mod operator;
@@ -22,7 +25,7 @@ use crate::network::Network;
 use crate::overload::Overload;
 use crate::plan::{DURATION_MS, Plan};
 use crate::promises::event_queue::EventQueue;
-use crate::promises::faults::{Fault, MAX_WAIT_MS};
+use crate::promises::faults::{Fault, MAX_WAIT_MS, Trigger};
 use crate::promises::oracle::Oracle;
 use crate::promises::{Promise, Violation};
 use crate::setup::{Setup, describe_setup};
@@ -153,7 +156,7 @@ impl<'a> World<'a> {
             events: EventQueue::default(),
             sequence: 0,
             machines,
-            network: Network::new(setup.ids.len(), rng.next_u64()),
+            network: Network::new(setup.sites.clone(), setup.ids.len(), rng.next_u64()),
             users: User::all(&setup, plan.clients as usize, origin, &mut rng),
             connections: VecMap::new(),
             sessions: Default::default(),
@@ -172,6 +175,7 @@ impl<'a> World<'a> {
     }
 
     fn run(&mut self, plan: &Plan) {
+        self.oracle.max_drift_ppm = self.setup.max_drift_ppm;
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
         if self.setup.is_mixed() {
             self.install_zookeeper();
@@ -200,7 +204,8 @@ impl<'a> World<'a> {
             self.schedule(Duration::ZERO, Event::Client(number));
         }
         let occurrences = plan.faults.iter().flat_map(|fault| fault.occurrences());
-        for fault in occurrences.filter(|fault| fault.at_ms < DURATION_MS * 3 / 2) {
+        for fault in occurrences.filter(|fault| fault.recurs() || fault.at_ms < DURATION_MS * 3 / 2)
+        {
             self.faults_end = self.faults_end.max(millis(fault.at_ms + MAX_WAIT_MS));
             self.schedule(millis(fault.at_ms), Event::Fault(fault));
         }
@@ -228,7 +233,7 @@ impl<'a> World<'a> {
                 self.check_progress();
                 self.check_clients();
             }
-            Event::Fault(fault) if fault.waits => {
+            Event::Fault(fault) if fault.trigger != Trigger::Time => {
                 self.waiting.push(fault);
                 self.schedule(millis(MAX_WAIT_MS), Event::Overdue(fault));
             }

@@ -29,7 +29,7 @@ pub struct Operator {
     /// The version of the membership that those requests name.
     version: Option<Zxid>,
     /// The servers that have lost their data and have not served since.
-    lost: ServerSet,
+    pub lost: ServerSet,
     /// A copy of the directory of each server.
     copies: Vec<OldData>,
     /// No fault begins before this time.

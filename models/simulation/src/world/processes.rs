@@ -1,8 +1,9 @@
 //! Starts and ends the processes, and passes their inputs to the replicas.
 
 use super::{Event, World, millis};
-use crate::machine::{Process, ProcessEvent, Status};
+use crate::machine::{Process, ProcessEvent, Status, real_time};
 use crate::promises::Violation;
+use crate::promises::faults::Trigger;
 use crate::promises::progress::reports_serving;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_properties::refinement::{self, Monitor};
@@ -38,6 +39,7 @@ impl World<'_> {
             .setup
             .replica(machine.id, &machine.file, incarnation, boot_id, bug);
         if self.choose_program(index) {
+            self.on_planned_change();
             return self.start_zookeeper(index, replica.config().clone());
         }
         let is_mixed = self.setup.is_mixed();
@@ -108,6 +110,7 @@ impl World<'_> {
         machine.paused_until = self.now;
         machine.down_until = machine.down_until.max(self.now + downtime);
         self.schedule(downtime, Event::Start(index));
+        self.check_durability();
     }
 
     pub(super) fn on_event(&mut self, index: usize, incarnation: u64, event: ProcessEvent) {
@@ -154,6 +157,7 @@ impl World<'_> {
                 }
                 process.disk_monitor.on_saved(instant);
                 self.step(index, Input::Saved(count));
+                self.check_durability();
             }
         }
     }
@@ -187,6 +191,7 @@ impl World<'_> {
 
     /// Passes an input to a replica, checks the step, and carries out its commands.
     pub(super) fn step(&mut self, index: usize, mut input: Input) {
+        let uptime = self.machines[index].uptime(self.now);
         let instant = self.instant();
         let machine = &mut self.machines[index];
         let Some(process) = &mut machine.process else {
@@ -200,7 +205,7 @@ impl World<'_> {
         };
         let time = Time {
             stamp_ms: BEGINNING_MS + self.now.as_millis() as i64 + skew_ms,
-            elapsed_ms: (self.now - machine.booted_at).as_millis() as i64,
+            elapsed_ms: uptime.as_millis() as i64,
         };
         if process.state.is_some() && std::mem::replace(&mut process.time, time) != time {
             Input::Clock(time).run(&process.replica, &mut process.state, &mut out);
@@ -292,7 +297,7 @@ impl World<'_> {
                     };
                     let after = match timer {
                         Timer::Jobs => SLICE,
-                        _ => range.start + millis(jitter),
+                        _ => real_time(range.start + millis(jitter), machine.clock_rate),
                     };
                     // Most timers are postponed before they fire. The earlier event covers those.
                     let earlier = process.timers.insert(timer, self.now + after);
@@ -318,6 +323,7 @@ impl World<'_> {
 
     /// Updates the status of a server after a step, and returns whether it has changed.
     fn update_status(&mut self, index: usize) -> bool {
+        self.trigger_on_write(index);
         let machine = &mut self.machines[index];
         let process = machine
             .process
@@ -348,10 +354,9 @@ impl World<'_> {
             self.on_planned_change();
         }
         self.reach_ensemble_state();
-        for fault in self.waiting.clone() {
-            if self.machines[index].rng.one_in(5) {
-                self.schedule(Duration::ZERO, Event::Overdue(fault));
-            }
+        self.trigger(index, Trigger::Status);
+        if before.epochs != status.epochs && before != Status::default() {
+            self.trigger(index, Trigger::Epoch);
         }
         true
     }

@@ -69,8 +69,12 @@ impl World<'_> {
         let mut silences = std::mem::take(&mut self.sessions.silences);
         let tick = self.setup.settings.tick;
         let is_delayed = |id| {
-            self.index_of(id)
-                .is_some_and(|it| self.now < self.machines[it].paused_until)
+            self.index_of(id).is_some_and(|it| {
+                self.now
+                    < self.machines[it]
+                        .paused_until
+                        .max(self.network.narrow_until[it])
+            })
         };
         let interval = Interval {
             length: SAMPLE_INTERVAL,
@@ -108,6 +112,6 @@ impl World<'_> {
     }
 
     fn prompt_limit(&self) -> Duration {
-        PROMPT
+        PROMPT + 4 * self.round_trip()
     }
 }

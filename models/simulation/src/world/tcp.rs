@@ -215,10 +215,7 @@ impl World<'_> {
             return;
         };
         let network = &mut self.network;
-        let mut delay = self.setup.latency;
-        if network.is_narrow(self.now, ends[0].machine, ends[1].machine) {
-            delay += millis(200);
-        }
+        let mut delay = network.latency(self.now, ends[0].machine, ends[1].machine);
         if self.now < network.degraded_until {
             delay += millis(
                 network

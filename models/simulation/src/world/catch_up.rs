@@ -1,0 +1,121 @@
+//! Checks the promise `catch_up`: a connected learner catches up if its link is faster than the
+//! writes.
+//!
+//! The check adds up the time for which the link to the leader works. That time must not exceed
+//! twice what the missing data needs, including the data that is written meanwhile.
+
+use super::{SAMPLE_INTERVAL, World, millis};
+use crate::promises::Promise;
+use keepright_types::Zxid;
+use std::time::Duration;
+
+/// The situation that tests the promise.
+pub const CAUGHT_UP: &str = "learners that needed over a second to catch up";
+
+/// A learner that is behind its leader.
+pub struct Lag {
+    /// The last commits of the learner and of the ensemble when the lag began.
+    from: Zxid,
+    target: Zxid,
+    needs_snapshot: bool,
+    was_corrupt: bool,
+    /// The time for which the link has worked, without the time to reconnect after each outage.
+    usable: Duration,
+    /// The last samples at which the link worked and failed.
+    worked_at: Duration,
+    failed_at: Option<Duration>,
+}
+
+impl World<'_> {
+    pub(super) fn check_catch_up(&mut self) {
+        let Some(leader) = self.leader().filter(|it| self.machines[*it].serves()) else {
+            return self.checks.lags.clear();
+        };
+        let id = self.setup.ids[leader];
+        let has_quorum = self.checks.quorums.iter().any(|it| it.contains(id));
+        if has_quorum {
+            self.on_checked(Promise::CatchUp, "connected learners");
+        }
+        let excluded = self.excluded_servers();
+        for index in self.indices().filter(|it| *it != leader) {
+            let machine = &self.machines[index];
+            let lag = self.checks.lags.remove(&index);
+            let is_member = self.members().servers().contains_key(&machine.id);
+            let Some(zab) = machine
+                .zab()
+                .filter(|_| is_member && !excluded.contains(machine.id))
+            else {
+                continue;
+            };
+            let mut lag = lag.unwrap_or(Lag {
+                from: zab.committed(),
+                target: self.oracle.last(),
+                needs_snapshot: false,
+                was_corrupt: zab.storage().corruption.is_some(),
+                usable: Duration::ZERO,
+                worked_at: self.now,
+                failed_at: None,
+            });
+            if zab.serving() && zab.committed() >= lag.target {
+                if lag.usable > millis(1000) {
+                    self.count(CAUGHT_UP);
+                }
+                continue;
+            }
+            lag.needs_snapshot |= self.needs_snapshot(index);
+            if has_quorum && self.is_healthy(index) && !self.network.is_cut(self.now, leader, index)
+            {
+                self.advance_lag(leader, index, lag);
+            } else if !lag.usable.is_zero() && self.now < lag.worked_at + self.setup.sync_limit() {
+                // After a longer outage, ZooKeeper also starts again.
+                lag.failed_at = Some(self.now);
+                self.checks.lags.insert(index, lag);
+            }
+        }
+    }
+
+    /// Counts a sample at which the link of a lagging learner works.
+    fn advance_lag(&mut self, leader: usize, index: usize, mut lag: Lag) {
+        let path = self.setup.sites.path(leader, index);
+        let reconnection = millis(1000) + 12 * path.latency;
+        lag.worked_at = self.now;
+        if lag.failed_at.is_none_or(|at| self.now > at + reconnection) {
+            lag.usable += SAMPLE_INTERVAL;
+        }
+        let time_for_data = || {
+            let tree_bytes = u64::from(lag.needs_snapshot) * self.setup.sites.tree_bytes;
+            path.time_for(tree_bytes + self.oracle.bytes_after(lag.from) as u64)
+        };
+        let limit = self.time_to_join(index);
+        if lag.usable < limit || lag.usable < limit + 2 * time_for_data() {
+            self.checks.lags.insert(index, lag);
+            return;
+        }
+        let violation = Promise::CatchUp.violation(format!(
+            "server {} has not caught up to {}, although its link to the leader has worked for \
+             {:?}, and the data needs {:.1?}",
+            self.setup.ids[index],
+            lag.target,
+            lag.usable,
+            time_for_data()
+        ));
+        let circumstance = if lag.was_corrupt {
+            Some("repair-repeats-snapshots")
+        } else {
+            lag.failed_at.and(Some("snapshot-starts-again"))
+        };
+        self.fail(violation.during(circumstance.filter(|_| lag.needs_snapshot)));
+    }
+
+    /// Returns whether the tree is large, and the log of a running server ends before that of
+    /// another one begins.
+    pub(super) fn needs_snapshot(&self, index: usize) -> bool {
+        let history = |index: usize| Some(&self.machines[index].zab()?.storage().history);
+        self.setup.sites.tree_bytes > 0
+            && history(index).is_some_and(|own| {
+                self.indices()
+                    .filter_map(history)
+                    .any(|it| own.last_zxid() < it.start())
+            })
+    }
+}

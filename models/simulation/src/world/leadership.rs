@@ -1,0 +1,88 @@
+//! Checks the promise `stable_leader`: the leader does not keep changing.
+
+use super::{World, millis};
+use crate::promises::Promise;
+use crate::promises::faults::{Fault, FaultKind};
+use keepright_types::{Epoch, Round, ServerId};
+use std::time::Duration;
+
+/// The situation that tests the promise.
+pub const ELECTIONS: &str = "elected leaders";
+/// The number of leaders that may be elected after one fault.
+const MAX_ELECTIONS: u32 = 3;
+/// The longest pause of the leader that the servers must learn to tolerate if it recurs.
+const SHORT_PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub struct Leadership {
+    epoch: Epoch,
+    /// The last leader, and the round that it has won.
+    winner: Option<(usize, Round)>,
+    elected_at: Duration,
+    /// The number of elections since the last fault began or ended.
+    elections: u32,
+    /// The number of consecutive elections that have each followed a short pause of the leader.
+    after_pauses: u32,
+    /// Whether the last fault since the election was such a pause.
+    has_paused: bool,
+}
+
+impl World<'_> {
+    /// Returns the machine that has established the latest epoch.
+    pub(super) fn leader(&self) -> Option<usize> {
+        self.index_of(ServerId(self.oracle.leader()?))
+    }
+
+    /// Records a fault that was injected on a machine.
+    pub(super) fn on_fault(&mut self, index: usize, fault: Fault) {
+        self.checks.leadership.has_paused = fault.kind == FaultKind::Pause
+            && fault.recurs()
+            && millis(fault.lasts_ms) <= SHORT_PAUSE.min(self.setup.sync_limit() / 2)
+            && self.leader() == Some(index);
+    }
+
+    pub(super) fn check_leadership(&mut self) {
+        let applies = !self.network.is_unusable(self.now);
+        if applies {
+            self.on_checked(Promise::StableLeader, "few elections follow a fault");
+        }
+        let winner = self
+            .leader()
+            .and_then(|it| Some((it, self.machines[it].zab()?.role().round())));
+        let own = &mut self.checks.leadership;
+        if std::mem::replace(&mut own.epoch, self.oracle.epoch()) == own.epoch {
+            return;
+        }
+        if std::mem::replace(&mut own.winner, winner) == winner && winner.is_some() {
+            return; // A counter rollover starts an epoch without an election.
+        }
+        if !applies || own.elected_at <= self.checks.changed_at {
+            own.elections = 0;
+        }
+        own.elected_at = self.now;
+        own.elections += 1;
+        own.after_pauses = if std::mem::take(&mut own.has_paused) {
+            own.after_pauses + 1
+        } else {
+            0
+        };
+        let Leadership {
+            elections,
+            after_pauses,
+            ..
+        } = *own;
+        self.checks.lags.clear();
+        self.count(ELECTIONS);
+        if elections > MAX_ELECTIONS {
+            self.fail(Promise::StableLeader.violation(format!(
+                "{elections} leaders have been elected since the last fault began or ended"
+            )));
+        }
+        if after_pauses > MAX_ELECTIONS {
+            let violation = Promise::StableLeader.violation(format!(
+                "each of {after_pauses} short pauses of the leader has caused an election"
+            ));
+            self.fail(violation.during(Some("short-pauses-replace-the-leader")));
+        }
+    }
+}
