@@ -50,13 +50,8 @@ impl World<'_> {
     fn check_leases(&mut self) {
         self.on_checked(Promise::Sessions, "a session outlasts each message");
         // The margin is for the delay of the message and for the drift of the clocks. A ZooKeeper
-        // leader leaves none.
-        let margin = self.setup.settings.tick / 4;
-        let margin = if self.setup.is_mixed() {
-            Duration::ZERO
-        } else {
-            margin
-        };
+        // leader leaves only the time that the client port needs.
+        let margin = self.setup.settings.tick / if self.setup.is_mixed() { 8 } else { 4 };
         let required = |timeout: Duration| timeout * 2 / 3 + margin;
         let result = self.sessions.last_messages.check(&self.oracle, required);
         self.check(result);

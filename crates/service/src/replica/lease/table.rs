@@ -66,9 +66,13 @@ enum Output {
 
 impl Lease {
     /// Returns the time until a third of the timeout and `grace` have passed since the start.
-    fn remaining(&self, now_ms: i64, grace: Duration) -> Duration {
+    fn remaining(&self, config: &Config, now_ms: i64, grace: Duration) -> Duration {
         let timeout = Duration::from_millis(self.timeout_ms.unsigned_abs().into());
-        let age = Duration::from_millis(now_ms.abs_diff(self.start_ms));
+        let mut age = Duration::from_millis(now_ms.abs_diff(self.start_ms));
+        if config.is_migrating {
+            // A ZooKeeper leader adds no tick to the timeout, so the longest grace is not covered.
+            age += config.session_tick / 2;
+        }
         (timeout / 3 + grace).saturating_sub(age)
     }
 
@@ -77,13 +81,15 @@ impl Lease {
     /// The leader waits for one tick more than the timeout. A quarter of that tick lets a lease
     /// cover the client's next ping, a quarter is for the runtime, and half is for the network.
     pub(super) fn is_valid(&self, config: &Config, now_ms: i64) -> bool {
-        let is_valid = !self.remaining(now_ms, config.session_tick / 4).is_zero();
+        let is_valid = !self
+            .remaining(config, now_ms, config.session_tick / 4)
+            .is_zero();
         is_valid || self.scope != Scope::Global
     }
 
     /// Returns the runtime's deadline for writing to the socket.
     pub(super) fn deadline(&self, config: &Config, now_ms: i64) -> Msg {
-        let remaining = self.remaining(now_ms, config.session_tick / 2);
+        let remaining = self.remaining(config, now_ms, config.session_tick / 2);
         Msg::Lease((self.scope == Scope::Global).then_some(remaining))
     }
 }

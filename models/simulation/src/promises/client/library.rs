@@ -1,4 +1,4 @@
-//! The rules by which real client libraries send pings and give up a connection.
+//! The rules by which real client libraries send pings and close a silent connection.
 //!
 //! Spec: `spec/promises.md`.
 
