@@ -106,13 +106,21 @@ pub struct Silences {
 
 #[derive(Default)]
 struct Silence {
-    /// For each server that may still report activity, the time for which it has run since then.
-    reporters: VecMap<ServerId, Duration>,
+    reporters: VecMap<ServerId, Reporter>,
     total: Duration,
     /// The part of `total` since the last interruption of the service or change of the epoch.
     uninterrupted: Duration,
     /// The epochs that `total` includes.
     epochs: Vec<Epoch>,
+}
+
+/// A server that may still report a message of the session to the leader.
+#[derive(Default)]
+struct Reporter {
+    /// The time that the server has had for that report.
+    age: Duration,
+    /// The end of its pause, as of the previous interval.
+    paused_until: Option<Duration>,
 }
 
 /// The conditions during one interval.
@@ -121,8 +129,10 @@ pub struct Interval<'a> {
     pub length: Duration,
     /// Whether a healthy, connected quorum serves.
     pub serves: bool,
-    /// Returns whether a server is paused, or its messages are delayed.
-    pub is_delayed: &'a dyn Fn(ServerId) -> bool,
+    /// Returns the end of a server's current pause.
+    pub paused_until: &'a dyn Fn(ServerId) -> Option<Duration>,
+    /// Returns whether the links of a server can delay its messages for a long time.
+    pub is_congested: &'a dyn Fn(ServerId) -> bool,
     /// Returns, for a session timeout, the time for which a server may report old activity.
     pub report_limit: &'a dyn Fn(Duration) -> Duration,
     /// Returns, for a session timeout, the time that one leader may take to end the session.
@@ -142,7 +152,7 @@ impl Silences {
         };
         for (_, session, server) in self.arrivals.extract_if(.., |it| it.0 <= oracle.now) {
             let silence = self.sessions.entry(session).or_default();
-            silence.reporters.insert(server, Duration::ZERO);
+            silence.reporters.insert(server, Reporter::default());
         }
         let mut violations = Vec::new();
         for (&session, &timeout_ms) in open {
@@ -169,12 +179,15 @@ impl Silences {
 impl Silence {
     fn advance(&mut self, interval: &Interval, timeout: Duration, epoch: Epoch) {
         let mut is_active = false;
-        self.reporters.retain(|server, age| {
-            if !(interval.is_delayed)(*server) {
-                is_active = true;
-                *age += interval.length;
+        self.reporters.retain(|server, reporter| {
+            let pause = (interval.paused_until)(*server);
+            // A server can run between two pauses within one interval.
+            is_active |=
+                std::mem::replace(&mut reporter.paused_until, pause) != pause || pause.is_none();
+            if pause.is_none() && !(interval.is_congested)(*server) {
+                reporter.age += interval.length;
             }
-            *age <= (interval.report_limit)(timeout)
+            reporter.age <= (interval.report_limit)(timeout)
         });
         if is_active {
             self.total = Duration::ZERO;

@@ -63,18 +63,19 @@ impl World<'_> {
         }
         let mut silences = std::mem::take(&mut self.sessions.silences);
         let tick = self.setup.settings.tick;
-        let is_delayed = |id| {
-            self.index_of(id).is_some_and(|it| {
-                self.now
-                    < self.machines[it]
-                        .paused_until
-                        .max(self.network.narrow_until[it])
-            })
+        let paused_until = |id| {
+            let machine = &self.machines[self.index_of(id)?];
+            (self.now < machine.paused_until).then_some(machine.paused_until)
+        };
+        let is_congested = |id| {
+            self.index_of(id)
+                .is_some_and(|it| self.now < self.network.narrow_until[it])
         };
         let interval = Interval {
             length: SAMPLE_INTERVAL,
             serves,
-            is_delayed: &is_delayed,
+            paused_until: &paused_until,
+            is_congested: &is_congested,
             report_limit: &|timeout| (timeout / 3).min(self.setup.sync_limit()) + tick,
             expiry_limit: &|timeout| timeout + 2 * tick + self.prompt_limit(),
         };
