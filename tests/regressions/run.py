@@ -18,24 +18,20 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target" / "regressions"
-SIMULATOR = WORK / "target" / "debug" / "keepright-simulate"
-CHECKER = SIMULATOR.with_name("check")
-SERVER_CHECKER = SIMULATOR.with_name("check-server")
-PROGRAMS = {"check": CHECKER, "check_server": SERVER_CHECKER, "promise": SERVER_CHECKER, "scenario": SIMULATOR, "kind": SIMULATOR}
+CHECKER = WORK / "target" / "debug" / "check"
+SERVER_CHECKER = CHECKER.with_name("check-server")
+PROGRAMS = {"check": CHECKER, "check_server": SERVER_CHECKER, "promise": SERVER_CHECKER}
 DETECTORS = [*PROGRAMS, "cargo_test"]
 # Each program prints such a line if it passes. A test filter that selects nothing does not pass.
 PASS_PATTERN = r"^PASSED: |^test result: ok\. [1-9]"
 # For each program, the exit code and the output of a detection. Any other failure is an error.
 DETECTIONS = {
     CHECKER: (1, r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in "),
-    SIMULATOR: (1, r"^(seed \d+: .*)|^FAILED: (.*)"),
     "cargo": (101, r"^test (.* FAILED)$"),
 }
 DETECTIONS[SERVER_CHECKER] = DETECTIONS[CHECKER]
 # The time in which `check-server simulate` must find a bug on one thread.
 EXPLORER_SECONDS = 300
-# The number of seeds in which random runs must find a bug.
-SEEDS = 3000
 # Every crate that contains a fix depends on this crate.
 SWITCH_FILE = "crates/types/src/lib.rs"
 SWITCH = """
@@ -68,22 +64,16 @@ def problems(fixes, faults):
             yield f"the text of the fix {name} occurs {count} times in {fix['file']}"
         if not any(name in fault.get("without", []) for fault in faults):
             yield f"no bug uses the fix {name}"
-    scenarios = (ROOT / "models/simulation/src/old/scenarios/mod.rs").read_text()
-    kinds = (ROOT / "models/simulation/src/promises/faults.rs").read_text()
     for fault in faults:
         name = fault["name"]
         yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
-        if "scenario" in fault and f'"{fault["scenario"]}"' not in scenarios:
-            yield f"{name}: there is no scenario {fault['scenario']}"
-        if "kind" in fault and f"FaultKind::{fault['kind']}," not in kinds:
-            yield f"{name}: there is no kind of fault {fault['kind']}"
         if sum(other["name"] == name for other in faults) > 1:
             yield f"{name}: another bug has the same name"
         if sum(key in fault for key in [*DETECTORS, "missed", "outside"]) != 1:
             yield f"{name}: exactly one of {', '.join(DETECTORS)}, missed and outside is required"
         if "outside" not in fault and not fault.keys() & {"without", "mutant"}:
             yield f"{name}: a patch or a mutant is required"
-        if "mutant" in fault and fault.keys() & {"check", "check_server", "cargo_test", "promise"}:
+        if "mutant" in fault and fault.keys() & {"check", "check_server", "cargo_test"}:
             yield f"{name}: only the simulator accepts a mutant"
         if "outside" in fault:
             file, test = fault["test"].split("::")
@@ -171,6 +161,11 @@ class DetectorError(Exception):
 def run(command, without=()):
     """Runs a detector once. Returns the failure that it has found, or None, and its output."""
     code, output = execute(command, without)
+    if "simulate" in command and "--mutant" in command:
+        # With a mutant, the simulator itself passes only if a run fails.
+        if "was not caught" in output:
+            return None, output
+        code = code or 1
     if code == 0 and re.search(PASS_PATTERN, output, re.MULTILINE):
         return None, output
     if code == 1 and "INCOMPLETE: no run has failed" in output:
@@ -192,22 +187,17 @@ def detect(fault):
         mutant = ("--mutant", fault["mutant"]) if "mutant" in fault else ()
         return run(command + mutant, tuple(fault.get("without", [])))
 
-    def random_runs(first, count):
-        return SIMULATOR, "--from", first, "--runs", count, "--with", fault["kind"], "--fail-fast", "--no-shrink"
-
     if "promise" in fault:
-        command = SERVER_CHECKER, "simulate", "--only", fault["promise"]
-        failure, output = run_with_bug((*command, "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS))
-        plan = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
-        return failure, (*command, "--plan", plan[1] if plan else "1/1")
-    seed = fault.get("seed", 1)
-    if "kind" in fault:
-        if not run_with_bug(random_runs(seed, 1))[0]:
-            _, output = run_with_bug(random_runs(1, SEEDS))
-            seed = min(map(int, re.findall(r"^seed (\d+): ", output, re.MULTILINE)), default=seed)
-        command = random_runs(seed, 1)
-    elif "scenario" in fault:
-        command = SIMULATOR, "--seed", seed, "--scenario", fault["scenario"]
+        simulate = SERVER_CHECKER, "simulate", "--only", fault["promise"]
+        plan = fault.get("plan")
+        if not plan or not run_with_bug((*simulate, "--plan", plan))[0]:
+            limits = "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS
+            _, output = run_with_bug((*simulate, *fault.get("search", "").split(), *limits))
+            found = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
+            plan = found[1] if found else "1/1"
+            if found:
+                print(f'{fault["name"]}: to avoid this search, record plan = "{plan}"')
+        command = *simulate, "--plan", plan
     elif "check" in fault:
         command = CHECKER, *fault["check"].split()
     elif "check_server" in fault:
@@ -246,7 +236,7 @@ def cpu_seconds():
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--check", action="store_true", help="only check that each fix, scenario and test exists; do not build")
+    parser.add_argument("--check", action="store_true", help="only check that each fix and test exists; do not build")
     parser.add_argument("--no-build", action="store_true", help="use the copy and the programs of the previous run")
     parser.add_argument("--skip", action="append", default=[], choices=DETECTORS, help="skip the bugs with this type of detector")
     parser.add_argument("--only", action="append", choices=DETECTORS, help="build and run only this type of detector")

@@ -149,7 +149,6 @@ fn searches(sh: &Shell, options: &Options) -> Result<()> {
         cmd!(sh, "nice -n 19 {check} --all --verbose"),
         cmd!(sh, "nice -n 19 {server} --all --verbose"),
         cmd!(sh, "nice -n 19 {server} simulate --runs 1000"),
-        cmd!(sh, "nice -n 19 {server} simulate --mixed --runs 128"),
     ];
     // A failure must not hide the results of the later searches.
     let errors: Vec<_> = commands

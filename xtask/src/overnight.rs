@@ -32,15 +32,15 @@ const STEPS: &[Step] = &[
     Step::new("liveness", |sh, options| both(sh, options, "live")),
     Step::new("walks", |sh, options| check_server(sh, options, "simulate")),
     Step::new("mixed", |sh, options| {
-        check_server(sh, options, "simulate --mixed")
+        check_server(sh, options, "simulate --with mixed")
     }),
-    Step::new("power-loss", |sh, _| simulate(sh, "--seed 3 --power-loss")),
     Step::new("corruption", |sh, options| {
-        simulate(sh, "--seed 1 --corrupt-copies")?;
         pytest(sh, options, "servers/test_corruption.py --rounds=200")
     }),
     Step::new("corpus", |sh, _| tools::corpus(sh, &[])),
-    Step::new("seeds", |sh, _| simulate(sh, "--runs 10000")),
+    Step::new("servers", |sh, options| {
+        check_server(sh, options, "simulate --with servers --runs 10000")
+    }),
     Step::new("kills", |sh, options| {
         pytest(sh, options, "soak/test_kills.py --rounds=200")
     }),
@@ -90,14 +90,6 @@ fn check_server(sh: &Shell, options: &Options, arguments: &str) -> Result<()> {
 /// Runs a command of both checkers, even if the first fails.
 fn both(sh: &Shell, options: &Options, argument: &str) -> Result<()> {
     check(sh, options, argument).and(check_server(sh, options, argument))
-}
-
-fn simulate(sh: &Shell, arguments: &str) -> Result<()> {
-    let simulator = cmd!(
-        sh,
-        "cargo run --quiet --locked --release -p keepright-simulation --"
-    );
-    Ok(simulator.args(arguments.split(' ')).run()?)
 }
 
 fn pytest(sh: &Shell, options: &Options, arguments: &str) -> Result<()> {

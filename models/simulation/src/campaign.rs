@@ -3,6 +3,9 @@
 //! Half of the runs vary a plan that was kept, and the others draw a new one. The runs of one
 //! generation are independent, so the result does not depend on the number of threads.
 
+use crate::features::Selection;
+use crate::promises::faults::FaultKind;
+use crate::witness::Witness;
 use crate::world::{self, Outcome};
 use crate::{Plan, Subject};
 use keepright_types::rng::Rng;
@@ -24,7 +27,8 @@ pub struct Stats {
     /// The number of plans that were kept.
     pub kept: u64,
     pub behaviours: VecSet<u64>,
-    pub events: VecMap<String, u64>,
+    pub faults: VecMap<FaultKind, u64>,
+    pub witnesses: VecMap<Witness, u64>,
     /// For each known failure, the number of runs in which it has occurred.
     pub known: VecMap<String, u64>,
     /// For each `PROMISE: CHECK`, the time for which it has applied.
@@ -40,24 +44,25 @@ impl Stats {
         self.simulated_ms = self.simulated_ms.saturating_add(other.simulated_ms);
         self.kept = self.kept.saturating_add(other.kept);
         self.behaviours.extend(other.behaviours);
-        for (totals, counts) in [
-            (&mut self.events, other.events),
-            (&mut self.known, other.known),
-            (&mut self.checked_ms, other.checked_ms),
-        ] {
-            for (name, count) in counts {
-                let total = totals.entry(name).or_default();
-                *total = total.saturating_add(count);
-            }
-        }
+        add_counts(&mut self.faults, other.faults);
+        add_counts(&mut self.witnesses, other.witnesses);
+        add_counts(&mut self.known, other.known);
+        add_counts(&mut self.checked_ms, other.checked_ms);
         self.failures.extend(other.failures);
+    }
+}
+
+fn add_counts<K: Ord>(totals: &mut VecMap<K, u64>, counts: VecMap<K, u64>) {
+    for (key, count) in counts {
+        let total = totals.entry(key).or_default();
+        *total = total.saturating_add(count);
     }
 }
 
 pub struct Campaign<'a> {
     pub subject: &'a Subject,
     pub threads: usize,
-    pub is_mixed: bool,
+    pub selection: &'a Selection,
     /// The number of failed runs at which the campaign ends.
     pub max_failures: usize,
     /// Returns whether a time limit or a signal ends the campaign.
@@ -74,7 +79,7 @@ impl Campaign<'_> {
         for first in seeds.clone().step_by(GENERATION as usize) {
             let generation = first..seeds.end.min(first.saturating_add(GENERATION));
             let plans: Vec<Plan> = generation
-                .map(|seed| choose(seed, &kept, self.is_mixed))
+                .map(|seed| choose(seed, &kept, self.selection))
                 .collect();
             let outcomes = self.run_all(&plans, self.max_failures - stats.failures.len());
             for (plan, outcome) in plans.into_iter().zip(outcomes) {
@@ -103,7 +108,8 @@ impl Campaign<'_> {
                     simulated_ms: outcome.simulated.as_millis() as u64,
                     kept: is_kept.into(),
                     behaviours: behaviours.into_iter().collect(),
-                    events: outcome.events,
+                    faults: outcome.faults,
+                    witnesses: outcome.witnesses,
                     known: outcome.known.iter().map(|id| (id.to_string(), 1)).collect(),
                     checked_ms: checked_ms.collect(),
                     failures: Vec::from_iter(outcome.violation.map(|_| plan.to_string())),
@@ -117,6 +123,19 @@ impl Campaign<'_> {
         stats
     }
 
+    /// Makes a run. If it fails, or if `repeats` is set, a second run must have the same events.
+    fn run_one(&self, plan: &Plan, repeats: bool) -> Outcome {
+        let outcome = world::run(plan, self.subject, false);
+        if repeats || outcome.violation.is_some() {
+            let again = world::run(plan, self.subject, false);
+            assert!(
+                again.fingerprint == outcome.fingerprint,
+                "the plan {plan} is not deterministic"
+            );
+        }
+        outcome
+    }
+
     /// Makes the runs in parallel. If it stops early, the last outcomes are missing.
     fn run_all(&self, plans: &[Plan], max_failures: usize) -> Vec<OnceLock<Outcome>> {
         let outcomes: Vec<_> = plans.iter().map(|_| OnceLock::new()).collect();
@@ -128,7 +147,7 @@ impl Campaign<'_> {
                 && let index = next.fetch_add(1, Relaxed)
                 && let Some(plan) = plans.get(index)
             {
-                let outcome = outcomes[index].get_or_init(|| world::run(plan, self.subject, false));
+                let outcome = outcomes[index].get_or_init(|| self.run_one(plan, index == 0));
                 failures.fetch_add(outcome.violation.is_some().into(), Relaxed);
                 self.completed.fetch_add(1, Relaxed);
             }
@@ -142,13 +161,13 @@ impl Campaign<'_> {
     }
 }
 
-fn choose(seed: u64, kept: &[Plan], is_mixed: bool) -> Plan {
+fn choose(seed: u64, kept: &[Plan], selection: &Selection) -> Plan {
     if kept.is_empty() || seed.is_multiple_of(2) {
-        return Plan::draw(seed, is_mixed);
+        return Plan::draw(seed, selection);
     }
     // The later plans have reached the rarer behaviours.
     let mut rng = Rng::new(seed);
     let count = kept.len() as u64;
     let index = rng.below(count).max(rng.below(count));
-    kept[index as usize].vary(&mut rng)
+    kept[index as usize].vary(selection, &mut rng)
 }

@@ -1,4 +1,4 @@
-//! `check-server simulate`: a random explorer of whole replicas.
+//! `check-server simulate`: a random explorer of replicas and of whole servers.
 //!
 //! Each run starts the production actor with the production features on empty disks. It draws the
 //! limits, the memberships, the requests and the faults at random, and checks the
@@ -11,24 +11,28 @@
 
 mod campaign;
 mod export;
+mod features;
 mod machine;
 mod network;
-pub mod old;
+mod observer;
 mod overload;
 mod plan;
 pub mod promises;
 mod report;
+mod server;
 mod setup;
 mod sites;
 mod subject;
 mod trace;
 mod user;
+mod witness;
 mod world;
 
 pub use plan::{ParsePlanError, Plan};
 pub use report::merge;
 pub use subject::{Bug, CapacityMutant};
 pub use trace::Recording;
+pub use world::{Script, Settings};
 
 use crate::promises::Promise;
 use campaign::Campaign;
@@ -68,12 +72,12 @@ pub struct Options {
     /// Split the runs into N shards and make only shard I, where I is from 1 to N
     #[arg(long, value_name = "I/N", conflicts_with = "plan")]
     shard: Option<Shard>,
-    /// Simulate migrations, in which some servers run a model of Apache ZooKeeper
-    #[arg(long, conflicts_with = "plan")]
-    mixed: bool,
+
     /// Make no run, but print a plan for real processes as JSON. It depends only on --seed
-    #[arg(long, conflicts_with_all = ["plan", "runs", "mixed", "mutant"])]
+    #[arg(long, conflicts_with_all = ["plan", "runs", "with", "without", "mutant"])]
     print_plan: bool,
+    #[command(flatten)]
+    selection: features::Selection,
     /// Stop after this many failed runs
     #[arg(long, value_name = "N", default_value = "1")]
     max_failures: NonZeroUsize,
@@ -93,8 +97,8 @@ pub struct RunOptions {
     /// Make only the run with this plan, which check-server simulate prints after a failure
     #[arg(long, value_name = "PLAN")]
     plan: Option<Plan>,
-    /// Apply only this check: a promise of spec/promises.md, refinement or no_panic. A panic always
-    /// fails a run
+    /// Apply only this check: a promise of spec/promises.md, limits, refinement or no_panic. A panic
+    /// always fails a run
     #[arg(long, value_name = "CHECK")]
     only: Option<String>,
     /// Fail at this entry of spec/known-failures.toml, instead of counting it
@@ -142,6 +146,11 @@ pub fn simulate(
     if let Some(plan) = &options.run.plan {
         return report::print_run(plan, &subject, files);
     }
+    if !options.selection.is_possible() {
+        return Err(Error::Usage(
+            "no plan satisfies --with and --without; remove one of the names".to_owned(),
+        ));
+    }
     let end = options.seed.checked_add(options.runs.get());
     let end =
         end.ok_or_else(|| Error::Usage("the last seed is too large; reduce --seed".to_owned()))?;
@@ -152,7 +161,7 @@ pub fn simulate(
     let campaign = Campaign {
         subject: &subject,
         threads: limits.threads,
-        is_mixed: options.mixed,
+        selection: &options.selection,
         max_failures: options.max_failures.get(),
         is_over: &|| {
             run::interrupted() || limits.max_time.is_some_and(|max| started.elapsed() >= max)
@@ -172,7 +181,7 @@ pub fn simulate(
         mutant: options.mutant.clone(),
         only: options.run.only.clone(),
         known: options.run.known.clone(),
-        is_mixed: options.mixed,
+        selection: options.selection.clone(),
         seeds,
         all_seeds,
     };
@@ -209,10 +218,11 @@ impl RunOptions {
             subject.bug = *found.ok_or_else(|| Error::Usage(unknown("mutant", name, names)))?;
         }
         if let Some(name) = &self.only {
-            let ids = Promise::ALL
-                .map(Promise::id)
-                .into_iter()
-                .chain([refinement::ID, search::panics::NO_PANIC]);
+            let ids = Promise::ALL.map(Promise::id).into_iter().chain([
+                world::LIMITS,
+                refinement::ID,
+                search::panics::NO_PANIC,
+            ]);
             let found = ids.clone().find(|id| id == name);
             subject.only = Some(found.ok_or_else(|| Error::Usage(unknown("check", name, ids)))?);
         }

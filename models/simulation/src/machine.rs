@@ -1,10 +1,12 @@
 //! A machine with its disk and its clock, and the process that runs a replica on it.
 
 use crate::network::{Envelope, Link};
+use crate::observer::Observer;
+use crate::server::directory::Directory;
+use crate::server::{Server, ServerEvent};
 use crate::setup::{File, Setup};
 use crate::user::FromClient;
 use keepright_engine::explore::display::svg::{LaneRole, LaneState};
-use keepright_properties::refinement::Monitor;
 use keepright_service::clock::Time;
 use keepright_service::migration::Gateway;
 use keepright_service::migration::requests::Translator;
@@ -15,12 +17,14 @@ use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{DiskState, Storage};
+use keepright_zab::{DiskState, EnsembleId, Storage};
 use std::collections::VecDeque;
-use std::mem::discriminant;
+
 use std::time::Duration;
 
 const MILLION: u32 = 1_000_000;
+/// The wall-clock time at which every run starts: a day in 2026.
+pub const BEGINNING_MS: i64 = 1_780_000_000_000;
 
 pub type Disk = Storage<ZooKeeper>;
 
@@ -29,7 +33,15 @@ pub struct Machine {
     pub id: ServerId,
     pub rng: Rng,
     pub file: File,
+    /// The last durable save.
     pub disk: Disk,
+    /// The files of a whole server. They are the only source of its recovery.
+    pub directory: Option<Directory>,
+    /// The ensemble of the data, if its history has diverged from the committed one.
+    pub foreign_ensemble: Option<EnsembleId>,
+    pub was_foreign: bool,
+    /// The keys that the server has instead of the ensemble's.
+    pub wrong_keys: Option<Vec<u8>>,
     pub process: Option<Process>,
     /// The process that runs instead, if the machine runs ZooKeeper.
     pub zookeeper: Option<keepright_server_models::mixed::process::Process>,
@@ -37,7 +49,7 @@ pub struct Machine {
     pub flushes_since: Option<Duration>,
     /// Whether the last process was ZooKeeper.
     pub runs_zookeeper: bool,
-    /// A firewall drops new TCP connections to the quorum port until this time.
+    /// Peers cannot connect until this time, because of a firewall or a stale name.
     pub blocked_until: Duration,
     /// Whether the operator has set up a server on this machine.
     pub is_installed: bool,
@@ -60,29 +72,44 @@ pub struct Machine {
 pub struct Process {
     pub incarnation: u64,
     pub replica: Replica,
-    pub state: Option<State>,
+    pub runtime: Runtime,
     pub status: Status,
     pub started_at: Duration,
     /// The time by which a clean shutdown ends, if one has begun.
     pub stops_at: Option<Duration>,
+    /// The links of a bare replica.
     pub links: VecMap<usize, Link>,
     /// The servers whose addresses it knows.
     pub peers: Vec<ServerId>,
     /// The saves that are not durable, oldest first, and how many of them the current flush covers.
     pub pending: VecDeque<Disk>,
     pub flushing: usize,
-    pub timers: VecMap<Timer, Duration>,
+
     /// The events that have arrived during a pause.
     pub backlog: Vec<ProcessEvent>,
-    pub time: Time,
-    pub disk_monitor: DiskMonitor,
-    pub refinement: Option<Monitor<ZooKeeper>>,
+
     /// The gateway in a mixed ensemble. It is absent while it takes a step.
     pub gateway: Option<Box<Gateway<ZooKeeper>>>,
     pub translator: Translator,
     /// The peers that run ZooKeeper, and the service's messages for them.
     pub zookeeper_servers: ServerSet,
     pub for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
+}
+
+/// The code around the replica of a process.
+pub enum Runtime {
+    /// The world itself stands for the event loop, the transport and the files.
+    Bare(Box<Bare>),
+    Server(Box<Server>),
+}
+
+pub struct Bare {
+    pub state: Option<State>,
+    pub observer: Observer,
+    pub timers: VecMap<Timer, Duration>,
+    /// The last reading of the clocks.
+    pub time: Time,
+    pub disk_monitor: DiskMonitor,
 }
 
 /// An event that waits while its process is paused.
@@ -93,6 +120,7 @@ pub enum ProcessEvent {
     Flushed,
     /// The periodic poll of the gateway.
     Poll,
+    Server(ServerEvent),
 }
 
 /// The state of a server as an operator sees it.
@@ -109,31 +137,22 @@ pub struct Status {
     pub last_change: Zxid,
 }
 
-impl Process {
+impl Runtime {
     pub fn state(&self) -> &State {
-        self.state.as_ref().expect("the process has started")
+        self.started_state().expect("the process has started")
     }
 
-    /// Summarizes the state without ids and counters, so that it is comparable between runs.
-    pub fn kind_of_state(&self) -> impl std::hash::Hash + use<> {
-        self.state.as_ref().map(|state| {
-            let zab = state.zab();
-            let config = self.replica.zab().voter_config(zab);
-            (
-                discriminant(zab.role()),
-                zab.leading().map(|leader| discriminant(&leader.stage)),
-                zab.storage().disk_state,
-                [
-                    zab.serving(),
-                    zab.repair().is_some(),
-                    state.service().is_holding(),
-                ],
-                [
-                    config.next.is_some(),
-                    config.votes(self.replica.config().sid),
-                ],
-            )
-        })
+    fn started_state(&self) -> Option<&State> {
+        match self {
+            Self::Bare(bare) => bare.state.as_ref(),
+            Self::Server(server) => Some(server.event_loop.state()),
+        }
+    }
+}
+
+impl Process {
+    pub fn state(&self) -> &State {
+        self.runtime.state()
     }
 }
 
@@ -141,7 +160,9 @@ impl Machine {
     pub fn new(id: ServerId, setup: &Setup, seed: u64) -> Self {
         let is_installed = setup.initial.servers().contains_key(&id);
         let mut disk = empty_disk(setup);
+        let mut directory = setup.empty_directory();
         if is_installed && !setup.autocreates {
+            directory.iter_mut().for_each(Directory::initialize);
             disk.disk_state = DiskState::Intact; // The operator has created the file `initialize`.
         }
         Self {
@@ -153,6 +174,10 @@ impl Machine {
                 lists: None,
             },
             disk,
+            directory,
+            foreign_ensemble: None,
+            was_foreign: false,
+            wrong_keys: None,
             process: None,
             zookeeper: None,
             flushes_since: None,
@@ -178,9 +203,56 @@ impl Machine {
         (now - self.booted_at) * self.clock_rate / MILLION
     }
 
+    /// Returns the time since the start of the run, at the rate of that clock.
+    pub fn elapsed(&self, now: Duration) -> Duration {
+        now * self.clock_rate / MILLION
+    }
+
     /// Returns the state of the protocol, if a keepright server runs.
     pub fn zab(&self) -> Option<&keepright_zab::State<ZooKeeper>> {
         Some(self.process.as_ref()?.state().zab())
+    }
+
+    pub fn directory(&self) -> &Directory {
+        self.directory.as_ref().expect("the machine has files")
+    }
+
+    pub fn directory_mut(&mut self) -> &mut Directory {
+        self.directory.as_mut().expect("the machine has files")
+    }
+
+    pub fn server(&self) -> Option<&Server> {
+        match &self.process.as_ref()?.runtime {
+            Runtime::Server(server) => Some(server),
+            Runtime::Bare(_) => None,
+        }
+    }
+
+    pub fn server_mut(&mut self) -> Option<&mut Server> {
+        match &mut self.process.as_mut()?.runtime {
+            Runtime::Server(server) => Some(server),
+            Runtime::Bare(_) => None,
+        }
+    }
+
+    pub fn bare_mut(&mut self) -> Option<&mut Bare> {
+        match &mut self.process.as_mut()?.runtime {
+            Runtime::Bare(bare) => Some(bare),
+            Runtime::Server(_) => None,
+        }
+    }
+
+    /// Reads the wall clock and the monotonic clock.
+    pub fn time(&self, now: Duration) -> Time {
+        let skew_ms = if now < self.skewed_until {
+            self.skew_ms
+        } else {
+            0
+        };
+        Time {
+            stamp_ms: BEGINNING_MS + now.as_millis() as i64 + skew_ms,
+            elapsed_ms: self.uptime(now).as_millis() as i64,
+        }
     }
 
     /// Returns the process, unless it is paused.
@@ -201,7 +273,13 @@ impl Machine {
     pub fn leader(&self) -> Option<ServerId> {
         match &self.zookeeper {
             Some(process) => process.leader(),
-            None => self.process.as_ref()?.state.as_ref()?.zab().leader(self.id),
+            None => self
+                .process
+                .as_ref()?
+                .runtime
+                .started_state()?
+                .zab()
+                .leader(self.id),
         }
     }
 
@@ -213,7 +291,8 @@ impl Machine {
     pub fn is_responsive(&self, now: Duration) -> bool {
         let is_running =
             self.is_awake(now) && self.process.as_ref().is_none_or(|it| it.stops_at.is_none());
-        is_running && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
+        let belongs = self.foreign_ensemble.is_none() && self.wrong_keys.is_none();
+        is_running && belongs && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
     }
 
     pub fn serves(&self) -> bool {
@@ -224,7 +303,10 @@ impl Machine {
     /// Returns the label of the machine in a diagram, and a line that describes it.
     pub fn describe(&self, now: Duration) -> (LaneState, String) {
         let id = self.id;
-        let state = self.process.as_ref().and_then(|it| it.state.as_ref());
+        let state = self
+            .process
+            .as_ref()
+            .and_then(|it| it.runtime.started_state());
         let (role, mut label) = match self.is_up().then(|| self.leader()) {
             None => (LaneRole::Down, "down".to_owned()),
             Some(None) => (LaneRole::Idle, "LOOKING".to_owned()),

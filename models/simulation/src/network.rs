@@ -1,12 +1,17 @@
 //! The state of the network between the servers, with its faults.
 
-use crate::sites::Sites;
+use crate::sites::{Path, Sites};
 use keepright_service::PeerMsg;
 use keepright_types::rng::Rng;
 use std::time::Duration;
 
 /// The additional one-way delay on a congested link.
 const NARROW_DELAY: Duration = Duration::from_millis(200);
+
+/// The bandwidth of a congested link for datagrams, in Mbit/s. Its full queue causes that delay.
+const NARROW_MBIT: u64 = 1;
+/// The capacity of the queue of any other path for datagrams.
+const QUEUE_BYTES: u64 = 256 << 10;
 
 /// One end of a link.
 #[derive(Clone)]
@@ -37,7 +42,9 @@ pub struct Envelope {
 
 pub struct Network {
     pub rng: Rng,
-    sites: Sites,
+    pub sites: Sites,
+    /// For each machine, a bandwidth in Mbit/s that replaces that of the paths to it.
+    pub mbit_to: Vec<Option<u64>>,
     /// For each sender and recipient, the time until which earlier data occupies the path.
     busy_until: Vec<Vec<Duration>>,
     /// For each sender and recipient, the time until which nothing arrives.
@@ -56,6 +63,7 @@ impl Network {
         Self {
             rng: Rng::new(seed),
             sites,
+            mbit_to: vec![None; machines],
             busy_until: vec![vec![Duration::ZERO; machines]; machines],
             cut_until: vec![vec![Duration::ZERO; machines]; machines],
             narrow_until: vec![Duration::ZERO; machines],
@@ -68,13 +76,61 @@ impl Network {
     /// Queues `bytes` on a path, and returns the time until they arrive. The caller applies cuts
     /// and the effects of a degraded network.
     pub fn transmit(&mut self, now: Duration, from: usize, to: usize, bytes: usize) -> Duration {
-        let path = self.sites.path(from, to);
+        let path = *self.sites.path(from, to);
+        self.occupy(now, (from, to), path, bytes) + self.latency(now, from, to)
+    }
+
+    /// Returns the delay of each copy of a datagram that arrives. The caller applies cuts.
+    pub fn carry_datagram(
+        &mut self,
+        now: Duration,
+        from: usize,
+        to: usize,
+        bytes: usize,
+    ) -> [Option<Duration>; 2] {
+        let mut path = *self.sites.path(from, to);
+        path.mbit = self.mbit_to[to].or(path.mbit);
+        let mut capacity = path.time_for(QUEUE_BYTES);
+        if self.is_narrow(now, from, to) {
+            path.mbit = Some(NARROW_MBIT);
+            capacity = NARROW_DELAY;
+        }
+        if path.mbit.is_some() && self.queue(now, from, to) > capacity {
+            return [None; 2];
+        }
+        let delay = self.occupy(now, (from, to), path, bytes) + path.latency;
+        self.degrade(now, delay)
+    }
+
+    /// Applies loss, jitter and duplication. Returns the delay of each copy that arrives.
+    pub fn degrade(&mut self, now: Duration, mut delay: Duration) -> [Option<Duration>; 2] {
+        if self.degraded_until <= now {
+            return [None, Some(delay)];
+        }
+        if self.rng.below(100) < self.loss_percent {
+            return [None; 2];
+        }
+        delay += Duration::from_millis(self.rng.below(1 + self.jitter_ms));
+        let is_repeated = self.rng.below(100) < self.loss_percent;
+        [
+            is_repeated.then(|| delay + Duration::from_millis(self.rng.below(1000))),
+            Some(delay),
+        ]
+    }
+
+    fn occupy(
+        &mut self,
+        now: Duration,
+        (from, to): (usize, usize),
+        path: Path,
+        bytes: usize,
+    ) -> Duration {
         let mut delay = self.queue(now, from, to) + path.time_for(bytes as u64);
         self.busy_until[from][to] = now + delay;
         if path.reorder_percent > 0 && self.rng.below(100) < path.reorder_percent {
             delay += path.late;
         }
-        delay + self.latency(now, from, to)
+        delay
     }
 
     /// Returns the time for which new data would wait for a path.

@@ -11,9 +11,6 @@ use keepright_types::storage::DiskSpace;
 use keepright_zab::Payload;
 use std::time::Duration;
 
-/// The situation that tests the promise `capacity`.
-pub const CLEANUPS: &str = "full ensembles that were restarted and cleaned up";
-
 /// The part of a run with limited machines.
 pub struct Overload {
     pub hardware: Vec<Hardware>,

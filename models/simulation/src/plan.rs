@@ -1,68 +1,13 @@
 //! The input of one run. The same plan always gives the same run.
 
-use crate::promises::faults::{Aim, CLIENT_KINDS, Fault, FaultKind, Generator, ParseFaultError};
+use crate::features::{Feature, Features, Part, Selection, applies, needs_servers};
+use crate::promises::faults::{
+    Aim, CLIENT_KINDS, Fault, FaultKind, Generator, KINDS, ParseFaultError,
+};
 use crate::setup::{MAX_DRIFT_PPM, Setup};
 use keepright_types::rng::Rng;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
-use std::sync::LazyLock;
-
-/// The kinds of faults that apply to replicas. The others need real files or a real transport.
-const KINDS: [FaultKind; 23] = [
-    FaultKind::DegradedNetwork,
-    FaultKind::Links,
-    FaultKind::Isolation,
-    FaultKind::NarrowLinks,
-    FaultKind::Pause,
-    FaultKind::Restart,
-    FaultKind::Kill,
-    FaultKind::Power,
-    FaultKind::PowerAll,
-    FaultKind::SlowDisk,
-    FaultKind::HungDisk,
-    FaultKind::Clock,
-    FaultKind::Connections,
-    FaultKind::SilentClient,
-    FaultKind::Reconfiguration,
-    FaultKind::MoveLeader,
-    FaultKind::EditedFile,
-    FaultKind::EmptyDisk,
-    FaultKind::StaleFile,
-    FaultKind::OldCopy,
-    FaultKind::OldDisk,
-    FaultKind::KillAll,
-    FaultKind::Corruption,
-];
-
-/// The kinds of faults that a mixed ensemble omits. ZooKeeper does not tolerate the loss of a disk.
-const NATIVE_KINDS: [FaultKind; 8] = [
-    FaultKind::Clock,
-    FaultKind::Corruption,
-    FaultKind::EditedFile,
-    FaultKind::EmptyDisk,
-    FaultKind::MoveLeader,
-    FaultKind::OldCopy,
-    FaultKind::OldDisk,
-    FaultKind::StaleFile,
-];
-static MIXED_KINDS: LazyLock<Vec<FaultKind>> = LazyLock::new(|| {
-    KINDS
-        .into_iter()
-        .filter(|it| !NATIVE_KINDS.contains(it))
-        .collect()
-});
-/// The start of the text of a plan for a mixed ensemble.
-const MIXED_PREFIX: &str = "mixed/";
-/// The start of the text of a plan with limited machines.
-const LIMITED_PREFIX: &str = "limited/";
-/// The start of the text of a plan in which the operator acts against clients.
-const TENANTS_PREFIX: &str = "tenants/";
-/// The start of the text of a plan with applications. Another prefix may follow.
-const APPLICATIONS_PREFIX: &str = "applications/";
-
-pub(crate) fn kinds(is_mixed: bool) -> &'static [FaultKind] {
-    if is_mixed { &MIXED_KINDS } else { &KINDS }
-}
 
 /// The kinds of faults that make some servers unavailable.
 const OUTAGES: [FaultKind; 6] = [
@@ -88,44 +33,62 @@ const MAX_CLIENTS: u64 = 4;
 pub struct Plan {
     /// Determines the servers, their settings, and the requests of the clients.
     pub(crate) seed: u64,
-    /// Whether some servers run ZooKeeper.
-    pub(crate) is_mixed: bool,
-    /// Whether the machines have so little memory and disk space that a client fills them.
-    pub(crate) is_limited: bool,
-    /// Whether the operator limits the ephemerals and ends sessions.
-    pub(crate) has_tenants: bool,
-    /// Whether the ordinary clients follow the rules of real libraries, and use every operation.
-    pub(crate) has_applications: bool,
-    /// Whether the machines are at distant sites.
-    pub(crate) has_sites: bool,
-    /// Whether the servers' clocks run at different rates.
-    pub(crate) has_drift: bool,
+    pub(crate) features: Features,
     /// The number of ordinary clients.
     pub(crate) clients: u64,
     pub(crate) faults: Vec<Fault>,
 }
 
 impl Plan {
+    pub(crate) fn without_faults(seed: u64, clients: u64) -> Self {
+        Self {
+            seed,
+            features: Features::new(),
+            clients,
+            faults: Vec::new(),
+        }
+    }
+
+    pub(crate) fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
     pub(crate) fn setup(&self) -> Setup {
-        let mut setup = if self.is_mixed {
+        let mut setup = if self.has(Feature::Mixed) {
             Setup::draw_mixed(self.seed)
         } else {
             Setup::draw(self.seed)
         };
-        if self.has_sites {
+        if self.has(Feature::Servers) {
+            setup.draw_servers(self.seed);
+        }
+        if self.has(Feature::Sites) {
             setup.spread(self.seed);
         }
-        if self.has_drift {
+        if self.has(Feature::Drift) {
             setup.max_drift_ppm = MAX_DRIFT_PPM;
+        }
+        if self
+            .faults
+            .iter()
+            .any(|it| it.kind == FaultKind::ForeignData)
+        {
+            setup.remember_epochs();
         }
         setup
     }
 
     /// Draws a plan. It has only some kinds of faults, so that those occur often (swarm testing).
-    pub(crate) fn draw(seed: u64, is_mixed: bool) -> Self {
+    pub(crate) fn draw(seed: u64, selection: &Selection) -> Self {
         let mut rng = Rng::new(!seed);
         let count = rng.pick(&[1, 2, 3, 5, 8, 16]);
-        let mut kinds: Vec<FaultKind> = (0..count).map(|_| rng.pick(kinds(is_mixed))).collect();
+        let features = selection.draw_features(&mut rng);
+        let possible = kinds(&features);
+        let mut kinds = Vec::from_iter((0..count).map(|_| rng.pick(&possible)));
+        // Runs of whole servers are few, and only they can have these faults.
+        let special = Vec::from_iter(possible.into_iter().filter(|it| needs_servers(*it)));
+        kinds.extend((0..special.len().min(2)).map(|_| rng.pick(&special)));
+        kinds.extend(selection.preferred().flat_map(|it| vec![it; 1 + count / 2]));
         // An old copy matters most if the membership has changed since.
         if Setup::draw(seed).reconfigures && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
         {
@@ -152,7 +115,7 @@ impl Plan {
         for _ in 0..rng.pick(&[0, 1, 1, 2]) {
             let at_ms = last_ms + rng.below(1500);
             faults.push(Fault {
-                lasts_ms: if is_mixed {
+                lasts_ms: if features.contains(&Feature::Mixed) {
                     LAST_MIXED_OUTAGE_MS
                 } else {
                     LAST_OUTAGE_MS
@@ -162,22 +125,16 @@ impl Plan {
             });
         }
         let clients = 1 + rng.below(MAX_CLIENTS);
-        let is_limited = !is_mixed && rng.one_in(8);
-        let has_tenants = !is_mixed && !is_limited && rng.one_in(8);
+
         faults.extend(draw_client_faults(&mut rng, generator.duration_ms));
         let mut plan = Self {
             seed,
-            is_mixed,
+            features,
             clients,
-            is_limited,
-            has_tenants,
-            has_applications: rng.one_in(2),
-
-            has_sites: rng.one_in(3),
-            has_drift: rng.one_in(4),
             faults,
         };
         plan.add_correlated_faults(&mut rng);
+        plan.faults.retain(|it| selection.admits(it.kind));
         plan
     }
 
@@ -185,7 +142,7 @@ impl Plan {
     fn add_correlated_faults(&mut self, rng: &mut Rng) {
         let has_large_tree = self.setup().sites.tree_bytes > 0;
         let recurs = rng.one_in(if has_large_tree { 3 } else { 8 });
-        let has_incidents = rng.one_in(if self.has_sites { 2 } else { 8 });
+        let has_incidents = rng.one_in(if self.has(Feature::Sites) { 2 } else { 8 });
         if recurs || has_incidents && has_large_tree {
             // Many other faults would hide a slow effect.
             self.faults.truncate(rng.pick(&[0, 1, 3, 10]));
@@ -215,9 +172,9 @@ impl Plan {
     }
 
     /// Returns a plan that differs in a few faults.
-    pub(crate) fn vary(&self, rng: &mut Rng) -> Self {
+    pub(crate) fn vary(&self, selection: &Selection, rng: &mut Rng) -> Self {
         let generator = Generator {
-            kinds: kinds(self.is_mixed),
+            kinds: &kinds(&self.features),
             duration_ms: DURATION_MS,
             interval_ms: 1000,
         };
@@ -225,31 +182,48 @@ impl Plan {
         for _ in 0..=rng.below(6) {
             generator.vary(rng, &mut plan.faults);
         }
+        plan.faults.retain(|it| selection.admits(it.kind));
         plan
     }
 
-    /// Removes faults, repetitions and clients for as long as the plan `fails`.
+    fn validate(&self) -> Result<(), ParsePlanError> {
+        if let Some(fault) = self
+            .faults
+            .iter()
+            .find(|it| !applies(it.kind, &self.features))
+        {
+            return Err(ParsePlanError::Kind(fault.kind));
+        }
+        if self
+            .features
+            .iter()
+            .any(|one| self.features.iter().any(|it| it.excludes(*one)))
+        {
+            return Err(ParsePlanError::Features);
+        }
+        Ok(())
+    }
+
+    /// Removes features, faults, repetitions and clients for as long as the plan `fails`.
     pub(crate) fn shrink(mut self, fails: impl Fn(&Self) -> bool) -> Self {
         loop {
             let before = self.clone();
             crate::promises::faults::shrink(&mut self.faults, |faults| {
                 fails(&Self {
                     faults: faults.to_vec(),
-                    ..before
+                    ..before.clone()
                 })
             });
             let mut attempt = |change: &dyn Fn(&mut Self)| {
                 let mut simpler = self.clone();
                 change(&mut simpler);
-                if simpler != self && fails(&simpler) {
+                if simpler != self && simpler.validate().is_ok() && fails(&simpler) {
                     self = simpler;
                 }
             };
-            attempt(&|plan| plan.is_limited = false);
-            attempt(&|plan| plan.has_tenants = false);
-            attempt(&|plan| plan.has_applications = false);
-            attempt(&|plan| plan.has_sites = false);
-            attempt(&|plan| plan.has_drift = false);
+            for feature in before.features.iter() {
+                attempt(&|plan| _ = plan.features.remove(feature));
+            }
             attempt(&|plan| plan.clients = 0);
             attempt(&|plan| plan.clients = plan.clients.saturating_sub(1));
             for index in 0..before.faults.len() {
@@ -266,6 +240,13 @@ impl Plan {
     }
 }
 
+fn kinds(features: &Features) -> Vec<FaultKind> {
+    KINDS
+        .into_iter()
+        .filter(|it| applies(*it, features))
+        .collect()
+}
+
 /// Draws faults of the clients in half of the calls. They come in addition to those of the servers.
 fn draw_client_faults(rng: &mut Rng, duration_ms: u64) -> Vec<Fault> {
     if rng.one_in(2) {
@@ -279,28 +260,11 @@ fn draw_client_faults(rng: &mut Rng, duration_ms: u64) -> Vec<Fault> {
     generator.draw(rng)
 }
 
-/// Formats the plan as `[applications/][mixed/|limited/|tenants/]SEED/CLIENTS/FAULT/FAULT...`.
+/// Formats the plan as `FEATURE/FEATURE.../SEED/CLIENTS/FAULT/FAULT...`.
 impl Display for Plan {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        if self.has_sites {
-            f.write_str("sites/")?;
-        }
-        if self.has_drift {
-            f.write_str("drift/")?;
-        }
-        let prefix = if self.is_mixed {
-            MIXED_PREFIX
-        } else if self.is_limited {
-            LIMITED_PREFIX
-        } else if self.has_tenants {
-            TENANTS_PREFIX
-        } else {
-            ""
-        };
-        if self.has_applications {
-            f.write_str(APPLICATIONS_PREFIX)?;
-        }
-        write!(f, "{prefix}{}/{}", self.seed, self.clients)?;
+        self.features.iter().try_for_each(|it| write!(f, "{it}/"))?;
+        write!(f, "{}/{}", self.seed, self.clients)?;
         self.faults
             .iter()
             .try_for_each(|fault| write!(f, "/{fault}"))
@@ -311,53 +275,43 @@ impl Display for Plan {
 #[derive(Debug, thiserror::Error)]
 pub enum ParsePlanError {
     /// The seed or the number of clients is invalid.
-    #[error("a plan is SEED/CLIENTS/FAULT/FAULT..., with at most {MAX_CLIENTS} clients")]
+    #[error(
+        "a plan is [FEATURE/...]SEED/CLIENTS/FAULT/FAULT..., with at most {MAX_CLIENTS} clients"
+    )]
     Start,
     /// A fault is invalid.
     #[error(transparent)]
     Fault(#[from] ParseFaultError),
-    /// Only the simulation of whole servers has this kind of fault.
-    #[error("the fault {0:?} does not apply to replicas; use one of {1:?}")]
-    Kind(FaultKind, &'static [FaultKind]),
+    /// The features exclude this kind of fault.
+    #[error(
+        "the fault {0:?} does not apply to this plan; start the plan with servers/, and without mixed/"
+    )]
+    Kind(FaultKind),
+    /// Two features exclude each other.
+    #[error("the feature mixed excludes servers, limited and tenants; remove one of them")]
+    Features,
 }
 
 impl FromStr for Plan {
     type Err = ParsePlanError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let sites = text.strip_prefix("sites/");
-        let text = sites.unwrap_or(text);
-        let drift = text.strip_prefix("drift/");
-        let text = drift.unwrap_or(text);
-        let applications = text.strip_prefix(APPLICATIONS_PREFIX);
-        let text = applications.unwrap_or(text);
-        let mixed = text.strip_prefix(MIXED_PREFIX);
-        let kinds = kinds(mixed.is_some());
-        let limited = text.strip_prefix(LIMITED_PREFIX);
-        let tenants = text.strip_prefix(TENANTS_PREFIX);
-        let mut parts = mixed.or(limited).or(tenants).unwrap_or(text).split('/');
+        let mut parts = text.split('/').peekable();
+        let mut features = Features::new();
+        while let Some(Ok(Part::Feature(feature))) = parts.peek().map(|it| it.parse()) {
+            features.insert(feature);
+            parts.next();
+        }
         let mut number = |most: u64| {
             let number = parts.next().and_then(|part| part.parse().ok());
             number.filter(|it| *it <= most).ok_or(ParsePlanError::Start)
         };
         let plan = Self {
             seed: number(u64::MAX)?,
-            is_mixed: mixed.is_some(),
-            is_limited: limited.is_some(),
-            has_tenants: tenants.is_some(),
-            has_applications: applications.is_some(),
-            has_sites: sites.is_some(),
-            has_drift: drift.is_some(),
+            features,
             clients: number(MAX_CLIENTS)?,
             faults: parts.map(str::parse).collect::<Result<_, _>>()?,
         };
-        match plan
-            .faults
-            .iter()
-            .find(|it| !kinds.contains(&it.kind) && !CLIENT_KINDS.contains(&it.kind))
-        {
-            Some(fault) => Err(ParsePlanError::Kind(fault.kind, kinds)),
-            None => Ok(plan),
-        }
+        plan.validate().map(|()| plan)
     }
 }

@@ -1,11 +1,11 @@
 //! Prints the result of a simulation, and combines the results of its shards.
 
 use crate::campaign::Stats;
-use crate::overload::CLEANUPS;
-use crate::plan::kinds;
-use crate::promises::faults::CLIENT_KINDS;
+use crate::features::Selection;
+use crate::promises::faults::{CLIENT_KINDS, KINDS};
 use crate::promises::{Promise, known};
-use crate::world::{self, MIXED_WITNESSES, WITNESSES};
+use crate::witness::Witness;
+use crate::world;
 use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
 use keepright_engine::explore::checked::Checked;
 use keepright_engine::explore::display::conclusion::{Conclusion, Verdict};
@@ -32,8 +32,7 @@ pub struct Report {
     pub mutant: Option<String>,
     pub only: Option<String>,
     pub known: Option<String>,
-    #[serde(default)]
-    pub is_mixed: bool,
+    pub selection: Selection,
     pub seeds: Range<u64>,
     /// The seeds of all shards.
     pub all_seeds: Range<u64>,
@@ -61,43 +60,19 @@ impl Report {
             let none = OutputFiles::default();
             print_trace(&plan, subject, if number == 0 { files } else { &none })?;
         }
-        let count = |event: &str| stats.events.get(event).copied().unwrap_or(0) as usize;
-        let kinds = kinds(self.is_mixed)
-            .iter()
-            .chain(&CLIENT_KINDS)
-            .map(|kind| format!("{kind:?}"));
-        let mixed = MIXED_WITNESSES.into_iter().filter(|_| self.is_mixed);
-        let kinds = Vec::from_iter(kinds.chain(mixed.map(str::to_owned)));
-        // A ZooKeeper leader has no admission rule.
-        let applies = |witness: &&str| !self.is_mixed || *witness != CLEANUPS;
         if stats.failures.is_empty() {
-            let mut table = table_of(&["promise", "tested by"]);
-            for (promise, witness) in Promise::ALL.into_iter().zip(WITNESSES) {
-                if subject.checks(promise.id()) && applies(&witness) {
-                    table.add_row([
-                        promise.id(),
-                        &format!("{} {witness}", grouped(count(witness))),
-                    ]);
-                }
-            }
-            let faults = kinds
-                .iter()
-                .map(|kind| format!("{} {kind}", grouped(count(kind))));
-            outln!(
-                "{}\n\n{}\n",
-                table.trim_fmt(),
-                wrapped("faults: ", 4, &Vec::from_iter(faults).join(", "))
-            );
+            self.print_coverage(subject);
             self.print_shares(subject);
             self.print_known_failures(subject);
             files.write(None)?;
         }
-        let mut expected = kinds
-            .iter()
-            .map(String::as_str)
-            .chain(WITNESSES)
-            .filter(applies);
-        let missing = expected.find(|event| stats.runs >= FULL_SIZE && count(event) == 0);
+        let is_full = stats.runs >= FULL_SIZE && self.selection == Selection::default();
+        let mut counts = self
+            .faults()
+            .chain(self.witnesses(Witness::ALL.iter().copied()));
+        let missing = counts
+            .find(|(count, _)| is_full && *count == 0)
+            .map(|it| it.1);
         let planned = self.seeds.end.saturating_sub(self.seeds.start);
         let has_failed = !stats.failures.is_empty();
         let conclusion = match missing {
@@ -126,6 +101,49 @@ impl Report {
         print_differences();
         conclusion.print();
         Ok(conclusion.is_passed())
+    }
+
+    fn faults(&self) -> impl Iterator<Item = (u64, String)> {
+        KINDS
+            .into_iter()
+            .chain(CLIENT_KINDS)
+            .map(|it| (*self.stats.faults.get(&it).unwrap_or(&0), format!("{it:?}")))
+    }
+
+    fn witnesses(
+        &self,
+        list: impl IntoIterator<Item = Witness>,
+    ) -> impl Iterator<Item = (u64, String)> {
+        list.into_iter().map(|it| {
+            (
+                *self.stats.witnesses.get(&it).unwrap_or(&0),
+                it.text().to_owned(),
+            )
+        })
+    }
+
+    /// Prints how often each fault and each witness has occurred.
+    fn print_coverage(&self, subject: &Subject) {
+        let describe = |(count, name): (u64, String)| format!("{} {name}", grouped(count as usize));
+        let of_promises = Promise::ALL.map(Witness::of_promise);
+        let mut table = table_of(&["promise", "tested by"]);
+        for (promise, witness) in Promise::ALL.into_iter().zip(self.witnesses(of_promises)) {
+            if subject.checks(promise.id()) {
+                table.add_row([promise.id(), &describe(witness)]);
+            }
+        }
+        outln!("{}\n", table.trim_fmt());
+        let others = Witness::ALL
+            .iter()
+            .copied()
+            .filter(|it| !of_promises.contains(it));
+        for (title, counts) in [
+            ("faults: ", Vec::from_iter(self.faults())),
+            ("also reached: ", self.witnesses(others).collect()),
+        ] {
+            let texts = Vec::from_iter(counts.into_iter().filter(|it| it.0 > 0).map(describe));
+            outln!("{}\n", wrapped(title, 4, &texts.join(", ")));
+        }
     }
 
     /// Prints the share of the simulated time for which each check has applied.
@@ -175,8 +193,9 @@ pub fn print_run(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<
 }
 
 fn print_differences() {
-    let text = "each run draws its own limits, timeouts and options. Simple models replace the \
-                event loop, the transport, the client port and the storage.";
+    let text = "each run draws its own limits, timeouts and options. Unless a plan has the feature \
+                servers, simple models replace the event loop, the transport, the client port \
+                and the storage.";
     outln!("{}\n", wrapped("Differences from a server: ", 4, text));
 }
 
@@ -244,7 +263,7 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
         if (&shard.mutant, &shard.only, &shard.all_seeds)
             != (&total.mutant, &total.only, &total.all_seeds)
             || shard.known != total.known
-            || shard.is_mixed != total.is_mixed
+            || shard.selection != total.selection
         {
             return Err(usage(
                 "the shards have different options; merge each simulation separately",

@@ -3,8 +3,9 @@
 //! Each server starts from the production configuration. A run then makes some limits small, so
 //! that a few transactions reach the code beyond them.
 
-use crate::Bug;
+use crate::server::directory::Directory;
 use crate::sites::Sites;
+use crate::{Bug, Settings};
 use keepright_service::Replica;
 use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_types::ServerId;
@@ -46,8 +47,33 @@ pub struct Setup {
     pub file_seed: u64,
     /// In a mixed ensemble, a member that always runs keepright, so that clients can connect.
     pub anchor: Option<ServerId>,
+    /// Whether the machines run whole servers, or only replicas.
+    pub runs_servers: bool,
+    pub servers: ServerSetup,
     max_counter: u32,
     has_sites: bool,
+    forgets_epochs: bool,
+    /// Replaces the drawing of limits and options.
+    adjust: Option<Adjust>,
+}
+
+/// Changes the production configuration of a server.
+pub type Adjust = fn(&mut keepright_zab::Config, &mut keepright_service::Config);
+
+/// The choices that concern only whole servers.
+#[derive(Clone, Debug, Default)]
+pub struct ServerSetup {
+    pub has_key: bool,
+    pub is_behind_nat: bool,
+    /// Whether `dataLogDir` differs from `dataDir`.
+    pub separates_logs: bool,
+    pub compresses: bool,
+    /// Whether clients sometimes write values that span many datagrams.
+    pub has_large_values: bool,
+    /// The value of `peerFailureTimeoutMs`, if it is set.
+    pub failure_timeout_ms: Option<u64>,
+    /// The time that a background thread needs to encode a large message.
+    pub encoding: Duration,
 }
 
 impl Setup {
@@ -90,6 +116,10 @@ impl Setup {
             file_seed: seed.wrapping_add(1 << 62),
             anchor: None,
             has_sites: false,
+            forgets_epochs: true,
+            runs_servers: false,
+            servers: ServerSetup::default(),
+            adjust: None,
             max_counter: rng.pick(&[20, 200, u32::MAX, u32::MAX]),
         }
     }
@@ -120,8 +150,9 @@ impl Setup {
     pub fn spread(&mut self, seed: u64) {
         let rng = &mut Rng::new(seed.rotate_left(8) ^ 1 << 61);
         self.sites = Sites::draw(rng, self.ids.len(), self.sites.path(0, 0).latency);
-        if self.is_mixed() {
-            self.sites.tree_bytes = 0; // The model of TCP has no sizes.
+        if self.is_mixed() || self.runs_servers {
+            // The model of TCP has no sizes, and a whole server sends only real data.
+            self.sites.tree_bytes = 0;
         }
         let round_trip = self.sites.max_round_trip();
         self.settings.tick = self.settings.tick.max(5 * round_trip);
@@ -130,6 +161,78 @@ impl Setup {
         // A rollover every few seconds would leave no time for writes and transfers.
         self.max_counter = u32::MAX;
         self.has_sites = true;
+    }
+
+    /// Makes the machines run whole servers.
+    pub fn draw_servers(&mut self, seed: u64) {
+        let mut rng = Rng::new(seed.rotate_left(40));
+        self.runs_servers = true;
+        self.link_timeout = Duration::from_millis(500);
+        self.servers = ServerSetup {
+            has_key: rng.one_in(2),
+            is_behind_nat: rng.one_in(3),
+            separates_logs: rng.one_in(3),
+            compresses: rng.one_in(4),
+            has_large_values: rng.one_in(3),
+            failure_timeout_ms: None,
+            encoding: Duration::from_millis(rng.pick(&[0, 0, 20])),
+        };
+    }
+
+    /// Ensures that lineages cover the whole run. A divergence in a forgotten epoch is not detected.
+    pub fn remember_epochs(&mut self) {
+        self.forgets_epochs = false;
+        self.max_counter = self.max_counter.max(200);
+    }
+
+    pub fn for_script(script: &Settings, seed: u64) -> Self {
+        let count = u64::from(script.servers);
+        let voters = count - u64::from(script.observers);
+        let tick = Duration::from_millis(script.tick_ms);
+        Self {
+            ids: (1..=count + 1).map(ServerId).collect(),
+            initial: parse((1..=count).map(|id| line(ServerId(id), id > voters))),
+            settings: keepright_zab::Settings {
+                tick,
+                bootstrap_wait: Some(5 * tick),
+                ..Default::default()
+            },
+            reconfigures: true,
+            autocreates: true,
+            local_sessions: false,
+            sites: Sites::single(MAX_MACHINES, Duration::from_micros(200)),
+            flush: Duration::from_millis(1),
+            runs_servers: true,
+            servers: ServerSetup {
+                has_key: seed.is_multiple_of(3),
+                is_behind_nat: script.behind_nat,
+                failure_timeout_ms: script.failure_timeout_ms,
+                encoding: Duration::from_millis(script.encoding_ms),
+                ..ServerSetup::default()
+            },
+            adjust: Some(script.adjust),
+            ..Self::draw(seed)
+        }
+    }
+
+    /// Returns the setup in which one of the servers runs standalone.
+    pub fn standalone(&self, id: ServerId) -> Self {
+        Self {
+            ids: vec![id],
+            initial: parse([line(id, false)]),
+            settings: keepright_zab::Settings {
+                is_standalone: true,
+                ..self.settings
+            },
+            autocreates: false,
+            local_sessions: false,
+            ..self.clone()
+        }
+    }
+
+    pub fn empty_directory(&self) -> Option<Directory> {
+        self.runs_servers
+            .then(|| Directory::new(self.servers.separates_logs))
     }
 
     pub fn is_mixed(&self) -> bool {
@@ -148,7 +251,9 @@ impl Setup {
         zab.max_counter = self.max_counter;
         vary(rng, &mut zab.retain, &[0, 2, 20]);
         vary(rng, &mut zab.retain_bytes, &[500]);
-        vary(rng, &mut zab.remembered_epochs, &[1, 2]);
+        if self.forgets_epochs {
+            vary(rng, &mut zab.remembered_epochs, &[1, 2]);
+        }
         vary(rng, &mut zab.learner_log_bytes, &[1, 2000]);
         vary(rng, &mut zab.repeat_window, &[1, 2]);
         vary(rng, &mut zab.max_batch_bytes, &[1, 500]);
@@ -188,7 +293,7 @@ impl Setup {
         bug: &Bug,
     ) -> Replica {
         let rng = &mut Rng::new(file.seed);
-        let zab = keepright_zab::Config {
+        let mut zab = keepright_zab::Config {
             // These limits are constants of the program, so all servers have the same.
             flow_control: self
                 .protocol(file, &mut Rng::new(self.file_seed))
@@ -210,12 +315,21 @@ impl Setup {
             lists_in_files: file.lists.clone(),
             local_sessions: self.local_sessions,
             local_sessions_upgrading: true,
-            read_only_mode: rng.one_in(4),
-            reads_through_quorum: rng.one_in(4) && !self.is_mixed(),
-            hold_connections: !rng.one_in(6),
+
             hooks: bug.service,
             ..keepright_service::Config::new(id, incarnation, self.settings.tick)
         };
+        if let Some(adjust) = self.adjust {
+            zab = keepright_zab::Config::with_settings(
+                file.members.membership().clone(),
+                self.settings,
+            );
+            adjust(&mut zab, &mut service);
+            return Replica::new(bug.protocol.actor(zab), service);
+        }
+        service.read_only_mode = rng.one_in(4);
+        service.reads_through_quorum = rng.one_in(4) && !self.is_mixed();
+        service.hold_connections = !rng.one_in(6);
         vary(rng, &mut service.snap_count, &[5, 30, 100]);
         vary(rng, &mut service.share_interval, &[2]);
         vary(rng, &mut service.max_queued_response_bytes, &[100]);

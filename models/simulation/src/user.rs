@@ -169,7 +169,11 @@ impl User {
                 10
             };
             let mut client = Client::new(number, setup.settings.tick * ticks, now);
-            client.max_value_bytes = 3000;
+            client.max_value_bytes = if setup.servers.has_large_values {
+                100_000
+            } else {
+                3000
+            };
             client.is_absent = probes.is_some();
             client.workload = match probes {
                 Some(_) => Workload::Writes,

@@ -139,14 +139,8 @@ pub struct Client {
     resumptions: Vec<Resumption>,
     /// On a resumed session, the xid of the connection's first request until its reply arrives.
     resumes_with: Option<i32>,
-    /// The number of completed requests.
-    pub completed: u64,
-    /// The send time and the latency of each completed request.
-    pub took: Vec<(Instant, Duration)>,
     /// Whether the client is excluded from the run.
     pub is_absent: bool,
-    /// Whether the client sends only pings.
-    pub only_pings: bool,
     /// The client is paused until this time.
     pub paused_until: Instant,
     /// The client reads nothing until this time.
@@ -155,12 +149,8 @@ pub struct Client {
     pub stalled_until: Instant,
     /// The client sends as many reads as it can until this time.
     pub greedy_until: Instant,
-    /// The number of times that a server has reported its session as expired.
-    pub expirations: u64,
     /// The reconfiguration that the administrator client requests next.
     wanted: Option<Reconfiguration>,
-    /// Requests to send before any generated ones.
-    pub plan: VecDeque<Request>,
     /// Requests to send all at once, regardless of the limit on outstanding requests.
     pub burst: Vec<Request>,
     /// The maximum size of the occasional large value.
@@ -169,10 +159,6 @@ pub struct Client {
     pub has_reconfigured: bool,
     /// The requests that it generates.
     pub workload: Workload,
-    /// The only server to connect to, or `None` for a random server.
-    pub server: Option<u8>,
-    /// Overrides the zxid that the client sends with `setWatches` after reconnecting.
-    pub counts_from: Option<Zxid>,
 }
 
 impl Client {
@@ -203,34 +189,22 @@ impl Client {
             denied: Vec::new(),
             resumptions: Vec::new(),
             resumes_with: None,
-            completed: 0,
-            took: Vec::new(),
             is_absent: false,
-            only_pings: false,
             paused_until: now,
             not_reading_until: now,
             stalled_until: now,
             greedy_until: now,
-            expirations: 0,
             wanted: None,
-            plan: VecDeque::new(),
             burst: Vec::new(),
             max_value_bytes: 100_000,
             has_reconfigured: false,
             workload: Workload::Anything,
-            server: None,
-            counts_from: None,
         }
     }
 
     /// Returns the current session id, or 0 if there is no session.
     pub fn session(&self) -> SessionId {
         self.session
-    }
-
-    /// Returns the number of watches that have not fired.
-    pub fn watch_count(&self) -> usize {
-        self.watches.count()
     }
 
     /// Sets the reconfiguration to request next, unless one is already outstanding.
@@ -266,7 +240,7 @@ impl Client {
         if !self.opened || self.is_closing || is_full && self.waiting.back().is_some_and(has_sent) {
             return Step::Idle;
         }
-        let mut requests = if self.only_pings || is_full {
+        let mut requests = if is_full {
             vec![Request::Ping]
         } else if !self.burst.is_empty() {
             std::mem::take(&mut self.burst)
@@ -280,10 +254,7 @@ impl Client {
             (0..=rng.below(WINDOW - 1))
                 .map(|_| match self.wanted.take() {
                     Some(members) => Request::Reconfig(members),
-                    None => match self.plan.pop_front() {
-                        Some(request) => request,
-                        None => self.next_request(rng),
-                    },
+                    None => self.next_request(rng),
                 })
                 .collect()
         };
@@ -466,15 +437,6 @@ impl Client {
             },
             _ => Request::Ping,
         }
-    }
-
-    /// Ends all injected faults of this client.
-    pub fn end_faults(&mut self, now: Instant) {
-        self.paused_until = self.paused_until.min(now);
-        self.not_reading_until = self.not_reading_until.min(now);
-        self.stalled_until = self.stalled_until.min(now);
-        self.greedy_until = self.greedy_until.min(now);
-        self.burst.clear();
     }
 
     /// Handles a lost connection. The outcome of the outstanding requests is unknown.
@@ -694,8 +656,6 @@ impl Client {
         }
         self.has_reconfigured =
             matches!(pending.request, Request::Reconfig(_)) && reply.result.is_ok();
-        self.completed += 1;
-        self.took.push((pending.at, now - pending.at));
         Ok(Vec::new())
     }
 
@@ -714,7 +674,6 @@ impl Client {
                 ));
             }
             self.forget_session();
-            self.expirations += 1;
             return Ok(Vec::new());
         }
         self.opened = true;
@@ -730,7 +689,7 @@ impl Client {
         });
         let watches = self.watches.restore(self.seen).map(|all| {
             Request::SetWatches(SetWatches {
-                relative_zxid: self.counts_from.unwrap_or(self.seen),
+                relative_zxid: self.seen,
                 ..all
             })
         });

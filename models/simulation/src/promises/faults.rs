@@ -10,7 +10,9 @@ use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 /// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize,
+)]
 pub enum FaultKind {
     /// The network loses, duplicates, delays and corrupts datagrams.
     DegradedNetwork,
@@ -56,11 +58,11 @@ pub enum FaultKind {
     OldCopy,
     /// The operator changes the membership.
     Reconfiguration,
-    /// A server starts with the data of another ensemble.
+    /// A server runs standalone, and returns with a history that has diverged.
     ForeignData,
     /// Old datagrams are delivered again.
     Replay,
-    /// An attacker without the ensemble key sends datagrams from the members' addresses.
+    /// A process without the ensemble key takes the place of a server.
     Forgery,
     /// The operator rotates the ensemble key.
     NewKey,
@@ -80,7 +82,7 @@ pub enum FaultKind {
     StaleFile,
     /// A quorum of the voters restarts with empty disks.
     EmptyQuorum,
-    /// The leader restarts more than 100 times, while one member is down.
+    /// Up to 101 leaders in a row are killed, while one member is down.
     Elections,
     /// The operator changes the membership, and the leader dies once that is acknowledged.
     FatalReconfiguration,
@@ -105,10 +107,14 @@ pub enum FaultKind {
     /// Several servers restart with unreadable records or snapshots. Each transaction that may be
     /// committed keeps one copy.
     Corruption,
+    /// The files of a running server become corrupt, and its scrubber makes a pass.
+    BitRot,
+    /// A server finds that its memory is corrupt.
+    CorruptMemory,
 }
 
 /// All kinds of faults but the [`CLIENT_KINDS`]. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 42] = [
+pub const KINDS: [FaultKind; 44] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -151,6 +157,8 @@ pub const KINDS: [FaultKind; 42] = [
     FaultKind::OldDisk,
     FaultKind::MoveLeader,
     FaultKind::Corruption,
+    FaultKind::BitRot,
+    FaultKind::CorruptMemory,
 ];
 
 /// The faults of the clients' machines and networks.

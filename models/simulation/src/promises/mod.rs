@@ -1,8 +1,6 @@
 //! The promises that users rely on, as checks for a simulated ensemble.
 //!
-//! `check-server simulate` and the simulation of whole servers share this module. Both take their
-//! [faults] from one generator, run the same [clients](client), and apply the same checks. The
-//! checks observe responses, connections, committed logs and the mode that each server reports.
+//! The checks observe responses, connections, committed logs and the mode that each server reports.
 //!
 //! Spec: `spec/promises.md`.
 
@@ -120,11 +118,5 @@ impl Violation {
             circumstance,
             ..self
         }
-    }
-}
-
-impl From<Violation> for String {
-    fn from(violation: Violation) -> Self {
-        violation.what
     }
 }

@@ -47,8 +47,6 @@ pub struct Oracle {
     /// The last two memberships that were committed, latest first. `None` stands for the initial
     /// one.
     pub memberships: [Option<Members>; 2],
-    /// The time at which the last transaction of a client was committed.
-    pub last_write: Duration,
     /// The time at which the leader has last rejected a write because the ensemble was full.
     pub last_rejection: Duration,
     /// Whether the history has ended because a backup was restored. Nothing is checked afterwards.
@@ -164,29 +162,6 @@ impl Oracle {
         schedule.count() > 0
     }
 
-    /// Returns the epoch and the timestamp, in milliseconds, of the last transaction that has a
-    /// timestamp.
-    pub fn time(&self) -> Option<(Epoch, i64)> {
-        let entries = self.commits.iter().rev().map(|commit| &commit.entry);
-        let mut times = entries.map(|entry| (entry.zxid.epoch(), entry.txn.time));
-        times.find(|(_, time)| *time > 0)
-    }
-
-    /// Describes the last four transactions, for failure messages.
-    pub fn latest(&self) -> String {
-        let latest = self.commits.iter().rev().take(4);
-        let latest = latest.map(|commit| {
-            let txn = &commit.entry.txn;
-            let zxid = commit.entry.zxid;
-            let time = txn.time;
-            format!(
-                "{zxid} at {time} ms of session {}: {}",
-                txn.session, txn.body
-            )
-        });
-        latest.collect::<Vec<_>>().join("; ")
-    }
-
     /// Returns the latest established epoch.
     pub fn epoch(&self) -> Epoch {
         self.leaders
@@ -204,11 +179,6 @@ impl Oracle {
         let entries = self.commits.iter().rev().map(|commit| &commit.entry);
         let later = entries.take_while(|entry| entry.zxid > zxid);
         later.map(|entry| ZooKeeper::weight(&entry.txn)).sum()
-    }
-
-    /// Returns the servers that have been leaders.
-    pub fn leaders(&self) -> BTreeSet<u64> {
-        self.leaders.values().copied().collect()
     }
 
     /// Resets the record of a server that restarts.
@@ -406,9 +376,6 @@ impl Oracle {
             Some(Change::Activate) => self.changes_members = false,
             None => {}
         }
-        if entry.txn.session != SessionId(0) {
-            self.last_write = self.now;
-        }
         if is_rejected(&entry.txn) {
             self.last_rejection = self.now;
         }
@@ -448,7 +415,6 @@ impl Oracle {
             Lifetime::Container => node.cversion > 0,
             Lifetime::Persistent | Lifetime::Ephemeral => false,
         };
-        tracing::info!("deleted unused znode {path}");
         if is_unused {
             return Ok(());
         }
@@ -536,9 +502,6 @@ impl Oracle {
         }
         if zxid <= floor {
             return wrong(&format!("it was sent after a client had seen zxid {floor}"));
-        }
-        if self.leaders.get(&floor.epoch()) != self.leaders.get(&zxid.epoch()) {
-            tracing::info!("a write completes on its connection after an election");
         }
         let failed = match &entry.txn.body {
             TxnBody::Error(error) => error.is_some(),

@@ -5,11 +5,13 @@
 //! again.
 
 use super::{World, millis};
-use crate::overload::{CLEANUPS, Phase};
+use crate::overload::Phase;
 use crate::promises::Promise;
 use crate::promises::client::{Workload, persistent_create};
 use crate::subject::CapacityMutant;
+use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
+use keepright_server::runtime::Event;
 use keepright_service::Input;
 use keepright_service::capacity::Resources;
 use keepright_types::quorum::ServerSet;
@@ -42,9 +44,20 @@ impl World<'_> {
                 ..hardware.disk
             }),
         };
-        if process.state().service().resources() != resources {
-            self.step(index, Input::Resources(resources));
+        if process.state().service().resources() == resources {
+            return;
         }
+        if !self.setup.runs_servers {
+            return self.step(index, Input::Resources(resources));
+        }
+        let events = resources
+            .disk
+            .map(Event::DiskSpace)
+            .into_iter()
+            .chain([Event::MemoryLimit(hardware.memory_bytes)]);
+        self.iterate(index, |server| {
+            events.for_each(|it| server.event_loop.on_event(it))
+        });
     }
 
     /// Checks that the servers which have not run out of memory or disk space are a quorum.
@@ -120,7 +133,7 @@ impl World<'_> {
                 }
             }
             Phase::Creating if tree.contains(LAST_PATH) => {
-                self.count(CLEANUPS);
+                self.count(Witness::Cleanup);
                 return true;
             }
             Phase::Creating => cleaner.burst = vec![persistent_create(LAST_PATH.to_owned(), 4000)],

@@ -6,11 +6,9 @@
 
 use super::{SAMPLE_INTERVAL, World, millis};
 use crate::promises::Promise;
+use crate::witness::Witness;
 use keepright_types::Zxid;
 use std::time::Duration;
-
-/// The situation that tests the promise.
-pub const CAUGHT_UP: &str = "learners that needed over a second to catch up";
 
 /// A learner that is behind its leader.
 pub struct Lag {
@@ -58,7 +56,7 @@ impl World<'_> {
             });
             if zab.serving() && zab.committed() >= lag.target {
                 if lag.usable > millis(1000) {
-                    self.count(CAUGHT_UP);
+                    self.count(Witness::SlowCatchUp);
                 }
                 continue;
             }

@@ -1,30 +1,17 @@
 //! Applies the checks of the module `promises`, and decides when a run has ended.
 
-use super::catch_up::{CAUGHT_UP, Lag};
-use super::durability::BEHIND;
-use super::leadership::{ELECTIONS, Leadership};
+use super::catch_up::Lag;
+
+use super::leadership::Leadership;
 use super::{World, millis};
-use crate::overload::CLEANUPS;
 use crate::promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
 use crate::promises::{Promise, Violation, known};
+use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use std::time::Duration;
-
-const WRITES: &str = "acknowledged writes";
-const EXPIRIES: &str = "expired sessions";
-const EVENTS: &str = "delivered watch events";
-const DEGRADED: &str = "quorums that served while a voter was faulty";
-const READY: &str = "failures while all voters served";
-const RIVALS: &str = "periods with two leading servers";
-
-/// For each of [`Promise::ALL`], the situations that test it.
-pub const WITNESSES: [&str; 11] = [
-    WRITES, EXPIRIES, DEGRADED, READY, RIVALS, CLEANUPS, EXPIRIES, EVENTS, BEHIND, CAUGHT_UP,
-    ELECTIONS,
-];
 
 /// The circumstance of a stall while a prospective leader needs a large snapshot.
 const LAGGING_LEADER: &str = "lagging-server-wins";
@@ -108,7 +95,7 @@ impl World<'_> {
         let mut machines = self.machines.iter().filter(|it| voters.contains(it.id));
         let was_ready = machines.all(|it| it.serves());
         if was_ready {
-            self.count(READY);
+            self.count(Witness::FailureWhileReady);
         }
         let id = self.setup.ids[index];
         let checks = &mut self.checks;
@@ -236,7 +223,7 @@ impl World<'_> {
         let leaders = self.machines.iter().filter(|it| it.leader() == Some(it.id));
         let has_rivals = leaders.count() > 1;
         if !std::mem::replace(&mut self.checks.has_rivals, has_rivals) && has_rivals {
-            self.count(RIVALS);
+            self.count(Witness::Rivals);
         }
         if is_ending {
             self.check_recovery();
@@ -452,7 +439,7 @@ impl World<'_> {
                 .difference(&quorum)
                 .is_empty()
         {
-            self.count(DEGRADED);
+            self.count(Witness::DegradedQuorum);
         }
         if let Some(idle) = self
             .machines
@@ -519,10 +506,11 @@ impl World<'_> {
         }
         let mut clients = self.users.iter().map(|user| &user.client);
         self.check(clients.try_for_each(|client| client.check_history(&self.oracle)));
-        let events = &mut self.outcome.events;
-        events.insert(WRITES.to_owned(), self.oracle.acknowledged);
-        events.insert(EVENTS.to_owned(), self.oracle.events);
-        events.insert(EXPIRIES.to_owned(), self.oracle.expiries() as u64);
+        self.outcome.witnesses.extend([
+            (Witness::Write, self.oracle.acknowledged),
+            (Witness::Event, self.oracle.events),
+            (Witness::Expiry, self.oracle.expiries() as u64),
+        ]);
         self.checks.has_ended = true;
     }
 }

@@ -187,6 +187,9 @@ impl World<'_> {
         if !was_open && client.is_open() {
             self.note_client(user, machine, "is connected to");
         }
+        if std::mem::take(&mut self.users[user].client.has_reconfigured) {
+            self.on_reconfigured();
+        }
         match received {
             Ok(messages) => self.take_step(user, Step::Send(messages)),
             Err(violation) => self.fail(violation),

@@ -21,6 +21,9 @@ impl World<'_> {
             .indices()
             .filter(|it| *it == first || rng.one_in(rarity));
         let chosen = Vec::from_iter(chosen.filter(|it| self.machines[*it].has_data));
+        if self.setup.runs_servers {
+            return self.corrupt_files(chosen, downtime, rng);
+        }
         for &index in &chosen {
             self.crash(index, downtime / rng.pick(&[1, 4, 20, 20]));
         }

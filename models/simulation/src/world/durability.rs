@@ -6,10 +6,8 @@
 use super::World;
 use crate::machine::Machine;
 use crate::promises::Promise;
+use crate::witness::Witness;
 use keepright_types::quorum::ServerSet;
-
-/// The situation that tests the promise.
-pub const BEHIND: &str = "runs in which a disk lacked a commit";
 
 impl World<'_> {
     /// Returns whether the simulation knows what each disk would keep after a loss of power.
@@ -19,7 +17,7 @@ impl World<'_> {
 
     /// Checks that a disk without the last commit is the most recent one of no quorum.
     pub(super) fn check_durability(&mut self) {
-        if !self.knows_disks() {
+        if !self.knows_disks() || self.oracle.has_ended {
             return;
         }
         let last = self.oracle.last();
@@ -52,8 +50,8 @@ impl World<'_> {
                 best.id, best.disk.current_epoch, best.disk.end()
             )));
         }
-        if !self.outcome.events.contains_key(BEHIND) {
-            self.count(BEHIND);
+        if !self.outcome.witnesses.contains_key(&Witness::DiskBehind) {
+            self.count(Witness::DiskBehind);
         }
     }
 }

@@ -1,17 +1,16 @@
 //! Injects the faults of a plan.
 
+use super::procedures::Action;
 use super::{Event, World, millis};
 use crate::promises::faults::{Aim, Fault, FaultKind, Trigger};
 use keepright_engine::explore::display::svg::Mark;
-use keepright_service::Input;
 use keepright_types::rng::Rng;
 use std::cmp::Reverse;
 use std::time::Duration;
 
 /// The errors of a wall clock: three seconds, an hour and 30 days.
 const SKEWS_MS: [i64; 3] = [3000, 3_600_000, 30 * 86_400_000];
-/// The longest time for which a leader that is stopping waits for its successor.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The interval at which the operator checks whether an old copy may be restored.
 const RESTORE_RETRY: Duration = Duration::from_millis(70);
 
@@ -37,7 +36,7 @@ impl World<'_> {
     }
 
     pub(super) fn inject(&mut self, fault: Fault) {
-        if self.now < self.operator.restores_until {
+        if self.now < self.operator.quiet_until {
             return;
         }
         let mut rng = Rng::new(fault.seed);
@@ -77,20 +76,36 @@ impl World<'_> {
     }
 
     fn inject_at(&mut self, index: usize, fault: Fault, mut rng: Rng) {
-        let lasts = millis(fault.lasts_ms);
-        if let Some(text) = self.apply(fault.kind, index, lasts, &mut rng) {
+        let may_wait = fault.kind == FaultKind::OldCopy
+            || fault.kind == FaultKind::EmptyQuorum
+                && !self.outcome.faults.contains_key(&fault.kind);
+        if self.begin_fault(fault.kind, index, millis(fault.lasts_ms), &mut rng) {
             self.on_fault(index, fault);
-            self.faults_end = self.faults_end.max(self.now + lasts);
-            self.count(&format!("{:?}", fault.kind));
-            self.note(Some(index), Mark::Fault, |_| text);
-        } else if fault.kind == FaultKind::OldCopy && self.now < self.faults_end {
-            // The conditions for a restore rarely hold at a given moment, so the operator waits.
+        } else if may_wait && self.now < self.faults_end {
+            // Their conditions rarely hold at a given moment, so the operator waits.
             let again = Fault {
                 trigger: Trigger::Time,
                 ..fault
             };
             self.schedule(RESTORE_RETRY, Event::Fault(again));
         }
+    }
+
+    /// Applies a fault to a machine and records it. Returns false if it is not possible now.
+    pub(super) fn begin_fault(
+        &mut self,
+        kind: FaultKind,
+        index: usize,
+        lasts: Duration,
+        rng: &mut Rng,
+    ) -> bool {
+        let Some(text) = self.apply(kind, index, lasts, rng) else {
+            return false;
+        };
+        self.faults_end = self.faults_end.max(self.now + lasts);
+        *self.outcome.faults.entry(kind).or_default() += 1;
+        self.note(Some(index), Mark::Fault, |_| text);
+        true
     }
 
     /// Applies a fault and describes it. Returns `None` if it is not possible now.
@@ -164,15 +179,7 @@ impl World<'_> {
             }
             FaultKind::Restart if machine.zookeeper.is_none() => {
                 machine.awake(self.now)?;
-                machine
-                    .process
-                    .as_mut()?
-                    .stops_at
-                    .get_or_insert(self.now + TRANSFER_TIMEOUT);
-                extend(&mut machine.down_until);
-                self.schedule(lasts, Event::Start(index));
-                self.on_failure(index);
-                self.step(index, Input::Stopping);
+                self.stop(index, millis(rng.pick(&[0, 0, 3000])), lasts);
                 format!("the operator stops server {id}")
             }
             FaultKind::Kill | FaultKind::Restart => {
@@ -235,7 +242,21 @@ impl World<'_> {
             FaultKind::OldCopy => return self.copy_or_restore(index, rng),
             FaultKind::OldDisk => return self.return_old_disk(lasts, rng),
             FaultKind::Corruption => return self.corrupt_disks(index, lasts, rng),
-            _ => unreachable!("a plan has only the faults of replicas"),
+            FaultKind::RollingRestart => return self.restart_in_turn(lasts / 16),
+            FaultKind::Elections => return self.hold_elections(index, rng),
+            FaultKind::EmptyQuorum => return self.wipe_quorum(rng),
+            FaultKind::ForeignData => return self.diverge(index, lasts, rng),
+            FaultKind::FatalReconfiguration => return self.reconfigure_fatally(lasts, rng),
+            FaultKind::FailedSuccessor => {
+                // The server fails before the request arrives, or at some point of the transfer.
+                let text = self.move_leader(index, rng)?;
+                let kind = rng.pick(&[FaultKind::Pause, FaultKind::HungDisk, FaultKind::Isolation]);
+                let delay = self.network.latency(self.now, 0, index)
+                    * (rng.below(2) * rng.below(12)) as u32;
+                self.schedule(delay, Event::Action(Action::Inject(kind, index, lasts)));
+                return Some(text);
+            }
+            _ => return self.apply_to_server(kind, index, lasts, rng),
         };
         Some(format!("{text} for {lasts:?}"))
     }
@@ -259,7 +280,11 @@ impl World<'_> {
 
     pub(super) fn cut_power(&mut self, index: usize, downtime: Duration) {
         self.crash(index, downtime);
-        self.machines[index].booted_at = self.now;
-        self.machines[index].rejects_datagrams = false;
+        let machine = &mut self.machines[index];
+        machine.booted_at = self.now;
+        machine.rejects_datagrams = false;
+        if let Some(directory) = &mut machine.directory {
+            directory.cut_power(&mut machine.rng);
+        }
     }
 }

@@ -3,11 +3,10 @@
 use super::{World, millis};
 use crate::promises::Promise;
 use crate::promises::faults::{Fault, FaultKind};
+use crate::witness::Witness;
 use keepright_types::{Epoch, Round, ServerId};
 use std::time::Duration;
 
-/// The situation that tests the promise.
-pub const ELECTIONS: &str = "elected leaders";
 /// The number of leaders that may be elected after one fault.
 const MAX_ELECTIONS: u32 = 3;
 /// The longest pause of the leader that the servers must learn to tolerate if it recurs.
@@ -72,7 +71,7 @@ impl World<'_> {
             ..
         } = *own;
         self.checks.lags.clear();
-        self.count(ELECTIONS);
+        self.count(Witness::Election);
         if elections > MAX_ELECTIONS {
             self.fail(Promise::StableLeader.violation(format!(
                 "{elections} leaders have been elected since the last fault began or ended"

@@ -3,8 +3,9 @@
 //! A link connects two processes, one of which knows the other's address. Each end detects a
 //! failure on its own, so the two ends can disagree for a while.
 
-use super::{ProcessEvent, SAMPLE_INTERVAL, World, millis};
+use super::{ProcessEvent, SAMPLE_INTERVAL, World};
 use crate::network::{Envelope, Link, Transfer};
+use crate::observer::kind_of_state;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_service::migration;
 use keepright_service::{Input, PeerMsg, ZooKeeper};
@@ -55,18 +56,14 @@ impl World<'_> {
         if !outage.is_zero() && !self.setup.retransmits {
             return;
         }
-        let mut delay = outage + network.transmit(self.now, from, to, bytes);
-        if self.now < network.degraded_until {
-            if network.rng.below(100) < network.loss_percent {
-                return;
-            }
-            delay += millis(network.rng.below(1 + network.jitter_ms));
-            if network.rng.below(100) < network.loss_percent {
-                let later = delay + millis(network.rng.below(1000));
-                self.post(later, to, ProcessEvent::Message(envelope.clone()));
-            }
+        let delay = outage + network.transmit(self.now, from, to, bytes);
+        let [repeated, first] = network.degrade(self.now, delay);
+        if let Some(delay) = repeated {
+            self.post(delay, to, ProcessEvent::Message(envelope.clone()));
         }
-        self.post(delay, to, ProcessEvent::Message(envelope));
+        if let Some(delay) = first {
+            self.post(delay, to, ProcessEvent::Message(envelope));
+        }
     }
 
     pub(super) fn deliver(&mut self, to: usize, envelope: Envelope) {
@@ -76,13 +73,6 @@ impl World<'_> {
             message,
         } = envelope;
         if self.link(to, from) == Some(link) {
-            if let PeerMsg::Zab(Message::Sync(sync)) = &message
-                && let Difference::Snap { .. } = sync.step
-            {
-                for connection in self.connections.values_mut() {
-                    connection.spans_snapshot |= connection.machine == to;
-                }
-            }
             let peer = self.setup.ids[from];
             match message {
                 PeerMsg::Zab(message) if self.setup.is_mixed() => {
@@ -164,7 +154,7 @@ impl World<'_> {
             self.machines[it]
                 .process
                 .as_ref()
-                .map(|it| it.kind_of_state())
+                .map(|it| kind_of_state(&it.replica, it.state()))
         });
         self.reach((verb, kinds));
         self.note(Some(from), Mark::Step, |world| {

@@ -2,10 +2,11 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
-use super::processes::BEGINNING_MS;
 use super::tcp::Data;
 use super::{Event, World};
+use crate::machine::BEGINNING_MS;
 use crate::machine::{Machine, Process};
+use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_server_models::mixed::process::{Context, Process as ZooKeeperProcess};
 use keepright_service::migration;
@@ -15,14 +16,6 @@ use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::{Members, VersionedList, ZooKeeperLists};
 use keepright_zab::{DiskState, Payload, Zab};
-
-const REPLACEMENTS: &str = "replaced servers";
-const LISTS: &str = "lists of ZooKeeper";
-const SUSPENSIONS: &str = "suspensions";
-const DROPPED: &str = "dropped proposals";
-
-/// The situations that a large simulation of mixed ensembles must reach.
-pub const MIXED_WITNESSES: [&str; 4] = [REPLACEMENTS, LISTS, SUSPENSIONS, DROPPED];
 
 /// Returns the content of configuration files without a proposed list.
 pub(super) fn only(version: Zxid, members: &Members) -> ZooKeeperLists {
@@ -68,7 +61,7 @@ impl World<'_> {
             machine.runs_zookeeper = false;
         } else if machine.rejects_datagrams && machine.rng.one_in(2) {
             machine.runs_zookeeper ^= true;
-            self.count(REPLACEMENTS);
+            self.count(Witness::Replacement);
         }
         self.machines[index].runs_zookeeper
     }
@@ -217,7 +210,7 @@ impl World<'_> {
         let members = Members::clone(&lists.active.members);
         if Some(lists.active.version) > self.members().version() {
             self.oracle.memberships[0] = Some(members.clone().proposed_at(lists.active.version));
-            self.count(LISTS);
+            self.count(Witness::ZooKeeperList);
             self.on_planned_change();
             self.note(Some(index), Mark::Step, |_| {
                 format!("the voters {:?} are active", members.membership().voters)
@@ -322,7 +315,7 @@ impl World<'_> {
         if let Some(process) = &self.machines[index].process
             && proposed > Some(process.state().zab().summary().last_zxid)
         {
-            self.count(DROPPED);
+            self.count(Witness::DroppedProposal);
             self.on_planned_change();
         }
     }
@@ -381,7 +374,7 @@ impl Server<'_, '_> {
     fn forward(&mut self, leader: ServerId, message: PeerMsg) {
         let is_quorum = self.is_quorum_with(leader);
         let process = self.process_mut();
-        let state = process.state.as_ref().expect("the process has started");
+        let state = process.runtime.state();
         let mut bytes = Vec::new();
         let response =
             process
@@ -431,7 +424,7 @@ impl Host<ZooKeeper> for Server<'_, '_> {
             }
             Output::Warn(Problem::Suspended(peer, seconds)) => {
                 let id = self.id();
-                self.world.count(SUSPENSIONS);
+                self.world.count(Witness::Suspension);
                 self.world.note(Some(self.index), Mark::Timeout, |_| {
                     format!("server {id} suspends server {peer} for {seconds} s")
                 });

@@ -1,8 +1,9 @@
 //! One run: replicas, disks, links, clients and an operator, in simulated time.
 //!
-//! The world gives each replica the inputs that a server's event loop would give it. It replaces
-//! only the transport and the files, which `models/simulation` covers.
+//! A machine runs either a [`bare`] replica, for which the world is the runtime, or one of the whole
+//! [`servers`]. The faults, the clients, the operator and the checks are the same for both.
 
+mod bare;
 mod capacity;
 mod catch_up;
 mod checks;
@@ -10,26 +11,34 @@ mod clients;
 mod corruption;
 mod durability;
 mod faults;
+mod foreign;
 mod leadership;
+mod limits;
 mod links;
 mod migration;
 mod operator;
+mod procedures;
 mod processes;
+mod script;
+mod servers;
 mod sessions;
 mod tcp;
 mod tenants;
 
 use crate::Subject;
+use crate::features::Feature;
 use crate::machine::{Machine, ProcessEvent};
 use crate::network::Network;
 use crate::overload::Overload;
 use crate::plan::{DURATION_MS, Plan};
 use crate::promises::event_queue::EventQueue;
-use crate::promises::faults::{Fault, MAX_WAIT_MS, Trigger};
+use crate::promises::faults::{Fault, FaultKind, MAX_WAIT_MS, Trigger};
 use crate::promises::oracle::Oracle;
 use crate::promises::{Promise, Violation};
+use crate::server::routes::Route;
 use crate::setup::{Setup, describe_setup};
 use crate::user::{Connection, User};
+use crate::witness::Witness;
 use checks::Checks;
 use keepright_engine::explore::display::svg::{LaneState, Mark};
 use keepright_engine::search::panics::{NO_PANIC, catch};
@@ -41,8 +50,8 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
 use std::time::{Duration, Instant};
 
-pub use checks::WITNESSES;
-pub use migration::MIXED_WITNESSES;
+pub use limits::LIMITS;
+pub use script::{Script, Settings};
 
 /// The interval at which links are updated and progress is checked.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -54,10 +63,13 @@ pub struct Outcome {
     /// The number of inputs that the replicas have handled.
     pub steps: u64,
     pub simulated: Duration,
+    /// A hash of the times of all events. It reveals a run that is not deterministic.
+    pub fingerprint: u64,
     /// The hashes of the kinds of steps and of ensemble states that the run has reached.
     pub behaviours: HashSet<u64, foldhash::fast::FixedState>,
-    /// The number of injected faults of each kind, and of the situations that test each promise.
-    pub events: VecMap<String, u64>,
+    /// The number of injected faults of each kind.
+    pub faults: VecMap<FaultKind, u64>,
+    pub witnesses: VecMap<Witness, u64>,
     /// The ids of the known failures that have occurred.
     pub known: Vec<&'static str>,
     /// For each check, the number of samples at which it has applied.
@@ -81,7 +93,7 @@ pub struct Step {
 
 /// Makes the run of `plan`. It ends at the first violation.
 pub fn run(plan: &Plan, subject: &Subject, is_recorded: bool) -> Outcome {
-    let mut world = World::new(plan, subject);
+    let mut world = World::new(plan, plan.setup(), subject);
     world.outcome.trace = is_recorded.then(Vec::new);
     if let Err(panic) = catch(|| world.run(plan)) {
         world.fail(Violation::new(NO_PANIC, panic.to_string()));
@@ -95,7 +107,9 @@ enum Event {
     Fault(Fault),
     /// A fault has waited long enough for a server to change its state.
     Overdue(Fault),
+    Action(procedures::Action),
     Start(usize),
+    Datagram(Route, Vec<u8>),
     /// An event for the process with this machine and incarnation.
     Process(usize, u64, ProcessEvent),
     /// The pause of a machine may have ended.
@@ -125,11 +139,13 @@ struct World<'a> {
     machines: Vec<Machine>,
     network: Network,
     tcp: tcp::Tcp,
+    udp: servers::Udp,
     transactions: keepright_server_models::mixed::process::Transactions,
     users: Vec<User>,
     connections: VecMap<u64, Connection>,
     sessions: sessions::Sessions,
     operator: Operator,
+    procedure: procedures::Procedure,
     overload: Option<Overload>,
     tenants: Option<tenants::Tenants>,
     /// The faults that wait for a server to change its state.
@@ -138,12 +154,12 @@ struct World<'a> {
     faults_end: Duration,
     oracle: Oracle,
     checks: Checks,
+    limits: limits::Limits,
     outcome: Outcome,
 }
 
 impl<'a> World<'a> {
-    fn new(plan: &Plan, subject: &'a Subject) -> Self {
-        let setup = plan.setup();
+    fn new(plan: &Plan, setup: Setup, subject: &'a Subject) -> Self {
         // Each part has its own generator, so that removing a fault changes little else.
         let mut rng = Rng::new(plan.seed.wrapping_add(1 << 63));
         let origin = Instant::now();
@@ -162,7 +178,10 @@ impl<'a> World<'a> {
             sessions: Default::default(),
             tcp: tcp::Tcp::default(),
             transactions: Default::default(),
-            operator: Operator::default(),
+            udp: servers::Udp::new(&setup),
+            operator: Operator::new(&setup),
+            procedure: Default::default(),
+            limits: Default::default(),
             overload: None,
             tenants: None,
             waiting: Vec::new(),
@@ -180,13 +199,13 @@ impl<'a> World<'a> {
         if self.setup.is_mixed() {
             self.install_zookeeper();
         }
-        if plan.has_applications {
+        if plan.has(Feature::Applications) {
             self.start_applications();
         }
-        if plan.has_tenants {
+        if plan.has(Feature::Tenants) {
             self.tenants = Some(tenants::Tenants::new(plan.seed.rotate_left(16)));
         }
-        if plan.is_limited {
+        if plan.has(Feature::Limited) {
             let mut rng = Rng::new(plan.seed.rotate_left(16));
             self.overload = Some(Overload::draw(self.machines.len(), rng.next_u64()));
             User::add_runaway(&mut self.users, &self.setup, self.origin, &mut rng);
@@ -210,26 +229,59 @@ impl<'a> World<'a> {
             self.schedule(millis(fault.at_ms), Event::Fault(fault));
         }
         self.schedule(Duration::ZERO, Event::Sample);
-        while !self.checks.has_ended
-            && let (Some(at), Some(event)) = (self.events.next(), self.events.take())
-        {
-            self.now = at - self.origin;
+        while !self.checks.has_ended {
+            self.run_for(SAMPLE_INTERVAL);
+        }
+        if self.setup.runs_servers && self.outcome.violation.is_none() {
+            self.audit();
+        }
+    }
+
+    /// Advances the time, unless the run ends first.
+    fn run_for(&mut self, time: Duration) {
+        let end = self.instant() + time;
+        while !self.checks.has_ended {
+            let next = self.events.next().filter(|at| *at <= end);
+            self.now = next.unwrap_or(end) - self.origin;
             self.oracle.now = self.now;
+            let Some(event) = next.and_then(|_| self.events.take()) else {
+                return;
+            };
+            let hash = &mut self.outcome.fingerprint;
+            *hash = hash
+                .wrapping_mul(31)
+                .wrapping_add(self.now.as_nanos() as u64);
             self.dispatch(event);
         }
+    }
+
+    /// Advances the time until a condition holds. Returns false if that takes longer than `limit`.
+    fn run_until(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> bool {
+        let end = self.now + limit;
+        while !self.checks.has_ended && self.now < end {
+            if holds(self) {
+                return true;
+            }
+            self.run_for(SAMPLE_INTERVAL);
+        }
+        false
     }
 
     fn dispatch(&mut self, event: Event) {
         match event {
             Event::Sample => {
                 self.schedule(SAMPLE_INTERVAL, Event::Sample);
-                self.update_links();
+                if !self.setup.runs_servers {
+                    self.update_links();
+                }
                 if self.setup.is_mixed() {
                     self.sample_migration();
                 }
                 self.operate();
+                self.continue_procedure();
                 self.restrict_tenants();
                 self.check_capacity();
+                self.check_limits();
                 self.check_progress();
                 self.check_clients();
             }
@@ -244,7 +296,9 @@ impl<'a> World<'a> {
                     self.inject(fault);
                 }
             }
+            Event::Action(action) => self.carry_out(action),
             Event::Start(index) => self.start(index),
+            Event::Datagram(route, bytes) => self.on_datagram(route, bytes),
             Event::Process(index, incarnation, event) => self.on_event(index, incarnation, event),
             Event::Readable(number) => self.read_stream(number),
             Event::ZooKeeperFlushed(index) => self.flush_zookeeper(index),
@@ -280,8 +334,8 @@ impl<'a> World<'a> {
         self.setup.ids.iter().position(|other| *other == id)
     }
 
-    fn count(&mut self, event: &str) {
-        *self.outcome.events.entry(event.to_owned()).or_default() += 1;
+    fn count(&mut self, witness: Witness) {
+        *self.outcome.witnesses.entry(witness).or_default() += 1;
     }
 
     /// Records that the run has reached a behaviour.

@@ -3,8 +3,14 @@
 //! The operator acts during any other fault. The conditions in this file are the assumptions of
 //! `spec/promises.md`. They exclude only actions for which no promise is made.
 
+use super::procedures::Action;
 use super::{Event, ProcessEvent, World, millis};
 use crate::machine::{Disk, empty_disk};
+use crate::promises::faults::FaultKind;
+use crate::server::ServerEvent;
+use crate::server::directory::Directory;
+use crate::server::routes::Route;
+use crate::setup::Setup;
 use crate::setup::{File, describe_members, draw_members, draw_mixed_members, line, with_server};
 use crate::user::ADMINISTRATOR;
 use keepright_types::Zxid;
@@ -31,11 +37,26 @@ pub struct Operator {
     /// The servers that have lost their data and have not served since.
     pub lost: ServerSet,
     /// A copy of the directory of each server.
-    copies: Vec<OldData>,
+    copies: Vec<Data>,
     /// No fault begins before this time.
-    pub restores_until: Duration,
+    pub quiet_until: Duration,
     /// The disks that were replaced.
-    replaced: Vec<OldData>,
+    replaced: Vec<Data>,
+    /// The ensemble keys. Servers use the first one.
+    pub keys: Vec<u8>,
+    /// The time for which the leader is down once the current change is acknowledged.
+    leader_outage: Option<Duration>,
+    /// The servers without data that have been in contact with the leader since its first attempt.
+    joiners: Option<ServerSet>,
+}
+
+impl Operator {
+    pub fn new(setup: &Setup) -> Self {
+        Self {
+            keys: Vec::from_iter(setup.servers.has_key.then_some(1)),
+            ..Self::default()
+        }
+    }
 }
 
 /// A reconfiguration that the operator tries to make.
@@ -45,10 +66,12 @@ struct Change {
     until: Duration,
 }
 
-struct OldData {
-    machine: usize,
-    disk: Disk,
-    file: File,
+/// The data and the configuration file of a machine.
+pub struct Data {
+    pub machine: usize,
+    pub disk: Disk,
+    pub directory: Option<Directory>,
+    pub file: File,
 }
 
 impl World<'_> {
@@ -57,6 +80,28 @@ impl World<'_> {
         self.oracle.memberships[0]
             .as_ref()
             .unwrap_or(&self.setup.initial)
+    }
+
+    pub(super) fn is_member(&self, index: usize) -> bool {
+        self.members()
+            .servers()
+            .contains_key(&self.setup.ids[index])
+    }
+
+    /// Returns whether no reconfiguration is in progress or may still commit.
+    pub(super) fn is_membership_settled(&self) -> bool {
+        self.operator.requested.is_empty() && self.oracle.is_membership_active()
+    }
+
+    /// Returns whether the network has no fault.
+    pub(super) fn is_connected(&self) -> bool {
+        !self.network.is_degraded(self.now)
+            && self
+                .network
+                .cut_until
+                .iter()
+                .flatten()
+                .all(|end| *end <= self.now)
     }
 
     /// Returns the memberships of which a commit may need a quorum.
@@ -91,10 +136,15 @@ impl World<'_> {
         self.operator
             .change
             .take_if(|change| change.until < self.now);
+        let joiners = self.joiners();
+        if let Some(earlier) = &mut self.operator.joiners {
+            *earlier = earlier.intersection(&joiners);
+        }
         let client = &mut self.users[ADMINISTRATOR].client;
         match &mut self.operator.change {
             Some(change) if change.next_attempt <= self.now => {
                 change.next_attempt = self.now + RETRY_INTERVAL;
+                self.operator.joiners.get_or_insert(joiners);
                 client.want(Some(&change.request));
                 self.let_client_act(ADMINISTRATOR);
             }
@@ -102,18 +152,13 @@ impl World<'_> {
             None => client.want(None),
         }
         for index in self.indices() {
+            self.continue_shutdown(index);
             let machine = &self.machines[index];
             let Some(process) = machine.awake(self.now) else {
                 continue;
             };
             let zab = process.state().zab();
-            let awaits_successor = || zab.yields && process.replica.zab().may_lead(machine.id, zab);
-            if process
-                .stops_at
-                .is_some_and(|at| at <= self.now || !awaits_successor())
-            {
-                self.crash(index, Duration::ZERO);
-            } else if self.setup.rewrites_files
+            if self.setup.rewrites_files
                 && machine.serves()
                 && machine.file.members.version() != version
                 && self.members().servers().contains_key(&machine.id)
@@ -171,6 +216,8 @@ impl World<'_> {
             self.copy_directories();
         }
         self.operator.requested.push(membership.clone());
+        self.operator.joiners = None;
+        self.operator.leader_outage = None;
         self.operator.change = Some(Change {
             request: Reconfiguration {
                 joining: String::new(),
@@ -182,6 +229,58 @@ impl World<'_> {
             until: self.now + patience,
         });
         Some(format!("the operator requests {}", describe_members(&next)))
+    }
+
+    /// Requests a membership while the new servers are still catching up on busy disks. The leader
+    /// dies as soon as the change is acknowledged.
+    pub(super) fn reconfigure_fatally(&mut self, lasts: Duration, rng: &mut Rng) -> Option<String> {
+        let text = self.reconfigure(lasts, rng)?;
+        self.operator.change.as_mut()?.next_attempt += millis(rng.below(1200));
+        self.operator.leader_outage = Some(lasts);
+        for machine in self.machines.iter_mut().filter(|it| !it.has_data) {
+            machine.slow_flush = millis(100);
+            machine.slow_until = machine.slow_until.max(self.now + millis(1500));
+        }
+        Some(text)
+    }
+
+    /// Returns the servers without data that the leader counts as active.
+    fn joiners(&self) -> ServerSet {
+        let leader = self
+            .leader()
+            .and_then(|it| self.machines[it].process.as_ref());
+        let leader = leader
+            .and_then(|it| it.state().zab().leading())
+            .filter(|it| it.established());
+        let empty = self
+            .machines
+            .iter()
+            .filter(|it| !it.has_data && it.leader().is_some());
+        empty
+            .map(|it| it.id)
+            .filter(|id| leader.is_some_and(|it| it.active.contains(*id)))
+            .collect()
+    }
+
+    /// Handles the acknowledgement of a reconfiguration. From now on, the ensemble must survive the
+    /// loss of its leader, so a new voter that is needed for that must count.
+    pub(super) fn on_reconfigured(&mut self) {
+        let Some((leader, outage)) = self.leader().zip(self.operator.leader_outage.take()) else {
+            return;
+        };
+        let joiners = self.operator.joiners.take().unwrap_or_default();
+        let mut others = self.servers_with_data();
+        others.remove(self.setup.ids[leader]);
+        let membership = self.members().membership();
+        if joiners.len() == 1
+            && !membership.is_quorum(&others)
+            && membership.is_quorum(&others.union(&joiners))
+        {
+            self.machines
+                .iter_mut()
+                .for_each(|it| it.has_data |= joiners.contains(it.id));
+        }
+        self.carry_out(Action::Inject(FaultKind::Kill, leader, outage));
     }
 
     pub(super) fn move_leader(&mut self, index: usize, rng: &mut Rng) -> Option<String> {
@@ -216,6 +315,7 @@ impl World<'_> {
         // A repairing server may depend on its file to find a copy.
         if !self.oracle.is_membership_active()
             || machine.disk.corruption.is_some()
+            || machine.foreign_ensemble.is_some()
             || !machine.has_data && self.could_bootstrap(index, &members)
         {
             return None;
@@ -245,22 +345,17 @@ impl World<'_> {
             &self.setup.initial
         };
         let members = with_server(members, id, false);
-        if !self.may_lose_data(index) || self.could_bootstrap(index, &members) {
+        if !(self.may_lose_data(index) || renews_file && self.is_intact_pair()) {
             return None;
         }
-        let file = File {
-            members,
-            ..self.machines[index].file.clone()
-        };
-        let disk = empty_disk(&self.setup);
-        let old = self.swap_data(
-            OldData {
-                machine: index,
-                disk,
-                file,
-            },
-            downtime / 4,
-        );
+        let mut downtime = downtime / 4;
+        if self.could_bootstrap(index, &members) {
+            (self.is_member(index) && self.protect_search()).then_some(())?;
+            downtime = downtime.min(millis(1000));
+        }
+        let mut data = self.empty_data(index);
+        data.file.members = members;
+        let old = self.swap_data(data, downtime);
         self.operator.replaced.push(old);
         let which = if renews_file { "current" } else { "first" };
         Some(format!(
@@ -271,7 +366,7 @@ impl World<'_> {
     /// Starts a machine that was replaced, in place of its successor.
     pub(super) fn return_old_disk(&mut self, downtime: Duration, rng: &mut Rng) -> Option<String> {
         let choice = rng.below(self.operator.replaced.len().max(1) as u64) as usize;
-        let OldData { machine, file, .. } = self.operator.replaced.get(choice)?;
+        let Data { machine, file, .. } = self.operator.replaced.get(choice)?;
         if !self.may_lose_data(*machine) || self.could_bootstrap(*machine, &file.members) {
             return None;
         }
@@ -308,18 +403,12 @@ impl World<'_> {
                 && it.disk.current_epoch == self.oracle.epoch()
                 && it.disk.history.last_zxid() == self.oracle.last()
         });
-        let is_connected = !self.network.is_degraded(self.now)
-            && self
-                .network
-                .cut_until
-                .iter()
-                .flatten()
-                .all(|end| *end <= self.now);
+
         // The members do not dial a removed server, and its copy may list none of them.
         let is_member = members.contains_key(&self.setup.ids[index]);
         if !are_up_to_date
             || !is_member
-            || !is_connected
+            || !self.is_connected()
             || self.operator.change.is_some()
             || !self.may_lose_data(index)
         {
@@ -340,7 +429,7 @@ impl World<'_> {
             self.machines[stopped].down_until = self.now;
             self.schedule(Duration::ZERO, Event::Start(stopped));
         }
-        self.operator.restores_until = self.now + RESTORE_TIME;
+        self.operator.quiet_until = self.now + RESTORE_TIME;
         let id = self.setup.ids[index];
         Some(format!(
             "server {id} and removed servers get old copies of their directories, and all servers start"
@@ -380,23 +469,41 @@ impl World<'_> {
             .iter()
             .enumerate()
             .filter(|(_, it)| it.has_data);
-        let copies = machines.map(|(machine, it)| OldData {
+        let copies = machines.map(|(machine, it)| Data {
             machine,
             disk: it.disk.clone(),
+            directory: it.directory.clone(),
             file: it.file.clone(),
         });
         self.operator.copies = copies.collect();
     }
 
+    pub(super) fn empty_data(&self, machine: usize) -> Data {
+        Data {
+            machine,
+            disk: empty_disk(&self.setup),
+            directory: self.setup.empty_directory(),
+            file: self.machines[machine].file.clone(),
+        }
+    }
+
     /// Restarts a server with other data, and returns the data that it had.
-    fn swap_data(&mut self, mut data: OldData, downtime: Duration) -> OldData {
+    pub(super) fn swap_data(&mut self, mut data: Data, downtime: Duration) -> Data {
         let index = data.machine;
         self.cut_power(index, downtime);
         // No message outlives the replacement of a disk.
-        let is_kept =
-            |event: &ProcessEvent| !matches!(event, ProcessEvent::Message(it) if it.from == index);
-        self.events
-            .retain(|event| !matches!(event, Event::Process(.., it) if !is_kept(it)));
+        let avoids = |route: &Route| route.from != index && route.to != index;
+        let is_kept = |event: &ProcessEvent| match event {
+            ProcessEvent::Message(it) => it.from != index,
+            ProcessEvent::Server(ServerEvent::Datagram(route, _)) => avoids(route),
+            _ => true,
+        };
+        self.events.retain(|event| match event {
+            Event::Process(.., event) => is_kept(event),
+            Event::Datagram(route, _) => avoids(route),
+            _ => true,
+        });
+        self.udp.recorded.retain(|(route, _)| avoids(route));
         for process in self
             .machines
             .iter_mut()
@@ -407,6 +514,8 @@ impl World<'_> {
         let machine = &mut self.machines[index];
         std::mem::swap(&mut machine.disk, &mut data.disk);
         std::mem::swap(&mut machine.file, &mut data.file);
+        std::mem::swap(&mut machine.directory, &mut data.directory);
+        machine.foreign_ensemble = None;
         machine.has_data = false;
         self.operator.lost.insert(machine.id);
         data
@@ -414,7 +523,7 @@ impl World<'_> {
 
     /// Returns whether the other servers with data are a quorum of every membership that is or may
     /// become active.
-    fn may_lose_data(&self, index: usize) -> bool {
+    pub(super) fn may_lose_data(&self, index: usize) -> bool {
         let mut others = self.servers_with_data();
         others.remove(self.setup.ids[index]);
         let mut memberships = self.deciding_memberships();
@@ -430,7 +539,25 @@ impl World<'_> {
             });
         // This server may have the last copy of something that a repairing server needs.
         let is_repairing = self.machines.iter().any(|it| it.disk.corruption.is_some());
-        !is_discovering && !is_repairing && memberships.iter().all(|it| it.is_quorum(&others))
+        let has_foreign_data = self.machines.iter().any(|it| it.foreign_ensemble.is_some());
+        !is_discovering
+            && !is_repairing
+            && !has_foreign_data
+            && memberships.iter().all(|it| it.is_quorum(&others))
+    }
+
+    /// Returns whether every quorum consists of the same two voters. Each of them then has every
+    /// commit, so the other may lose its data.
+    fn is_intact_pair(&self) -> bool {
+        let membership = self.members().membership();
+        let mut installed = self.machines.iter().filter(|it| it.is_installed);
+        membership.voters.len() == 2
+            && membership
+                .voters
+                .iter()
+                .all(|it| !membership.is_quorum(&ServerSet::of(it)))
+            && self.is_membership_settled()
+            && installed.all(|it| it.has_data && it.disk.corruption.is_none())
     }
 
     /// Returns whether the servers without data could start a second ensemble in a partition, if

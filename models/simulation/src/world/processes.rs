@@ -1,33 +1,27 @@
 //! Starts and ends the processes, and passes their inputs to the replicas.
 
 use super::{Event, World, millis};
-use crate::machine::{Process, ProcessEvent, Status, real_time};
-use crate::promises::Violation;
+use crate::machine::{Process, ProcessEvent, Runtime, Status};
+use crate::observer::{Observation, Observer};
 use crate::promises::faults::Trigger;
 use crate::promises::progress::reports_serving;
+use crate::promises::{Promise, Violation};
+use crate::server::ServerEvent;
+use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_properties::refinement::{self, Monitor};
-use keepright_service::clock::Time;
-use keepright_service::migration;
-use keepright_service::replica::Timer;
-use keepright_service::{Input, Msg, PeerMsg, Replica};
-use keepright_storage::metrics::DiskMonitor;
+use keepright_server::runtime;
+use keepright_service::{Input, migration};
 use keepright_types::small::VecMap;
-use keepright_zab::{History, StepOutcome};
-use stateright::actor::{Command, Out};
+use keepright_zab::StepOutcome;
 use std::collections::VecDeque;
-use std::mem::discriminant;
 use std::time::Duration;
 
-/// The wall-clock time at which every run starts: a day in 2026.
-pub(super) const BEGINNING_MS: i64 = 1_780_000_000_000;
-
-/// The time between two slices of a job. It is long enough for other inputs to arrive.
-const SLICE: Duration = Duration::from_micros(400);
+/// The longest time for which a leader that is stopping waits for its successor.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl World<'_> {
     pub(super) fn start(&mut self, index: usize) {
-        let instant = self.instant();
         let machine = &mut self.machines[index];
         if machine.is_up() || !machine.is_installed || self.now < machine.down_until {
             return;
@@ -43,22 +37,18 @@ impl World<'_> {
             return self.start_zookeeper(index, replica.config().clone());
         }
         let is_mixed = self.setup.is_mixed();
-        let machine = &mut self.machines[index];
-        // Recovery keeps only what the files contain.
-        let old = &machine.disk.history;
-        let history =
-            History::from_parts(old.start(), old.entries().clone(), old.snapshot().clone());
-        machine.disk.history = history.expect("the saved history is valid");
-        if is_mixed {
-            machine.disk.lineage = keepright_zab::Lineage::default();
+        let runtime = if self.setup.runs_servers {
+            self.boot_server(index, replica.clone(), incarnation)
         } else {
-            machine.disk = machine.disk.clone().for_process(incarnation);
-        }
-        let disk = machine.disk.clone();
-        let checks_refinement = self.subject.checks(refinement::ID) && !is_mixed;
+            Some(self.boot_bare(index, &replica, incarnation))
+        };
+        let Some(runtime) = runtime else {
+            return;
+        };
+        let machine = &mut self.machines[index];
         machine.process = Some(Process {
             incarnation,
-            state: None,
+            runtime,
             status: Status::default(),
             started_at: self.now,
             stops_at: None,
@@ -66,11 +56,9 @@ impl World<'_> {
             peers: Vec::new(),
             pending: VecDeque::new(),
             flushing: 0,
-            timers: VecMap::new(),
+
             backlog: Vec::new(),
-            time: Time::default(),
-            disk_monitor: DiskMonitor::new(instant, replica.zab().config.disk_timeout),
-            refinement: checks_refinement.then(|| Monitor::new(machine.id, disk.clone())),
+
             gateway: is_mixed.then(|| Box::new(migration::Gateway::new(replica.config()))),
             translator: Default::default(),
             zookeeper_servers: Default::default(),
@@ -78,10 +66,77 @@ impl World<'_> {
             replica,
         });
         self.oracle.on_restart(machine.id.0);
-        self.step(index, Input::Start(Box::new(disk)));
+        if self.setup.runs_servers {
+            self.iterate(index, |_| ());
+        } else {
+            let disk = Box::new(machine.disk.clone());
+            self.step(index, Input::Start(disk));
+        }
         self.report_resources(index);
         if is_mixed {
             self.post(migration::POLL_INTERVAL, index, ProcessEvent::Poll);
+        }
+    }
+
+    pub(super) fn observer(&self, index: usize) -> Observer {
+        let machine = &self.machines[index];
+        let checks_refinement = self.subject.checks(refinement::ID) && !self.setup.is_mixed();
+        Observer {
+            bug: self.subject.bug,
+            is_recorded: self.outcome.trace.is_some(),
+            refinement: checks_refinement.then(|| Monitor::new(machine.id, machine.disk.clone())),
+            stamps_ms: [0; 2],
+        }
+    }
+
+    /// Begins a clean shutdown. A whole server first waits for up to `max_wait` until the quorum can
+    /// continue without it.
+    pub(super) fn stop(&mut self, index: usize, max_wait: Duration, downtime: Duration) {
+        let machine = &mut self.machines[index];
+        let Some(process) = &mut machine.process else {
+            return;
+        };
+        let is_whole = self.setup.runs_servers;
+        let limit = TRANSFER_TIMEOUT
+            + if is_whole {
+                max_wait + millis(1500)
+            } else {
+                Duration::ZERO
+            };
+        process.stops_at.get_or_insert(self.now + limit);
+        machine.down_until = machine.down_until.max(self.now + downtime);
+        self.schedule(downtime, Event::Start(index));
+        self.on_failure(index);
+        if is_whole {
+            self.faults_end = self.faults_end.max(self.now + limit);
+            self.iterate(index, |it| {
+                it.event_loop.on_event(runtime::Event::Stop { max_wait })
+            });
+        } else {
+            self.step(index, Input::Stopping);
+        }
+    }
+
+    /// Ends a bare replica whose shutdown is complete. A whole server must exit by itself in time.
+    pub(super) fn continue_shutdown(&mut self, index: usize) {
+        let machine = &self.machines[index];
+        let Some((process, deadline)) = machine
+            .awake(self.now)
+            .and_then(|it| Some((it, it.stops_at?)))
+        else {
+            return;
+        };
+        let id = machine.id;
+        let zab = process.state().zab();
+        if self.setup.runs_servers {
+            if deadline.max(machine.paused_until + 3 * TRANSFER_TIMEOUT) < self.now {
+                self.fail(
+                    Promise::Availability
+                        .violation(format!("server {id} does not complete its shutdown")),
+                );
+            }
+        } else if deadline <= self.now || !zab.yields || !process.replica.zab().may_lead(id, zab) {
+            self.crash(index, Duration::ZERO);
         }
     }
 
@@ -94,7 +149,17 @@ impl World<'_> {
         self.stop_zookeeper(index);
         let mutant = self.subject.bug.protocol;
         let machine = &mut self.machines[index];
-        if let Some(Process { mut pending, .. }) = machine.process.take() {
+        let process = machine.process.take();
+        if let Some(Process {
+            runtime: Runtime::Server(server),
+            ..
+        }) = process
+        {
+            server.kill(
+                machine.directory.as_mut().expect("a server has files"),
+                &mut machine.rng,
+            );
+        } else if let Some(Process { mut pending, .. }) = process {
             let kept = machine.rng.below(pending.len() as u64 + 1) as usize;
             if let Some(disk) = pending.drain(..kept).next_back() {
                 machine.disk = disk;
@@ -115,7 +180,7 @@ impl World<'_> {
 
     pub(super) fn on_event(&mut self, index: usize, incarnation: u64, event: ProcessEvent) {
         let now = self.now;
-        let instant = self.instant();
+
         let machine = &mut self.machines[index];
         let Some(process) = machine
             .process
@@ -129,6 +194,10 @@ impl World<'_> {
         }
         match event {
             ProcessEvent::Message(envelope) => self.deliver(index, *envelope),
+            ProcessEvent::Server(event) => self.on_server_event(index, event),
+            ProcessEvent::Client(id, data) if self.setup.runs_servers => {
+                self.iterate(index, |it| it.port.receive(id, data.decode()))
+            }
             ProcessEvent::Client(id, data) => {
                 self.step(index, Input::from_client(id, data.decode()))
             }
@@ -136,28 +205,21 @@ impl World<'_> {
                 self.post(migration::POLL_INTERVAL, index, event);
                 self.on_gateway_event(index, migration::Event::Poll);
             }
-            ProcessEvent::Timer(timer) => match process.timers.get(&timer) {
-                Some(&due) if due > now => self.post(due - now, index, event),
-                Some(_) => {
-                    process.timers.remove(&timer);
-                    self.step(index, Input::Timeout(timer));
-                }
-                None => {}
-            },
+            ProcessEvent::Timer(timer) => self.on_timer(index, timer),
             ProcessEvent::Flushed if now < machine.hung_until => {
                 let rest = machine.hung_until - now;
                 self.post(rest, index, event);
             }
             ProcessEvent::Flushed => {
                 let count = std::mem::take(&mut process.flushing);
-                if let Some(save) = process.pending.drain(..count).next_back() {
-                    let mutant = self.subject.bug.protocol;
-                    machine.disk =
-                        keepright_properties::torn::reported(mutant, &machine.disk, save);
+                let save = process.pending.drain(..count).next_back();
+                if let Some(save) = save.filter(|_| self.write_log(index, count)) {
+                    let disk = &mut self.machines[index].disk;
+                    *disk =
+                        keepright_properties::torn::reported(self.subject.bug.protocol, disk, save);
+                    self.step(index, Input::Saved(count));
+                    self.check_durability();
                 }
-                process.disk_monitor.on_saved(instant);
-                self.step(index, Input::Saved(count));
-                self.check_durability();
             }
         }
     }
@@ -177,9 +239,9 @@ impl World<'_> {
         let mut backlog = std::mem::take(&mut process.backlog);
         let ranks = [(); 3].map(|()| machine.rng.below(3));
         backlog.sort_by_key(|event| match event {
-            ProcessEvent::Message(_) => ranks[0],
+            ProcessEvent::Message(_) | ProcessEvent::Server(ServerEvent::Datagram(..)) => ranks[0],
             ProcessEvent::Client(..) => ranks[1],
-            ProcessEvent::Timer(_) | ProcessEvent::Poll | ProcessEvent::Flushed => ranks[2],
+            _ => ranks[2],
         });
         self.note(Some(index), Mark::Step, |it| {
             format!("server {} resumes", it.setup.ids[index])
@@ -189,124 +251,91 @@ impl World<'_> {
         }
     }
 
-    /// Passes an input to a replica, checks the step, and carries out its commands.
-    pub(super) fn step(&mut self, index: usize, mut input: Input) {
-        let uptime = self.machines[index].uptime(self.now);
-        let instant = self.instant();
-        let machine = &mut self.machines[index];
-        let Some(process) = &mut machine.process else {
-            return;
-        };
-        let mut out = Out::new();
-        let skew_ms = if self.now < machine.skewed_until {
-            machine.skew_ms
-        } else {
-            0
-        };
-        let time = Time {
-            stamp_ms: BEGINNING_MS + self.now.as_millis() as i64 + skew_ms,
-            elapsed_ms: uptime.as_millis() as i64,
-        };
-        if process.state.is_some() && std::mem::replace(&mut process.time, time) != time {
-            Input::Clock(time).run(&process.replica, &mut process.state, &mut out);
+    /// Passes an input to a replica, checks the step, and carries out its effects.
+    pub(super) fn step(&mut self, index: usize, input: Input) {
+        if !self.setup.runs_servers {
+            return self.step_bare(index, input);
         }
-        self.subject.bug.change_input(&mut input, || {
-            process.state().service().resources().capacity()
+        self.iterate(index, |server| match input {
+            Input::Saved(count) => server.event_loop.on_saved(count),
+            input => {
+                server.event_loop.update_clock();
+                server.event_loop.step(input);
+            }
         });
-        let recorded = self.outcome.trace.is_some().then(|| input.clone());
-        let before = (kind_of_input(&input), process.kind_of_state());
-        let received = input.protocol_message();
-        input.run(&process.replica, &mut process.state, &mut out);
-        self.outcome.steps += 1;
+    }
 
-        let state = process.state.as_ref().expect("the process has started");
-        if process.replica.zab().hooks.is_none() {
-            state.zab().assert_valid();
-        }
-        let unrefined = process.refinement.as_mut().and_then(|monitor| {
-            let (saves, sent) = Replica::protocol_outputs(&out);
-            let received = received.as_ref().map(|(from, message)| (*from, message));
-            let zab = process.replica.zab();
-            monitor
-                .check(zab, received, state.zab(), &saves, &sent)
-                .err()
-        });
+    /// Checks and records the latest steps of a process. `execute` carries out their effects, once the
+    /// oracle has their commits.
+    pub(super) fn observe(
+        &mut self,
+        index: usize,
+        steps: impl IntoIterator<Item = Observation>,
+        execute: impl FnOnce(&mut Self),
+    ) {
         let last = self.oracle.last();
-        let mut observed = Ok(());
+        let verdict = self
+            .observe_commits(index)
+            .and(self.check_separation(index));
+        execute(self);
+        self.begin_flush(index);
+        let is_notable = self.update_status(index) || verdict.is_err();
+        let mut violation = verdict.err();
+        let mut receives_snapshot = false;
+        for step in steps {
+            self.outcome.steps += 1;
+            self.outcome.behaviours.insert(step.behaviour);
+            if let Some(witness) = Witness::of_outcome(&step.outcome) {
+                self.count(witness);
+            }
+            receives_snapshot |= step.receives_snapshot;
+            violation = violation.or(step.violation);
+            if let Some(input) = step.input
+                && (is_notable
+                    || violation.is_some()
+                    || self.subject.records_all_steps
+                    || matches!(input, Input::Links(_)))
+            {
+                self.note_input(index, &input, step.outcome);
+            }
+        }
+        self.check(violation.map_or(Ok(()), Err));
+        self.check_history(index, receives_snapshot);
+        if receives_snapshot {
+            self.connections
+                .values_mut()
+                .for_each(|it| it.spans_snapshot |= it.machine == index);
+        }
+        if self.oracle.last() != last {
+            self.check_sessions();
+        }
+    }
+
+    fn observe_commits(&mut self, index: usize) -> Result<(), Violation> {
+        let machine = &self.machines[index];
+        let process = machine
+            .process
+            .as_ref()
+            .filter(|_| machine.foreign_ensemble.is_none());
+        let Some(state) = process.map(Process::state) else {
+            return Ok(());
+        };
         if self.setup.is_mixed() && state.zab().is_leading() {
             let disk = state.zab().storage();
             self.transactions.record(&disk.history);
             // A snapshot from ZooKeeper can include transactions that only this leader commits.
             let snapshot = disk.history.snapshot().zxid;
-            if last < snapshot && state.zab().serving() {
+            if self.oracle.last() < snapshot && state.zab().serving() {
                 let commits = self.transactions.up_to(snapshot);
-                observed = self
-                    .oracle
-                    .observe_commits(machine.id.0, disk.current_epoch, &commits);
+                self.oracle
+                    .observe_commits(machine.id.0, disk.current_epoch, &commits)?;
             }
         }
-        let observed = observed.and(self.oracle.observe(machine.id.0, state));
-        let health = process
-            .disk_monitor
-            .update(instant, state.zab().pending_saves() > 0);
-        let is_health_new = health != state.zab().disk_health;
-        let after = process.kind_of_state();
-
-        let outcome = self.execute(index, out);
-        self.reach((before, after, kind_of_outcome(outcome.clone())));
-        let is_notable = self.update_status(index) || unrefined.is_some() || observed.is_err();
-        if let Some(input) = recorded
-            && (is_notable || self.subject.records_all_steps || matches!(input, Input::Links(_)))
-        {
-            self.note_input(index, &input, outcome);
-        }
-        self.check(observed);
-        if let Some(violation) = unrefined {
-            self.fail(Violation::new(refinement::ID, violation.0));
-        }
-        if self.oracle.last() != last {
-            self.check_sessions();
-        }
-        if is_health_new {
-            self.step(index, Input::Disk(health));
-        }
-        self.run_gateway(index, None);
+        self.oracle.observe(machine.id.0, state)
     }
 
-    fn execute(&mut self, index: usize, out: Out<Replica>) -> StepOutcome {
-        let mut outcome = StepOutcome::Handled;
-        for command in out {
-            let machine = &mut self.machines[index];
-            let process = machine
-                .process
-                .as_mut()
-                .expect("the process has taken a step");
-            match command {
-                Command::Send(to, Msg::Peer(message)) => self.send(index, to, message),
-                Command::Send(to, Msg::ToClient(output)) => self.respond(to, output),
-                Command::Send(_, Msg::Outcome(reported)) => outcome = reported,
-                Command::Send(..) | Command::ChooseRandom(..) => {}
-                Command::Save(disk) => process.pending.push_back(disk),
-                Command::CancelTimer(timer) => _ = process.timers.remove(&timer),
-                Command::SetTimer(timer, range) => {
-                    let spread = range.end.saturating_sub(range.start).as_millis() as u64;
-                    let jitter = if spread > 0 {
-                        machine.rng.below(spread)
-                    } else {
-                        0
-                    };
-                    let after = match timer {
-                        Timer::Jobs => SLICE,
-                        _ => real_time(range.start + millis(jitter), machine.clock_rate),
-                    };
-                    // Most timers are postponed before they fire. The earlier event covers those.
-                    let earlier = process.timers.insert(timer, self.now + after);
-                    if earlier.is_none_or(|due| due > self.now + after) {
-                        self.post(after, index, ProcessEvent::Timer(timer));
-                    }
-                }
-            }
-        }
+    /// Lets an idle disk flush the pending saves.
+    fn begin_flush(&mut self, index: usize) {
         let machine = &mut self.machines[index];
         if let Some(process) = &mut machine.process
             && process.flushing == 0
@@ -318,7 +347,6 @@ impl World<'_> {
                 .min(machine.slow_until.saturating_sub(self.now));
             self.post(self.setup.flush + delay, index, ProcessEvent::Flushed);
         }
-        outcome
     }
 
     /// Updates the status of a server after a step, and returns whether it has changed.
@@ -401,24 +429,5 @@ impl World<'_> {
         if let Some(step) = self.note(Some(index), mark, |_| text) {
             step.received = received;
         }
-    }
-}
-
-fn kind_of_input(input: &Input) -> impl std::hash::Hash + use<> {
-    let mut kind = (discriminant(input), None, None, None);
-    match input {
-        Input::Peer(_, PeerMsg::Zab(message)) => kind.1 = Some(discriminant(message)),
-        Input::Peer(_, message) => kind.2 = Some(discriminant(message)),
-        Input::Timeout(Timer::Zab(timer)) => kind.3 = Some(discriminant(timer)),
-        _ => {}
-    }
-    kind
-}
-
-fn kind_of_outcome(outcome: StepOutcome) -> impl std::hash::Hash {
-    match outcome {
-        StepOutcome::Handled => (None, None),
-        StepOutcome::Ignored(why) => (Some(discriminant(&why)), None),
-        StepOutcome::StartedElection(why) => (None, Some(discriminant(&why))),
     }
 }

@@ -28,10 +28,6 @@ struct Restoration {
 }
 
 impl Watches {
-    pub fn count(&self) -> usize {
-        self.active.len()
-    }
-
     /// Returns the request that sets the watches on a new connection, if there are any.
     pub fn restore(&mut self, seen: Zxid) -> Option<SetWatches> {
         self.restoration = None;

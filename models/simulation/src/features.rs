@@ -1,0 +1,197 @@
+//! The optional parts of a plan, and the plans that a simulation draws.
+
+use crate::promises::faults::{CLIENT_KINDS, FaultKind, KINDS};
+use clap::Args;
+use keepright_engine::explore::display::unknown::unknown;
+use keepright_types::rng::Rng;
+use keepright_types::small::VecSet;
+use serde::{Deserialize, Serialize};
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+/// An optional part of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Feature {
+    /// The machines run whole servers instead of bare replicas.
+    Servers,
+    /// The machines are at distant sites.
+    Sites,
+    /// The servers' clocks run at different rates.
+    Drift,
+    /// The ordinary clients follow the rules of real libraries, and use every operation.
+    Applications,
+    /// Some machines run ZooKeeper.
+    Mixed,
+    /// The machines have so little memory and disk space that a client fills them.
+    Limited,
+    /// The operator limits the ephemerals and ends sessions.
+    Tenants,
+}
+
+pub type Features = VecSet<Feature>;
+
+impl Feature {
+    /// All features. Each is drawn for one plan in the given number.
+    pub const RARITIES: [(Self, u64); 7] = [
+        (Self::Mixed, 12),
+        (Self::Servers, 8),
+        (Self::Sites, 3),
+        (Self::Drift, 4),
+        (Self::Applications, 2),
+        (Self::Limited, 8),
+        (Self::Tenants, 8),
+    ];
+
+    /// Returns whether a plan cannot have both features. A ZooKeeper leader has no admission rule
+    /// and no tenant limits, and the model of ZooKeeper has no files.
+    pub fn excludes(self, other: Self) -> bool {
+        let is_native = |it| matches!(it, Self::Limited | Self::Tenants | Self::Servers);
+        self == Self::Mixed && is_native(other) || other == Self::Mixed && is_native(self)
+    }
+}
+
+impl Display for Feature {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str(&format!("{self:?}").to_lowercase())
+    }
+}
+
+/// Returns whether a fault needs real files, a real transport, an event loop or a client port.
+pub fn needs_servers(kind: FaultKind) -> bool {
+    use FaultKind::*;
+    matches!(
+        kind,
+        DiskError
+            | DiskFull
+            | Descriptors
+            | BitRot
+            | CorruptMemory
+            | Replay
+            | Forgery
+            | NewKey
+            | MtuBlackHole
+            | NatRebinding
+            | AddressChange
+            | NonReadingClient
+            | HalfRequest
+            | GreedyClient
+            | GrowingResponses
+    )
+}
+
+/// Returns whether a fault is impossible with ZooKeeper, or breaks its assumptions.
+fn excludes_zookeeper(kind: FaultKind) -> bool {
+    use FaultKind::*;
+    matches!(
+        kind,
+        Clock
+            | Corruption
+            | EditedFile
+            | EmptyDisk
+            | EmptyQuorum
+            | ForeignData
+            | OldCopy
+            | OldDisk
+            | StaleFile
+            | MoveLeader
+            | FailedSuccessor
+            | FatalReconfiguration
+            | Elections
+    )
+}
+
+/// Returns whether a plan with these features can have a fault.
+pub fn applies(kind: FaultKind, features: &Features) -> bool {
+    (features.contains(&Feature::Servers) || !needs_servers(kind))
+        && !(features.contains(&Feature::Mixed) && excludes_zookeeper(kind))
+}
+
+/// A feature or a kind of fault.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub enum Part {
+    Feature(Feature),
+    Fault(FaultKind),
+}
+
+impl FromStr for Part {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let features = Feature::RARITIES.map(|(it, _)| (it.to_string(), Self::Feature(it)));
+        let faults = KINDS
+            .into_iter()
+            .chain(CLIENT_KINDS)
+            .map(|it| (format!("{it:?}"), Self::Fault(it)));
+        let all = Vec::from_iter(faults.chain(features));
+        let found = all.iter().find(|it| it.0 == name).map(|it| it.1);
+        found.ok_or_else(|| unknown("feature or fault", name, all.iter().map(|it| it.0.as_str())))
+    }
+}
+
+/// Restricts the plans that a simulation draws.
+#[derive(Args, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Selection {
+    /// Give every plan these features (servers, sites, drift, applications, mixed, limited,
+    /// tenants), and prefer these kinds of faults (such as HungDisk)
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_delimiter = ',',
+        conflicts_with = "plan"
+    )]
+    with: Vec<Part>,
+    /// Give no plan these features or kinds of faults
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_delimiter = ',',
+        conflicts_with = "plan"
+    )]
+    without: Vec<Part>,
+}
+
+impl Selection {
+    /// Returns whether any plan satisfies the selection.
+    pub fn is_possible(&self) -> bool {
+        let required = self.required();
+        required.iter().all(|it| self.allows(*it, &required))
+            && self.preferred().all(|it| self.admits(it))
+    }
+
+    /// Draws each feature independently, as far as the others allow.
+    pub fn draw_features(&self, rng: &mut Rng) -> Features {
+        let mut features = self.required();
+        for (feature, rarity) in Feature::RARITIES {
+            if rng.one_in(rarity) && self.allows(feature, &features) {
+                features.insert(feature);
+            }
+        }
+        features
+    }
+
+    pub fn preferred(&self) -> impl Iterator<Item = FaultKind> {
+        self.with.iter().filter_map(|it| match it {
+            Part::Fault(kind) => Some(*kind),
+            Part::Feature(_) => None,
+        })
+    }
+
+    pub fn admits(&self, kind: FaultKind) -> bool {
+        !self.without.contains(&Part::Fault(kind))
+    }
+
+    fn required(&self) -> Features {
+        let required = self.with.iter().filter_map(|it| match *it {
+            Part::Feature(feature) => Some(feature),
+            Part::Fault(kind) => needs_servers(kind).then_some(Feature::Servers),
+        });
+        required.collect()
+    }
+
+    fn allows(&self, feature: Feature, others: &Features) -> bool {
+        let is_excluded = self.without.contains(&Part::Feature(feature))
+            || others.iter().any(|it| it.excludes(feature))
+            || feature == Feature::Mixed && self.preferred().any(excludes_zookeeper);
+        !is_excluded
+    }
+}

@@ -1,0 +1,306 @@
+//! Drives whole servers: their event loops, their log writers and their client ports.
+
+mod audit;
+mod corruption;
+mod faults;
+mod udp;
+
+pub use udp::Udp;
+
+use super::limits::LIMITS;
+use super::{ProcessEvent, World, millis};
+use crate::machine::{Machine, Runtime, real_time};
+use crate::promises::{Promise, Violation};
+use crate::server::port::Readiness;
+use crate::server::{Server, ServerEvent, SimulatedIo};
+use crate::witness::Witness;
+use keepright_engine::explore::display::svg::Mark;
+use keepright_properties::refinement;
+use keepright_server::config::Config;
+use keepright_server::peer::identity::Identity;
+use keepright_server::runtime::{Exit, setup};
+use keepright_service::Replica;
+use std::time::{Duration, Instant};
+
+/// The limit on the unread output of a connection. It allows for 500 small responses, one large
+/// response, and the megabyte at which reading pauses.
+const MAX_UNREAD_BYTES: usize = 10 << 20;
+/// The shortest time between two iterations that only the passage of time causes.
+const MIN_SLEEP: Duration = Duration::from_micros(10);
+
+impl World<'_> {
+    /// Writes and loads the configuration file of a whole server.
+    pub(super) fn configure(&self, index: usize) -> Config {
+        let machine = &self.machines[index];
+        let keys = machine.wrong_keys.as_ref().unwrap_or(&self.operator.keys);
+        machine
+            .directory()
+            .configure(&self.setup, machine.id, &machine.file.members, keys)
+    }
+
+    /// Recovers the files of a machine and starts an event loop. The run fails if recovery does.
+    pub(super) fn boot_server(
+        &mut self,
+        index: usize,
+        replica: Replica,
+        incarnation: u64,
+    ) -> Option<Runtime> {
+        let config = self.configure(index);
+        let dir = self.machines[index].directory().open(&config);
+        let dir = dir.map_err(|error| self.fail_files(index, error)).ok()?;
+        if !dir.warnings().is_empty() {
+            self.count(Witness::UncleanRecovery);
+        }
+        let disk = setup::initial_storage(&config, dir.storage().clone(), incarnation);
+        if let Some(monitor) = self.machines[index].directory_mut().monitor.take() {
+            let verdict = monitor.check_recovery(&disk);
+            self.check(verdict.map_err(|it| Violation::new(refinement::ID, it.0)));
+        }
+        self.machines[index].disk = disk.clone();
+        let observer = self.observer(index);
+        let now = self.local_instant(index);
+        let machine = &mut self.machines[index];
+        let io = SimulatedIo::new(now, machine.time(self.now), observer, &mut machine.rng);
+        let server = Server::start(&config, dir, disk, replica, io, &mut machine.rng);
+        Some(Runtime::Server(Box::new(server)))
+    }
+
+    /// Returns the time for the timers of a machine, whose clock may drift.
+    fn local_instant(&self, index: usize) -> Instant {
+        self.origin + self.machines[index].elapsed(self.now)
+    }
+
+    fn fail_files(&mut self, index: usize, problem: impl std::fmt::Display) {
+        let id = self.setup.ids[index];
+        self.fail(
+            Promise::Consistency
+                .violation(format!("the files of server {id} are invalid: {problem}")),
+        );
+    }
+
+    pub(super) fn on_server_event(&mut self, index: usize, event: ServerEvent) {
+        let Some(server) = self.machines[index].server_mut() else {
+            return;
+        };
+        match event {
+            ServerEvent::Wake if self.now < server.wakes_at => {}
+            ServerEvent::Wake => {
+                server.wakes_at = Duration::MAX;
+                server.receives_at = None;
+                self.iterate(index, |it| it.event_loop.on_timers());
+            }
+            ServerEvent::Datagram(route, bytes) => self.receive_datagram(route, &bytes),
+            ServerEvent::Encoded(encoding) => {
+                server.encodes_for.remove(encoding.to());
+                self.iterate(index, |_| encoding.run(|| ()));
+            }
+            ServerEvent::WriteSnapshot => server.log.write_snapshot(),
+            ServerEvent::ReloadKeys => {
+                let identity = Identity::load(&self.configure(index)).expect("the keys are valid");
+                self.iterate(index, |it| {
+                    it.event_loop.link_layer.transport().set_identity(identity)
+                });
+            }
+        }
+    }
+
+    /// Makes the oldest `count` saves durable. Returns false if the process has ended instead.
+    pub(super) fn write_log(&mut self, index: usize, count: usize) -> bool {
+        let machine = &mut self.machines[index];
+        let Some(server) = machine.server_mut() else {
+            return true;
+        };
+        let Err(error) = server.log.save(server.event_loop.io.saves.drain(..count)) else {
+            if server.log.has_pending_snapshot() {
+                let after = millis(machine.rng.below(500));
+                self.post(
+                    after,
+                    index,
+                    ProcessEvent::Server(ServerEvent::WriteSnapshot),
+                );
+            }
+            return true;
+        };
+        let loses_power = server.loses_power_at_error;
+        let downtime = millis(machine.rng.below(2000));
+        let id = machine.id;
+        self.count(Witness::FatalDiskError);
+        self.faults_end = self.faults_end.max(self.now + downtime);
+        if loses_power {
+            self.indices().for_each(|it| self.cut_power(it, downtime));
+            self.note(Some(index), Mark::Fault, |_| {
+                "all servers lose power".to_owned()
+            });
+        } else {
+            self.crash(index, downtime);
+            self.note(Some(index), Mark::Fault, |_| {
+                format!("server {id} exits: {error}")
+            });
+        }
+        false
+    }
+
+    /// Runs one iteration of an event loop, checks it, and carries out its effects.
+    pub(super) fn iterate(&mut self, index: usize, act: impl FnOnce(&mut Server)) {
+        let now = self.local_instant(index);
+        let time = self.machines[index].time(self.now);
+        if let Some(server) = self.machines[index].server_mut() {
+            server.event_loop.io.now = now;
+            server.event_loop.io.time = time;
+            act(server);
+            self.end_iteration(index);
+        }
+    }
+
+    fn end_iteration(&mut self, index: usize) {
+        self.poll_port(index);
+        let process = self.machines[index]
+            .process
+            .as_mut()
+            .expect("the server runs");
+        let Runtime::Server(server) = &mut process.runtime else {
+            return;
+        };
+        let event_loop = &mut server.event_loop;
+        if let Some(input) = server.port.next(self.now, event_loop.state()) {
+            event_loop.update_clock();
+            event_loop.step(input);
+        }
+        event_loop.end_iteration();
+        let exit = event_loop.poll_exit();
+        let io = &mut event_loop.io;
+        io.sockets.resolve(
+            io.now,
+            &mut event_loop.link_layer.transport(),
+            &self.udp.routes,
+            &self.setup.ids,
+        );
+        process.pending.extend(io.disks.drain(..));
+        let observations = std::mem::take(&mut io.observations);
+        let datagrams = std::mem::take(&mut io.sockets.sent);
+        self.observe(index, observations, |world| {
+            datagrams
+                .into_iter()
+                .for_each(|it| world.send_datagram(index, it));
+            world.start_encodings(index);
+            world.write_responses(index);
+        });
+        match exit {
+            None => self.schedule_wake(index),
+            Some(exit) => self.on_exit(index, &exit),
+        }
+    }
+
+    fn server(&mut self, index: usize) -> &mut Server {
+        self.machines[index].server_mut().expect("the server runs")
+    }
+
+    fn start_encodings(&mut self, index: usize) {
+        for encoding in self.server(index).event_loop.link_layer.take_encodings() {
+            let peer = encoding.to();
+            if self.server(index).encodes_for.contains(peer) {
+                let id = self.setup.ids[index];
+                self.fail(Violation::new(
+                    LIMITS,
+                    format!("server {id} starts a second encoding for server {peer}"),
+                ));
+            }
+            self.server(index).encodes_for.insert(peer);
+            let event = ProcessEvent::Server(ServerEvent::Encoded(Box::new(encoding)));
+            self.post(self.setup.servers.encoding, index, event);
+        }
+    }
+
+    fn write_responses(&mut self, index: usize) {
+        for (to, output) in std::mem::take(&mut self.server(index).event_loop.io.outputs) {
+            for message in output.into_messages() {
+                let bytes = self
+                    .server(index)
+                    .port
+                    .send(usize::from(to) as u64, &message);
+                if bytes > MAX_UNREAD_BYTES {
+                    let id = self.setup.ids[index];
+                    self.fail(Violation::new(
+                        LIMITS,
+                        format!("server {id} holds {bytes} unread bytes for a client"),
+                    ));
+                }
+                self.respond(to, message);
+            }
+        }
+        self.poll_port(index);
+    }
+
+    /// Moves data through the client sockets, as far as the faults of their clients allow.
+    fn poll_port(&mut self, index: usize) {
+        let now = self.instant();
+        let Some(server) = self.machines[index].server_mut() else {
+            return;
+        };
+        let accepts = server.lacks_descriptors_until <= self.now;
+        server.port.poll(|id| {
+            let user = self.connections.get(&id).map(|it| &self.users[it.user]);
+            let client = user.filter(|it| it.probes.is_none()).map(|it| &it.client);
+            Readiness {
+                is_readable: client
+                    .is_none_or(|it| it.stalled_until <= now && (accepts || it.is_open())),
+                is_writable: client.is_none_or(|it| it.not_reading_until <= now),
+            }
+        });
+    }
+
+    fn schedule_wake(&mut self, index: usize) {
+        let Self { now, origin, .. } = *self;
+        let rate = self.machines[index].clock_rate;
+        let server = self.server(index);
+        // The timers of a real machine also have a resolution of one millisecond.
+        let timers = (server.event_loop.deadline() - origin)
+            .as_nanos()
+            .div_ceil(1_000_000);
+        let others = server
+            .port
+            .deadline(now)
+            .into_iter()
+            .chain(server.receives_at);
+        self.wake_at(
+            index,
+            others
+                .fold(real_time(millis(timers as u64), rate), Duration::min)
+                .max(now + MIN_SLEEP),
+        );
+    }
+
+    fn wake_at(&mut self, index: usize, at: Duration) {
+        if std::mem::replace(&mut self.server(index).wakes_at, at) != at {
+            self.post(
+                at - self.now,
+                index,
+                ProcessEvent::Server(ServerEvent::Wake),
+            );
+        }
+    }
+
+    fn on_exit(&mut self, index: usize, exit: &Exit) {
+        self.count(Witness::CleanExit);
+        self.faults_end = self.faults_end.max(self.now);
+        self.close_log(index);
+        self.crash(index, Duration::ZERO);
+        let id = self.setup.ids[index];
+        self.note(Some(index), Mark::Step, |_| {
+            format!("server {id} exits: {exit:?}")
+        });
+    }
+
+    /// Lets the log writer finish its work, unless its disk hangs. The process must end next.
+    pub(super) fn close_log(&mut self, index: usize) {
+        let machine = Some(&mut self.machines[index]).filter(|it| it.hung_until <= self.now);
+        if let Some(server) = machine.and_then(Machine::server_mut)
+            && server
+                .log
+                .save(server.event_loop.io.saves.drain(..))
+                .is_ok()
+        {
+            server.log.close();
+        }
+    }
+}
