@@ -15,6 +15,19 @@ impl World<'_> {
         !self.setup.is_mixed()
     }
 
+    /// Checks the disks that a crash could leave during a flush that adopts an epoch. Few crashes
+    /// occur in that millisecond.
+    pub(super) fn check_partial_flush(&mut self, index: usize) {
+        let Machine { process, disk, .. } = &self.machines[index];
+        let saves = process.iter().flat_map(|it| &it.pending);
+        let saves = saves.filter(|it| it.current_epoch != disk.current_epoch);
+        for save in Vec::from_iter(saves.cloned()) {
+            let durable = std::mem::replace(&mut self.machines[index].disk, save);
+            self.check_durability();
+            self.machines[index].disk = durable;
+        }
+    }
+
     /// Checks that a disk without the last commit is the most recent one of no quorum.
     pub(super) fn check_durability(&mut self) {
         if !self.knows_disks() || self.oracle.has_ended {

@@ -346,6 +346,7 @@ impl World<'_> {
                 .slow_flush
                 .min(machine.slow_until.saturating_sub(self.now));
             self.post(self.setup.flush + delay, index, ProcessEvent::Flushed);
+            self.check_partial_flush(index);
         }
     }
 
