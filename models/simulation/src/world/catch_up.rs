@@ -97,12 +97,40 @@ impl World<'_> {
             lag.usable,
             time_for_data()
         ));
+        if let Some(id) = self.needless_wait(index).filter(|_| !lag.needs_snapshot) {
+            // This server lacks little data, but it does not serve.
+            return self.fail(
+                Promise::Availability
+                    .violation(violation.what)
+                    .during(Some(id)),
+            );
+        }
         let circumstance = if lag.was_corrupt {
             Some("repair-repeats-snapshots")
         } else {
             lag.failed_at.and(Some("snapshot-starts-again"))
         };
         self.fail(violation.during(circumstance.filter(|_| lag.needs_snapshot)));
+    }
+
+    /// Returns the circumstance in which a server waits for a large transfer that the ensemble
+    /// could do without.
+    pub(super) fn needless_wait(&self, index: usize) -> Option<&'static str> {
+        let zab = self.machines[index].zab()?;
+        if self.setup.sites.tree_bytes == 0 || zab.serving() {
+            return None;
+        }
+        if self.needs_snapshot(index) {
+            return zab.is_leading().then_some("lagging-server-wins");
+        }
+        if zab.repair().is_some() && !zab.congested.is_empty() {
+            return Some("repair-waits-for-another-transfer");
+        }
+        let follower = zab.follower()?;
+        let uploads =
+            zab.summary() > follower.leader_summary && zab.congested.contains(follower.leader);
+        (uploads && !self.needs_snapshot(self.index_of(follower.leader)?))
+            .then_some("follower-uploads-the-tree")
     }
 
     /// Returns whether the tree is large, and the log of a running server ends before that of

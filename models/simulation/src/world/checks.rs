@@ -1,7 +1,6 @@
 //! Applies the checks of the module `promises`, and decides when a run has ended.
 
 use super::catch_up::Lag;
-
 use super::leadership::Leadership;
 use super::{World, millis};
 use crate::promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
@@ -13,8 +12,6 @@ use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use std::time::Duration;
 
-/// The circumstance of a stall while a prospective leader needs a large snapshot.
-const LAGGING_LEADER: &str = "lagging-server-wins";
 /// The round trips of an election, discovery, synchronization, a new session and its first write.
 const ROUND_TRIPS: u32 = 12;
 
@@ -31,8 +28,8 @@ pub struct Checks {
     pub changed_at: Duration,
     /// The last time at which the ensemble had a reason to elect another leader.
     unsettled_at: Duration,
-    /// The last time at which a prospective leader needed a large snapshot.
-    leader_lagged_at: Option<Duration>,
+    /// The last known failure that has made a server wait for a transfer, and its last time.
+    needless_wait: Option<(&'static str, Duration)>,
     /// The longest recent round trip between two voters, and the last time at which it applied.
     round_trip: (Duration, Duration),
     pub lags: VecMap<usize, Lag>,
@@ -238,23 +235,19 @@ impl World<'_> {
         if !quorums.is_empty() {
             self.on_checked(Promise::Availability, "a quorum commits");
         }
-        let checks = &mut self.checks;
-        let mut lagging = self
-            .machines
-            .iter()
-            .filter(|it| checks.conditions.lagging.contains(it.id));
-        if lagging.any(|it| it.leader() == Some(it.id) && !it.serves()) {
-            checks.leader_lagged_at = Some(self.now);
+        if let Some(id) = self.indices().find_map(|it| self.needless_wait(it)) {
+            self.checks.needless_wait = Some((id, self.now));
         }
+        let checks = &mut self.checks;
         checks.progress.update(self.now, &quorums);
         let stall = checks
             .progress
             .check(self.now, self.oracle.last_acknowledged, limits);
         stall.unwrap_or_else(|mut violation| {
-            if self.has_lagging_leader() {
+            if let Some(id) = self.cause_of_stall() {
                 violation = Promise::Availability
                     .violation(violation.what)
-                    .during(Some(LAGGING_LEADER));
+                    .during(Some(id));
                 // The other checks of progress would only report the same stall again.
                 self.checks.progress = Progress::default();
             }
@@ -288,11 +281,10 @@ impl World<'_> {
             && self.can_complete_history(index)
     }
 
-    /// Returns whether a prospective leader has needed a large snapshot during the current stall.
-    fn has_lagging_leader(&self) -> bool {
-        self.checks
-            .leader_lagged_at
-            .is_some_and(|at| self.now < at + self.limits().undisturbed)
+    /// Returns the known failure that has made a server wait during the current stall.
+    fn cause_of_stall(&self) -> Option<&'static str> {
+        let (id, at) = self.checks.needless_wait?;
+        (self.now < at + self.limits().undisturbed).then_some(id)
     }
 
     fn has_healthy_leader(&self) -> bool {
@@ -451,8 +443,8 @@ impl World<'_> {
                  connected quorum for {limit:?}",
                 idle.id
             ));
-            self.fail(violation.during(self.has_lagging_leader().then_some(LAGGING_LEADER)));
-            if self.has_lagging_leader() {
+            self.fail(violation.during(self.cause_of_stall()));
+            if self.cause_of_stall().is_some() {
                 self.on_planned_change();
             }
         }
