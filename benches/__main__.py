@@ -5,14 +5,14 @@ import signal
 import subprocess
 import sys
 
-from benches import build_time, compare, counts, failover, instructions, stalls, training
+from benches import build_time, compare, control, counts, instructions, stalls, training
 from benches.common import UsageError
 
 # Each module has the functions `add_arguments` and `main`. Those that need servers start them with
 # `harness.ensemble`, as the system tests do.
 COMMANDS = {
     "compare": compare,
-    "failover": failover,
+    "control": control,
     "stalls": stalls,
     "counts": counts,
     "instructions": instructions,

@@ -20,6 +20,13 @@ __attribute__((constructor)) static void start(void) {
     if (delay_ns == MAP_FAILED) abort();
 }
 
+/* Sleeps in slices, so that a hung flush ends soon after the delay is lowered. */
+static void delay(void) {
+    const int64_t slice_ns = 20000000;
+    for (int64_t slept = 0, left; (left = *delay_ns - slept) > 0; slept += slice_ns)
+        nanosleep(&(struct timespec){.tv_nsec = left < slice_ns ? left : slice_ns}, 0);
+}
+
 /* O_SYNC includes the bit of O_DSYNC. */
 static int is_synchronous(int fd, int flags) {
     return flags & (RWF_DSYNC | RWF_SYNC) || fcntl(fd, F_GETFL) & O_DSYNC;
@@ -29,8 +36,7 @@ static int is_synchronous(int fd, int flags) {
     result name parameters {                                            \
         static result(*original) parameters;                            \
         if (!original) original = dlsym(RTLD_NEXT, #name);              \
-        if (delay_ns && *delay_ns && (flushes))                         \
-            nanosleep(&(struct timespec){.tv_nsec = *delay_ns}, 0);     \
+        if (delay_ns && *delay_ns && (flushes)) delay();                \
         return original arguments;                                      \
     }
 #define WRITE(name, parameters, arguments, flags) \
