@@ -35,6 +35,9 @@ class Client:
         self.wanted = {}
         self.locked = set()
 
+    def __str__(self):
+        return f"the {self.role} of {self.driver.library} at server {self.home}"
+
     def open(self):
         self.has_session = False
         self.session = self.driver.open(self.hosts, self.timeout_s, self.on_line)

@@ -131,19 +131,18 @@ class Run:
             assert all(isinstance(result, str) for result in transaction.commit())
 
     async def prepare(self):
-        def is_ready():
-            return (
-                all(client.connected.is_set() for client in self.clients)
-                and all(path in holder.locked for path, _, holder, _ in self.locks)
-                and all(min(reader.versions.values()) == 0 for reader in self.all(Reader))
-            )
+        def missing():
+            found = [f"the session of {it}" for it in self.clients if not it.connected.is_set()]
+            found += [path for path, _, holder, _ in self.locks if path not in holder.locked]
+            found += [f"a cache of {it}" for it in self.all(Reader) if -1 in it.versions.values()]
+            return found
 
         await asyncio.to_thread(self.create_znodes)
         for client in self.clients:
             client.open()
         for path, recipe, holder, _ in self.locks:
             holder.contend(path, recipe)
-        assert await within(LIMIT, is_ready), "the clients are not ready, although nothing fails"
+        assert await within(LIMIT, lambda: not missing()), f"not ready without a fault: {missing()}"
         for path, recipe, _, waiter in self.locks:
             waiter.contend(path, recipe)
         for reader in self.all(Reader):

@@ -81,6 +81,10 @@ async fn run(client: &Client, name: String, command: &str, path: &str) -> Result
             Ok(stat.map_or(-1, |stat| stat.version))
         }
         "lock" => {
+            // Each attempt starts without znodes of this session.
+            for leftover in client.list_ephemerals(path).await? {
+                client.delete(&leftover, None).await?;
+            }
             let prefix = LockPrefix::new_curator(path, "lock-")?;
             let _guard = client.lock(prefix, b"", Acls::anyone_all()).await?;
             println!("{name} locked {path}");
