@@ -105,6 +105,12 @@ impl Plan {
             interval_ms: rng.pick(&[400, 1000, 2000, 4000]),
         };
         let mut faults = generator.draw(&mut rng);
+        if selection.preferred().next().is_some() && rng.one_in(2) {
+            // Each further fault can hide a stall that a preferred one has caused.
+            faults.retain(|fault| selection.preferred().any(|it| it == fault.kind));
+            faults.truncate(rng.pick(&[1, 2, 3, 5]));
+            faults.iter_mut().for_each(|it| it.at_ms += 2000);
+        }
         // A return of all servers would hide a quorum that is stuck, so many runs end with a long
         // outage of some servers.
         let last_ms = faults.last().map_or(0, |fault| fault.at_ms);
