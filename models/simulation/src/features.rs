@@ -20,7 +20,9 @@ pub enum Feature {
     Drift,
     /// The ordinary clients follow the rules of real libraries, and use every operation.
     Applications,
-    /// Some machines run ZooKeeper.
+    /// The ensemble starts with one or two voters, and the operator reconfigures it.
+Growth,
+/// Some machines run ZooKeeper.
     Mixed,
     /// The machines have so little memory and disk space that a client fills them.
     Limited,
@@ -32,20 +34,20 @@ pub type Features = VecSet<Feature>;
 
 impl Feature {
     /// All features. Each is drawn for one plan in the given number.
-    pub const RARITIES: [(Self, u64); 7] = [
+    pub const RARITIES: [(Self, u64); 8] = [
         (Self::Mixed, 12),
         (Self::Servers, 8),
         (Self::Sites, 3),
         (Self::Drift, 4),
         (Self::Applications, 2),
         (Self::Limited, 8),
-        (Self::Tenants, 8),
+        (Self::Tenants, 8), (Self::Growth, 10),
     ];
 
     /// Returns whether a plan cannot have both features. A ZooKeeper leader has no admission rule
-    /// and no tenant limits, and the model of ZooKeeper has no files.
+    /// and no tenant limits, the model of ZooKeeper has no files, and a migration needs three voters.
     pub fn excludes(self, other: Self) -> bool {
-        let is_native = |it| matches!(it, Self::Limited | Self::Tenants | Self::Servers);
+        let is_native = |it| matches!(it, Self::Limited | Self::Tenants | Self::Servers | Self::Growth);
         self == Self::Mixed && is_native(other) || other == Self::Mixed && is_native(self)
     }
 }
@@ -132,7 +134,7 @@ impl FromStr for Part {
 #[derive(Args, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Selection {
     /// Give every plan these features (servers, sites, drift, applications, mixed, limited,
-    /// tenants), and prefer these kinds of faults (such as HungDisk)
+    /// tenants, growth), and prefer these kinds of faults (such as HungDisk)
     #[arg(
         long,
         value_name = "NAMES",

@@ -59,7 +59,7 @@ impl Plan {
         } else {
             Setup::draw(self.seed)
         };
-        if self.has(Feature::Servers) {
+        if self.has(Feature::Growth) { setup.start_small(self.seed); } if self.has(Feature::Servers) {
             setup.draw_servers(self.seed);
         }
         if self.has(Feature::Sites) {
@@ -90,7 +90,7 @@ impl Plan {
         kinds.extend((0..special.len().min(2)).map(|_| rng.pick(&special)));
         kinds.extend(selection.preferred().flat_map(|it| vec![it; 1 + count / 2]));
         // An old copy matters most if the membership has changed since.
-        if Setup::draw(seed).reconfigures && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
+        if features.contains(&Feature::Growth) || Setup::draw(seed).reconfigures && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
         {
             kinds.extend(vec![FaultKind::Reconfiguration; 1 + count / 4]);
             // Some servers must miss the changes.
@@ -294,7 +294,7 @@ pub enum ParsePlanError {
     )]
     Kind(FaultKind),
     /// Two features exclude each other.
-    #[error("the feature mixed excludes servers, limited and tenants; remove one of them")]
+    #[error("the feature mixed excludes servers, growth, limited and tenants; remove one of them")]
     Features,
 }
 
