@@ -21,8 +21,8 @@ pub enum Feature {
     /// The ordinary clients follow the rules of real libraries, and use every operation.
     Applications,
     /// The ensemble starts with one or two voters, and the operator reconfigures it.
-Growth,
-/// Some machines run ZooKeeper.
+    Growth,
+    /// Some machines run ZooKeeper.
     Mixed,
     /// The machines have so little memory and disk space that a client fills them.
     Limited,
@@ -41,13 +41,19 @@ impl Feature {
         (Self::Drift, 4),
         (Self::Applications, 2),
         (Self::Limited, 8),
-        (Self::Tenants, 8), (Self::Growth, 10),
+        (Self::Tenants, 8),
+        (Self::Growth, 10),
     ];
 
     /// Returns whether a plan cannot have both features. A ZooKeeper leader has no admission rule
     /// and no tenant limits, the model of ZooKeeper has no files, and a migration needs three voters.
     pub fn excludes(self, other: Self) -> bool {
-        let is_native = |it| matches!(it, Self::Limited | Self::Tenants | Self::Servers | Self::Growth);
+        let is_native = |it| {
+            matches!(
+                it,
+                Self::Limited | Self::Tenants | Self::Servers | Self::Growth
+            )
+        };
         self == Self::Mixed && is_native(other) || other == Self::Mixed && is_native(self)
     }
 }
@@ -153,6 +159,13 @@ pub struct Selection {
 }
 
 impl Selection {
+    pub fn with(feature: Feature) -> Self {
+        Self {
+            with: vec![Part::Feature(feature)],
+            without: Vec::new(),
+        }
+    }
+
     /// Returns whether any plan satisfies the selection.
     pub fn is_possible(&self) -> bool {
         let required = self.required();

@@ -59,7 +59,10 @@ impl Plan {
         } else {
             Setup::draw(self.seed)
         };
-        if self.has(Feature::Growth) { setup.start_small(self.seed); } if self.has(Feature::Servers) {
+        if self.has(Feature::Growth) {
+            setup.start_small(self.seed);
+        }
+        if self.has(Feature::Servers) {
             setup.draw_servers(self.seed);
         }
         if self.has(Feature::Sites) {
@@ -90,7 +93,9 @@ impl Plan {
         kinds.extend((0..special.len().min(2)).map(|_| rng.pick(&special)));
         kinds.extend(selection.preferred().flat_map(|it| vec![it; 1 + count / 2]));
         // An old copy matters most if the membership has changed since.
-        if features.contains(&Feature::Growth) || Setup::draw(seed).reconfigures && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
+        if features.contains(&Feature::Growth)
+            || Setup::draw(seed).reconfigures
+                && (rng.one_in(2) || kinds.contains(&FaultKind::OldCopy))
         {
             kinds.extend(vec![FaultKind::Reconfiguration; 1 + count / 4]);
             // Some servers must miss the changes.

@@ -1,7 +1,7 @@
 //! Prints the result of a simulation, and combines the results of its shards.
 
 use crate::campaign::Stats;
-use crate::features::Selection;
+use crate::features::{Feature, Selection};
 use crate::promises::faults::{CLIENT_KINDS, KINDS};
 use crate::promises::{Promise, known};
 use crate::witness::Witness;
@@ -66,13 +66,7 @@ impl Report {
             self.print_known_failures(subject);
             files.write(None)?;
         }
-        let is_full = stats.runs >= FULL_SIZE && self.selection == Selection::default();
-        let mut counts = self
-            .faults()
-            .chain(self.witnesses(Witness::ALL.iter().copied()));
-        let missing = counts
-            .find(|(count, _)| is_full && *count == 0)
-            .map(|it| it.1);
+        let missing = self.missing_coverage();
         let planned = self.seeds.end.saturating_sub(self.seeds.start);
         let has_failed = !stats.failures.is_empty();
         let conclusion = match missing {
@@ -101,6 +95,25 @@ impl Report {
         print_differences();
         conclusion.print();
         Ok(conclusion.is_passed())
+    }
+
+    /// Returns a fault or a witness that a simulation of this size should have reached. The witnesses
+    /// of a migration are too rare unless all runs are mixed.
+    fn missing_coverage(&self) -> Option<String> {
+        let is_mixed = self.selection == Selection::with(Feature::Mixed);
+        let is_general = self.selection == Selection::default();
+        if self.stats.runs < FULL_SIZE || !(is_mixed || is_general) {
+            return None;
+        }
+        let witnesses = Witness::ALL
+            .iter()
+            .copied()
+            .filter(|it| it.needs_zookeeper() == is_mixed);
+        let mut counts = self
+            .faults()
+            .filter(|_| is_general)
+            .chain(self.witnesses(witnesses));
+        counts.find_map(|(count, name)| (count == 0).then_some(name))
     }
 
     fn faults(&self) -> impl Iterator<Item = (u64, String)> {

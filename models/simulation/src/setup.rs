@@ -164,9 +164,13 @@ impl Setup {
     }
 
     /// Lets the ensemble start with one or two voters.
-pub fn start_small(&mut self, seed: u64) { let count = Rng::new(seed.rotate_left(48)).pick(&[1, 1, 2]); self.initial = parse(self.ids[..count].iter().map(|id| line(*id, false))); self.reconfigures = true; }
+    pub fn start_small(&mut self, seed: u64) {
+        let count = Rng::new(seed.rotate_left(48)).pick(&[1, 1, 2]);
+        self.initial = parse(self.ids[..count].iter().map(|id| line(*id, false)));
+        self.reconfigures = true;
+    }
 
-/// Makes the machines run whole servers.
+    /// Makes the machines run whole servers.
     pub fn draw_servers(&mut self, seed: u64) {
         let mut rng = Rng::new(seed.rotate_left(40));
         self.runs_servers = true;

@@ -67,6 +67,13 @@ impl Witness {
         }
     }
 
+    pub fn needs_zookeeper(self) -> bool {
+        matches!(
+            self,
+            Self::Replacement | Self::ZooKeeperList | Self::Suspension | Self::DroppedProposal
+        )
+    }
+
     pub fn of_outcome(outcome: &StepOutcome) -> Option<Self> {
         Some(match outcome {
             StepOutcome::Ignored(Ignored::Gap) => Self::Gap,
