@@ -97,6 +97,34 @@ fn mutants_of_sessions_and_events_violate_their_promises() {
     }
 }
 
+#[test]
+fn mutants_violate_the_promises_about_disks_learners_and_leaders() {
+    for (mutant, promise, plan) in [
+        (
+            "zk4643",
+            "durability",
+            "1/0/EditedFile,24051,0,5929,1,458,38647/Power,24342,2,18000,1,24,5667",
+        ),
+        ("zk4646", "durability", "1/0"),
+        (
+            "snapshot_not_sent",
+            "catch_up",
+            "12/0/Isolation,28153,0,18000,1,1488,64612",
+        ),
+        (
+            "commit_waits_for_all",
+            "stable_leader",
+            "applications/tenants/33/3/HungDisk@Site,1592,0,1102,1,12,29682/\
+             Reconfiguration,6442,1,5879,1,50,32390",
+        ),
+    ] {
+        let (text, _) = check(&format!(
+            "simulate --mutant {mutant} --only {promise} --plan {plan}"
+        ));
+        assert!(text.contains(&format!("BROKEN: {promise}")), "{text}");
+    }
+}
+
 /// A disk hangs during a counter rollover.
 #[test]
 fn learner_that_cannot_save_a_new_epoch_releases_its_clients() {
