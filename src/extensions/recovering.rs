@@ -200,13 +200,13 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn check_for_lost_disk(&mut self, peer: ServerId, report: &Report<P>) {
         let has_all_promises = report.has_all_promises();
         mutant!(self.hooks, has_all_promises = disk_has_all_promises());
-        // A duplicate report must not restart the recovery. It has the same incarnation id.
+        // A duplicate report must not restart the recovery. It has the same incarnation id, and a
+        // process with another disk has a different one.
         let is_known = self.broadcast().incarnations.get(&peer) == Some(&report.incarnation);
-        let is_other_disk = self.record_disk(peer, report.disk_id);
-        if is_other_disk {
+        if self.record_disk(peer, report.disk_id) {
             self.save();
         }
-        if !has_all_promises && (is_other_disk || !is_known) {
+        if !has_all_promises && !is_known {
             let broadcast = self.broadcast_mut();
             broadcast.incarnations.insert(peer, report.incarnation);
             broadcast.recovering.insert(peer, NOT_CAUGHT_UP);
