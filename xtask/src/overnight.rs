@@ -17,6 +17,7 @@ const STEPS: &[Step] = &[
         pytest(sh, options, "browser/test_lessons.py")
     }),
     Step::new("models", |sh, options| both(sh, options, "--all")),
+    Step::new("large-searches", large_searches),
     Step::new("slow-tests", |sh, _| {
         Ok(cmd!(sh, "cargo test --locked -- --ignored --skip playground").run()?)
     }),
@@ -69,6 +70,14 @@ fn quick(sh: &Shell, options: &Options) -> Result<()> {
         "the report has more than 60 lines"
     );
     Ok(())
+}
+
+/// Runs the searches of `spec/verification/conditions.md` that `--all` omits.
+fn large_searches(sh: &Shell, options: &Options) -> Result<()> {
+    let disks = "run repair --writes 2 --timeouts 2 --corruptions 0 --swaps 3";
+    checker(sh, options, "check").args(disks.split(' ')).run()?;
+    let leases = "run lease --last-tick 3 --faults partition,timeout,swap,swap";
+    check_server(sh, options, leases)
 }
 
 fn checker<'a>(sh: &'a Shell, options: &Options, name: &str) -> Cmd<'a> {

@@ -17,6 +17,7 @@ pub static CHECK_SERVER: Program = Program {
     name: "check-server",
     models: || {
         let mut all = Vec::from_iter(keepright_server_models::service::entries());
+        all.push(keepright_server_models::lease::entry());
         all.push(disk::entry());
         all
     },

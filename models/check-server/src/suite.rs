@@ -16,7 +16,6 @@ pub const DEFAULT_SEARCHES: &[&str] = &[
     "service holds (2) elections 1, snapshots 1",
     "replica waiting (2) crashes 1, timeouts 1, reconnects 1, ticks 2",
     "replica closing (2) timeouts 1, reconnects 1",
-    "replica lease (3) partitions 2, timeouts 1",
     "replica bytes (2) partitions 2, resends 3",
     "replica sync (3) partitions 1, timeouts 2, reconnects 1",
     "replica snapshot_size (2) crashes 1, reconnects 1",
@@ -24,6 +23,7 @@ pub const DEFAULT_SEARCHES: &[&str] = &[
     "replica transfer (3) no faults",
     "replica invalid (3) no faults",
     "replica watchers (3) crashes 1, reconnects 1",
+    "lease (3) 4000 ms, ticks 8, partition, timeout",
     "disk purging (2,1,1) corruption all",
     "disk zookeeper (2,1,2)",
 ];
@@ -60,7 +60,7 @@ const PROMISES: &[Statement] = &[
     Statement {
         text: "Sessions: a client is disconnected before its session expires.",
         invariants: &["client_warned_before_expiry"],
-        model: "replica",
+        model: "lease",
     },
     Statement {
         text: "Sessions: an active client keeps its session.",

@@ -12,7 +12,7 @@ use std::ffi::OsString;
 
 const CHECK_COMMANDS: [&str; 4] = ["bugs", "prove", "compare", "spawn"];
 const SERVER_COMMANDS: [&str; 3] = ["simulate", "merge", "explain"];
-const SERVER_MODELS: [&str; 4] = ["service", "replica", "disk", "simulation"];
+const SERVER_MODELS: [&str; 5] = ["service", "replica", "lease", "disk", "simulation"];
 
 /// Fails if a command line is meant for the other program. This precedes parsing, which would only
 /// report an unknown option.

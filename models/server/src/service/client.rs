@@ -10,7 +10,7 @@ use super::committed::{CommittedHistory, CommittedTxn};
 use super::explain::{describe_change, describe_op, describe_result, name};
 use super::monitor::Violations;
 use super::record::{RequestLog, Ret, data, slot};
-use super::scenario::{Layer, Scenario};
+use super::scenario::Scenario;
 use super::script::{Feature, Op, Script, Sessions, WatchKind, privileged_id};
 use super::state::{Client, Connection, Position, Waiting};
 use crate::reference::{Caller, Change, Watch};
@@ -240,8 +240,7 @@ impl<'a> Receiver<'a> {
         }
         let granted = response.timeout_ms;
         let correct = self.scenario.timeout_ms(self.number, self.client.connects);
-        let is_specified = self.scenario.has_ticks && self.scenario.layer == Layer::Oracle;
-        if granted == 0 || is_specified && granted != correct {
+        if granted == 0 || self.scenario.has_ticks && granted != correct {
             let how = format!("gets a session timeout of {granted} ms instead of {correct} ms");
             self.violate("handshakes_checked", how);
         }

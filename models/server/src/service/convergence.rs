@@ -37,8 +37,7 @@ pub type Outcome = Option<&'static Failure>;
 impl Model {
     /// Checks the fault-free runs from `world`.
     pub(crate) fn converge(&self, world: &World) -> Outcome {
-        // In real time, a run is slow and no two states share it, so it starts only at intervals.
-        if world.has_failed() || !world.clock.time.now.is_multiple_of(9) {
+        if world.has_failed() {
             return None;
         }
         let mut state = world.clone();

@@ -133,8 +133,6 @@ pub enum Mutant {
     WindowIgnored,
     /// A leader ignores the activity that its learners report.
     TouchIgnored,
-    /// A lease starts when its grant arrives, and not when it was requested.
-    LeaseStartsAtGrant,
     /// A reconfiguration ignores its expected version.
     ReconfigVersionIgnored,
     /// A leadership transfer ignores the requested successor.
@@ -193,9 +191,6 @@ impl Mutant {
                 round.number = service.awaited_round().unwrap_or(round.number);
             }
             (Self::TouchIgnored, PeerMsg::Touch(touch)) => touch.sessions.clear(),
-            (Self::LeaseStartsAtGrant, PeerMsg::Renewal(renewal, _)) => {
-                renewal.requested_ms = service.now_ms();
-            }
             _ => {}
         }
     }

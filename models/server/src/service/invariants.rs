@@ -388,14 +388,6 @@ pub const ALL: &[Invariant] = &[
         },
     },
     Invariant {
-        id: "client_warned_before_expiry",
-        layers: ZAB,
-        footprint: Footprint::Log,
-        violation: diagnosis::detected_by_step,
-        witness_id: "expired_during_partition",
-        witness: |_, world| world.scenario.has_ticks && expirations(world).next().is_some(),
-    },
-    Invariant {
         id: "session_gets_full_timeout",
         layers: ZAB,
         footprint: Footprint::Log,

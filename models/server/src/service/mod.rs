@@ -36,7 +36,7 @@ macro_rules! product {
 
 mod actions;
 pub mod bounds;
-mod cache;
+pub(crate) mod cache;
 mod client;
 mod committed;
 mod convergence;

@@ -136,8 +136,6 @@ pub static ALL: &[Case<Mutant, Bounds>] = &[
     ),
     Named("connections_not_held", ConnectionsNotHeld)
         .violates("connection_stays_open", on_zab("in_flight", &[Timeout])),
-    Named("lease_starts_at_grant", LeaseStartsAtGrant)
-        .violates("client_warned_before_expiry", on_zab("late_grants", &[])),
     Named("sync_is_local", SyncIsLocal).violates(
         "writes_linearizable",
         on_zab("sync", &[Partition, Timeout, Timeout]),

@@ -60,7 +60,7 @@ pub struct Scenario {
     /// For a family, the function that generates its variants. They have as many clients as the
     /// family. On Zab, they differ from it only in their scripts.
     pub generator: Option<fn() -> Vec<Self>>,
-    /// Whether the servers tick in turn, so that the model can check when sessions expire.
+    /// Whether the servers on the oracle tick in turn, so that the model checks when sessions expire.
     pub has_ticks: bool,
     /// The kinds of messages that are unreliable, as a union of the constants in [`kinds`]. All
     /// other messages are timely. On the oracle, all messages must be unreliable.

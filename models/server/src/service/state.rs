@@ -346,8 +346,6 @@ pub struct Clock {
     pub(crate) turn: usize,
     /// On the oracle, the timers of the sessions that are checked.
     pub timers: Vec<Timer>,
-    /// On Zab, the real time.
-    pub time: Time,
 }
 
 /// Measures how long a client has been inactive.
@@ -360,17 +358,4 @@ pub struct Timer {
     pub idle: i32,
     /// Whether the client has been inactive for longer than its timeout since its last handshake.
     pub has_lapsed: bool,
-}
-
-/// The real time. Each field stops counting at the largest value that matters.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub struct Time {
-    /// The time on all clocks, in milliseconds.
-    pub(crate) now: u8,
-    /// The time since the client's last request.
-    pub(crate) idle: u8,
-    /// The time since the client's last response.
-    pub(crate) silent: u8,
-    /// Whether a partition has occurred.
-    pub(crate) had_partition: bool,
 }

@@ -82,10 +82,7 @@ impl Model {
                 self.input(world, server, input);
             }
             Action::Local(server, input, _) => self.input(world, server, input),
-            Action::Isolate(server) => {
-                world.isolated = Some(server);
-                self.change_clock(world, &|clock| clock.time.had_partition = true);
-            }
+            Action::Isolate(server) => world.isolated = Some(server),
             Action::Heal => world.isolated = None,
             Action::Deliver(envelope) => {
                 if is_oracle && matches!(envelope.message, PeerMsg::Touch(_)) {
@@ -107,8 +104,7 @@ impl Model {
             Action::Crash(server) => self.crash(world, server),
             Action::Restart(server) => self.input(world, server, Input::Starts(self.now_ms(world))),
             Action::Expire(client) => self.expire(world, client),
-            Action::Tick(server) if is_oracle => self.tick(world, server),
-            Action::Tick(server) => self.pass_time(world, server),
+            Action::Tick(server) => self.tick(world, server),
             Action::Sweep => self.sweep(world),
             Action::Confirm(server) => {
                 self.input(world, server, Input::ReadIndex(world.log.last()))
@@ -178,9 +174,6 @@ impl Model {
                 }
             }
         }
-        if layer == Layer::Zab && world.scenario.has_ticks && !world.is_fault_free {
-            self.check_lease(world, input, effects);
-        }
         for &(to, sent) in &effects.sent {
             self.route(world, id, to, sent);
         }
@@ -204,15 +197,9 @@ impl Model {
 
     /// Adds an unreliable message to the network, unless it is already there.
     fn add_message(&self, world: &mut World, envelope: Interned<Envelope>) {
-        // In real time, each renewal is different, so only the latest message stays.
-        let keeps_latest = world.scenario.layer == Layer::Zab && world.scenario.has_ticks;
         let inbox = &mut world.inboxes[index(envelope.dst)];
         *inbox = inbox.cache.0.get(key(0, envelope.number()), || {
-            let mut all = if keeps_latest {
-                Vec::new()
-            } else {
-                inbox.value.clone()
-            };
+            let mut all = inbox.value.clone();
             // A notice has no effect other than to start `Timer::Abandon`.
             if !matches!(
                 envelope.message,

@@ -17,14 +17,28 @@ pub struct Options {
     /// Maximum number of responses without a copy
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub empty_responses: u8,
-    /// Give server 1 two of four votes, so that exactly half of the votes can log a write
+    /// Maximum number of responses from a peer that has the data of another ensemble
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub foreign_responses: u8,
+    /// Maximum number of times that one server changes between its first disk and a second one
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub swaps: u8,
+    /// Start the second disk as a copy of the next server's disk, and not empty
+    #[arg(long)]
+    pub copied_disk: bool,
+    /// Maximum number of times that a disk completes no more saves until its server restarts
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub hangs: u8,
+    /// Give server 1 two votes, so that exactly half of the votes can log a write
     #[arg(long)]
     pub even_votes: bool,
 }
 
-/// The number of steps of each kind that a run may take. A timeout starts an election.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// The servers, and the number of steps of each kind that a run may take. A timeout starts an
+/// election.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Bounds {
+    pub servers: u8,
     pub writes: u8,
     pub timeouts: u8,
     pub crashes: u8,
@@ -32,52 +46,35 @@ pub struct Bounds {
     pub snapshots: u8,
     pub late_responses: u8,
     pub empty_responses: u8,
+    pub foreign_responses: u8,
+    pub swaps: u8,
+    pub copied_disk: bool,
+    pub hangs: u8,
     pub even_votes: bool,
 }
 
 impl Bounds {
-    pub const fn new(writes: u8, timeouts: u8, crashes: u8, corruptions: u8) -> Self {
+    pub fn new(writes: u8, timeouts: u8, crashes: u8, corruptions: u8) -> Self {
         Self {
+            servers: 3,
             writes,
             timeouts,
             crashes,
             corruptions,
-            snapshots: 0,
-            late_responses: 0,
-            empty_responses: 0,
-            even_votes: false,
+            ..Self::default()
         }
-    }
-
-    pub const fn snapshots(self, snapshots: u8) -> Self {
-        Self { snapshots, ..self }
-    }
-
-    pub const fn late_responses(self, late_responses: u8) -> Self {
-        Self {
-            late_responses,
-            ..self
-        }
-    }
-
-    pub const fn empty_responses(self, empty_responses: u8) -> Self {
-        Self {
-            empty_responses,
-            ..self
-        }
-    }
-
-    pub const fn even_votes(mut self) -> Self {
-        self.even_votes = true;
-        self
     }
 
     /// Returns the command-line options that select these bounds.
     pub fn flags(mut self) -> String {
-        let flags = self
-            .budgets()
-            .map(|(name, value)| format!("--{name} {value}"));
-        flags.join(" ") + if self.even_votes { " --even-votes" } else { "" }
+        let mut flags = vec![format!("--servers {}", self.servers)];
+        for (index, (name, value)) in self.budgets().into_iter().enumerate() {
+            // The later options are 0 by default.
+            flags.extend((index < 4 || *value > 0).then(|| format!("--{name} {value}")));
+        }
+        flags.extend(self.copied_disk.then(|| "--copied-disk".to_owned()));
+        flags.extend(self.even_votes.then(|| "--even-votes".to_owned()));
+        flags.join(" ")
     }
 
     /// Returns all bounds in which exactly one budget is one lower.
@@ -92,7 +89,7 @@ impl Bounds {
         indices.filter_map(lower).collect()
     }
 
-    fn budgets(&mut self) -> [(&'static str, &mut u8); 7] {
+    fn budgets(&mut self) -> [(&'static str, &mut u8); 10] {
         [
             ("writes", &mut self.writes),
             ("timeouts", &mut self.timeouts),
@@ -101,23 +98,28 @@ impl Bounds {
             ("snapshots", &mut self.snapshots),
             ("late-responses", &mut self.late_responses),
             ("empty-responses", &mut self.empty_responses),
+            ("foreign-responses", &mut self.foreign_responses),
+            ("swaps", &mut self.swaps),
+            ("hangs", &mut self.hangs),
         ]
     }
 }
 
 impl Display for Bounds {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        write!(f, "(3,{},{},{})", self.writes, self.timeouts, self.crashes)?;
+        write!(
+            f,
+            "({},{},{},{})",
+            self.servers, self.writes, self.timeouts, self.crashes
+        )?;
         if self.even_votes {
             f.write_str(" even")?;
         }
-        let others = [
-            ("corruptions", self.corruptions),
-            ("snapshots", self.snapshots),
-            ("late", self.late_responses),
-            ("empty", self.empty_responses),
-        ];
-        let mut used = others.into_iter().filter(|(_, value)| *value > 0);
-        used.try_for_each(|(name, value)| write!(f, " {name} {value}"))
+        let mut bounds = *self;
+        let others = bounds.budgets().into_iter().skip(3);
+        for (name, value) in others.filter(|(_, value)| **value > 0) {
+            write!(f, " {} {value}", name.trim_end_matches("-responses"))?;
+        }
+        f.write_str(if self.copied_disk { " copied" } else { "" })
     }
 }

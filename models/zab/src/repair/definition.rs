@@ -23,22 +23,37 @@ impl Definition for RepairModel {
     fn description(&self) -> Description {
         Description {
             name: NAME,
-            subject: Some("repair of corrupt histories"),
-            about: "Three servers lose any of their records and snapshots, and repair each other. \
-                    An election or a write is one step.",
-            shared_options: &["writes", "timeouts", "crashes", "snapshots"],
+            subject: Some("corrupt and replaced disks"),
+            about: "Servers lose any of their records and snapshots, and repair each other. A \
+                    replaced disk can return. An election or a write is one step.",
+            shared_options: &["servers", "writes", "timeouts", "crashes", "snapshots"],
             invariants: invariants::ALL.iter().map(|it| it.ids).collect(),
             ..Description::default()
         }
     }
 
+    #[rustfmt::skip]
     fn recorded(&self) -> Vec<Bounds> {
+        let new = Bounds::new;
         vec![
-            Bounds::new(2, 0, 1, 3).snapshots(1),
-            Bounds::new(2, 1, 0, 2),
-            Bounds::new(1, 1, 0, 2).snapshots(1).late_responses(1),
-            Bounds::new(2, 0, 1, 2).empty_responses(2),
-            Bounds::new(1, 1, 0, 2).empty_responses(2).even_votes(),
+            Bounds { snapshots: 1, ..new(2, 0, 1, 3) },
+            new(2, 1, 0, 2),
+            Bounds { snapshots: 1, ..new(2, 1, 0, 1) },
+            Bounds { snapshots: 1, late_responses: 1, ..new(1, 1, 0, 2) },
+            Bounds { empty_responses: 2, ..new(2, 0, 1, 2) },
+            Bounds { empty_responses: 2, even_votes: true, ..new(1, 1, 0, 2) },
+            Bounds { empty_responses: 1, foreign_responses: 1, ..new(2, 0, 0, 1) },
+            Bounds { servers: 2, foreign_responses: 1, ..new(2, 1, 0, 1) },
+            Bounds { servers: 2, snapshots: 1, late_responses: 1, ..new(2, 1, 0, 2) },
+            Bounds { servers: 2, snapshots: 1, late_responses: 1, ..new(3, 0, 0, 2) },
+            Bounds { servers: 2, late_responses: 1, hangs: 1, ..new(2, 1, 1, 2) },
+            Bounds { servers: 4, empty_responses: 1, ..new(2, 0, 0, 2) },
+            Bounds { swaps: 3, hangs: 1, ..new(3, 0, 0, 0) },
+            Bounds { swaps: 2, hangs: 1, ..new(2, 1, 0, 0) },
+            Bounds { swaps: 1, copied_disk: true, ..new(2, 0, 0, 0) },
+            Bounds { swaps: 2, servers: 5, ..new(2, 0, 0, 0) },
+            Bounds { swaps: 2, empty_responses: 2, ..new(2, 0, 0, 1) },
+            Bounds { swaps: 1, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },
         ]
     }
 
@@ -66,7 +81,14 @@ impl Definition for RepairModel {
                 "--writes must be at most {MAX_WRITES} in the model {NAME}"
             )));
         }
+        let servers = flags.value("servers");
+        if servers < 2 {
+            return Err(Error::Usage(format!(
+                "--servers must be at least 2 in the model {NAME}"
+            )));
+        }
         Ok(Bounds {
+            servers,
             writes,
             timeouts: flags.value("timeouts"),
             crashes: flags.value("crashes"),
@@ -74,6 +96,10 @@ impl Definition for RepairModel {
             snapshots: flags.value("snapshots"),
             late_responses: options.late_responses,
             empty_responses: options.empty_responses,
+            foreign_responses: options.foreign_responses,
+            swaps: options.swaps,
+            copied_disk: options.copied_disk,
+            hangs: options.hangs,
             even_votes: options.even_votes,
         })
     }
@@ -91,7 +117,7 @@ impl Definition for RepairModel {
         let invariants = invariants::ALL.iter().filter(|it| ids.contains(&it.ids.id));
         let model = Model {
             bounds,
-            code: Code::new(case.map(|case| case.mutant), bounds.even_votes),
+            code: Code::new(case.map(|case| case.mutant), bounds),
             mutant: case.map(|case| case.name),
             invariants: invariants.collect(),
         };

@@ -1,18 +1,20 @@
 //! The servers of the repair model, and the steps that they take together.
 
+use super::bounds::Bounds;
 use keepright_properties::{Writes, corruption};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{
-    Config, Difference, Elections, Entry, Gap, Message, Msg, Out, RepairResponse, Snapshot, State,
-    Storage, Timer, Zab,
+    Config, Difference, DiskId, DiskState, Elections, Entry, Gap, Message, Msg, Out, PeerSummary,
+    RepairResponse, Snapshot, State, Storage, Timer, Zab,
 };
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-pub const SERVERS: [ServerId; 3] = [ServerId(1), ServerId(2), ServerId(3)];
+/// The transaction that only another ensemble writes.
+pub const FOREIGN_WRITE: u8 = 99;
 
 /// A deliberate bug. The model injects it into the inputs of the unmodified actor.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,6 +44,11 @@ impl Bug {
 pub struct Code {
     pub zab: Zab<Writes>,
     pub membership: Membership,
+    /// The disks of another ensemble, whose transactions have the same zxids.
+    pub foreign_disks: Vec<Storage<Writes>>,
+    /// Whether each disk and each process has its own id. That adds states.
+    has_ids: bool,
+    copies_disk: bool,
     bug: Option<Bug>,
 }
 
@@ -51,24 +58,33 @@ pub struct Server {
     pub disk: Storage<Writes>,
     /// The transactions of the last complete save, including those that have been corrupted since.
     pub logged: Vec<Entry<u8>>,
+    /// The number of saves that the disk completes before it hangs.
+    hangs_after: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ensemble {
-    servers: [Arc<Server>; 3],
+    servers: Vec<Arc<Server>>,
+    /// The server that has two disks, and the state in which it would start from the other one.
+    spare: Option<(ServerId, Arc<Server>)>,
+    /// A commit that this server has discarded in a repair, although its Ack may have counted.
+    pub discarded: Option<(ServerId, Zxid)>,
     /// The longest sequence of transactions that a server has delivered.
     pub committed: Vec<Entry<u8>>,
+    /// The epoch in which each of them was committed.
+    commit_epochs: Vec<Epoch>,
 }
 
 /// Messages with their senders and recipients.
 type Sent = VecDeque<(ServerId, ServerId, Message<Writes>)>;
 
 impl Code {
-    pub fn new(bug: Option<Bug>, has_even_votes: bool) -> Self {
-        let membership = if has_even_votes {
-            Membership::weighted([SERVERS.into_iter().zip([2, 1, 1]).collect()])
+    pub fn new(bug: Option<Bug>, bounds: Bounds) -> Self {
+        let ids = (1..=bounds.servers.into()).map(ServerId);
+        let membership = if bounds.even_votes {
+            Membership::weighted([ids.map(|id| (id, if id.0 == 1 { 2 } else { 1 })).collect()])
         } else {
-            Membership::majority(SERVERS.into_iter().collect())
+            Membership::majority(ids.collect())
         };
         // Each response has one transaction, and a snapshot replaces all that it covers.
         let config = Config {
@@ -77,15 +93,48 @@ impl Code {
             ..Config::new(membership.clone()).without(keepright_zab::Feature::ALL)
         };
         let zab = Zab::new(config);
-        Self {
+        let mut code = Self {
             zab,
             membership,
+            foreign_disks: Vec::new(),
+            has_ids: bounds.swaps > 0,
+            copies_disk: bounds.copied_disk,
             bug,
+        };
+        if bounds.foreign_responses > 0 {
+            code.foreign_disks = code.run_other_ensemble();
         }
+        code
+    }
+
+    pub fn everyone(&self) -> &ServerSet {
+        &self.membership.voters
+    }
+
+    /// Returns all sets of servers.
+    pub fn groups(&self) -> impl Iterator<Item = ServerSet> {
+        let ids = Vec::from_iter(self.everyone().iter());
+        subsets(&ids).into_iter().map(ServerSet::from_iter)
     }
 
     pub fn quorums(&self) -> impl Iterator<Item = ServerSet> {
-        groups().filter(|it| self.membership.is_quorum(it))
+        self.groups().filter(|it| self.membership.is_quorum(it))
+    }
+
+    /// Returns a disk of another ensemble after each write, snapshot and election.
+    fn run_other_ensemble(&self) -> Vec<Storage<Writes>> {
+        let leader = ServerId(1);
+        let mut other = Ensemble::new(self, 2);
+        let mut disks = Vec::new();
+        for _ in 0..2 {
+            other.write(self, leader, self.everyone(), FOREIGN_WRITE);
+            disks.push(other.server(leader).disk.clone());
+            other.take_snapshot(self, leader);
+            disks.push(other.server(leader).disk.clone());
+            other.elect(self, leader, self.everyone(), true);
+            disks.push(other.server(leader).disk.clone());
+        }
+        disks
     }
 
     fn start(&self, id: ServerId, mut disk: Storage<Writes>) -> Cow<'static, State<Writes>> {
@@ -99,6 +148,20 @@ impl Code {
 }
 
 impl Server {
+    fn new(code: &Code, id: ServerId, disk: Storage<Writes>) -> Arc<Self> {
+        Arc::new(Self {
+            state: code.start(id, disk.clone()),
+            logged: readable(&disk),
+            disk,
+
+            hangs_after: None,
+        })
+    }
+
+    pub fn is_hung(&self) -> bool {
+        self.state.pending_saves() > 0
+    }
+
     pub fn is_corrupt(&self) -> bool {
         self.state.repair().is_some()
     }
@@ -107,16 +170,8 @@ impl Server {
         self.state.repair().map(keepright_zab::Repair::gaps)
     }
 
-    /// Returns the transactions of the readable prefix, including those in the snapshot.
-    pub fn history(&self) -> Vec<Entry<u8>> {
-        let history = &self.state.storage.history;
-        let snapshot = history.snapshot();
-        let all = snapshot.state.iter().chain(history.after(snapshot.zxid));
-        all.cloned().collect()
-    }
-
     pub fn delivered(&self) -> Vec<Entry<u8>> {
-        let mut entries = self.history();
+        let mut entries = readable(&self.state.storage);
         entries.retain(|entry| entry.zxid <= self.state.committed);
         entries
     }
@@ -131,24 +186,37 @@ impl Server {
 
 impl Ensemble {
     /// Creates an ensemble in which all servers follow server 1.
-    pub fn new(code: &Code) -> Self {
-        let server = |id| {
+    pub fn new(code: &Code, incarnation: u64) -> Self {
+        let server = |id: ServerId| {
             let disk = Storage {
-                incarnation: 1,
+                incarnation,
+                disk_id: if code.has_ids {
+                    DiskId(id.0)
+                } else {
+                    DiskId::NONE
+                },
                 ..Storage::default()
             };
-            Arc::new(Server {
-                state: code.start(id, disk.clone()),
-                disk,
-                logged: Vec::new(),
-            })
+            Server::new(code, id, disk)
         };
         let mut ensemble = Self {
-            servers: SERVERS.map(server),
+            servers: code.everyone().iter().map(server).collect(),
+            spare: None,
+            discarded: None,
             committed: Vec::new(),
+            commit_epochs: Vec::new(),
         };
-        ensemble.elect(code, SERVERS[0], &SERVERS.into_iter().collect(), true);
+        ensemble.elect(code, ServerId(1), code.everyone(), true);
         ensemble
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
+        (1..=self.servers.len() as u64).map(ServerId)
+    }
+
+    /// Returns the server that has two disks.
+    pub fn replaced(&self) -> Option<ServerId> {
+        self.spare.as_ref().map(|(id, _)| *id)
     }
 
     pub fn server(&self, id: ServerId) -> &Server {
@@ -156,15 +224,52 @@ impl Ensemble {
     }
 
     pub fn corrupt(&self) -> ServerSet {
-        SERVERS
-            .into_iter()
+        self.ids()
             .filter(|id| self.server(*id).is_corrupt())
             .collect()
     }
 
     pub fn restart(&mut self, code: &Code, id: ServerId) {
         let server = self.server_mut(id);
+        if server.is_hung() {
+            server.hangs_after = None;
+        }
+        server.disk.incarnation += u64::from(code.has_ids);
         server.state = code.start(id, server.disk.clone());
+    }
+
+    /// Restarts a server with its other disk.
+    pub fn swap_disk(&mut self, code: &Code, id: ServerId) {
+        self.restart(code, id);
+        let other = match self.spare.take() {
+            Some((_, other)) => other,
+            None => Server::new(code, id, self.second_disk(code, id).for_process(1 << 16)),
+        };
+        let removed = std::mem::replace(&mut self.servers[id.0 as usize - 1], other);
+        self.spare = Some((id, removed));
+    }
+
+    fn second_disk(&self, code: &Code, id: ServerId) -> Storage<Writes> {
+        if code.copies_disk {
+            return self.servers[id.0 as usize % self.servers.len()]
+                .disk
+                .clone();
+        }
+        Storage {
+            disk_state: DiskState::New,
+            ..Storage::default()
+        }
+    }
+
+    /// Returns this ensemble with one of [`Code::foreign_disks`] in the server `id`.
+    pub fn with_foreign_disk(&self, code: &Code, id: ServerId, index: usize) -> Self {
+        let mut copy = self.clone();
+        copy.servers[id.0 as usize - 1] = Server::new(code, id, code.foreign_disks[index].clone());
+        copy
+    }
+
+    pub fn hang_disk(&mut self, id: ServerId, after_saves: usize) {
+        self.server_mut(id).hangs_after = Some(after_saves);
     }
 
     pub fn corrupt_disk(&mut self, code: &Code, id: ServerId, loses_snapshot: bool, lost: &[Zxid]) {
@@ -208,7 +313,7 @@ impl Ensemble {
     ) -> Option<Box<RepairResponse<Writes>>> {
         // The order in which a server asks its peers is not a part of the model's state.
         let mut copy = self.clone();
-        let mut sent = SERVERS.iter().flat_map(|_| copy.heartbeat(code, id));
+        let mut sent = self.ids().flat_map(|_| copy.heartbeat(code, id));
         let (.., request) = sent.find(|(_, to, _)| *to == peer)?;
         let (.., Message::RepairResponse(mut response)) = copy
             .receive(code, peer, id, Msg::Peer(request))
@@ -250,11 +355,11 @@ impl Ensemble {
     }
 
     fn repair(&mut self, code: &Code, group: &ServerSet) {
-        let gaps = |it: &Self| SERVERS.map(|id| it.server(id).gaps());
+        let gaps = |it: &Self| Vec::from_iter(it.servers.iter().map(|it| it.gaps()));
         loop {
             let before = gaps(self);
-            // Two heartbeats reach both peers.
-            for id in group.iter().chain(group.iter()) {
+            // Each heartbeat reaches one peer.
+            for id in self.ids().skip(1).flat_map(|_| group.iter()) {
                 if self.server(id).is_corrupt() {
                     let sent = self.heartbeat(code, id);
                     self.exchange(code, sent, group, true);
@@ -292,6 +397,14 @@ impl Ensemble {
     }
 
     fn receive(&mut self, code: &Code, id: ServerId, from: ServerId, input: Msg<Writes>) -> Sent {
+        if code.has_ids && matches!(input, Msg::Peer(Message::RepairResponse(_))) {
+            // A repair reads only this field of a summary.
+            let summary = PeerSummary {
+                disk_id: self.server(from).disk.disk_id,
+                ..PeerSummary::default()
+            };
+            self.receive(code, id, id, Msg::Summary(from, Box::new(summary)));
+        }
         let mut out = Out::new();
         let state = &mut self.server_mut(id).state;
         code.zab
@@ -299,32 +412,43 @@ impl Ensemble {
         self.execute(code, id, out)
     }
 
-    /// Completes the saves of a step at once, and returns its messages.
+    /// Completes the saves of a step at once unless the disk hangs, and returns its messages.
     fn execute(&mut self, code: &Code, id: ServerId, out: Out<Writes>) -> Sent {
         let server = self.server(id);
         server.state.assert_valid();
+        let epoch = server.state.storage.current_epoch;
         if server.state.committed > self.committed.last().map_or(Zxid::ZERO, |it| it.zxid) {
             let later = server.delivered().into_iter().skip(self.committed.len());
             self.committed.extend(later);
+            self.commit_epochs.resize(self.committed.len(), epoch);
         }
         let mut sent = Sent::new();
+        let mut saves = 0;
         let server = self.server_mut(id);
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => {
                     sent.extend(ServerId::from_actor(to).map(|to| (id, to, message)));
                 }
-                Command::Save(disk)
-                    if disk.corruption.is_some() && code.bug == Some(Bug::PartialRepairDropped) => {
+                Command::Save(disk) if server.hangs_after != Some(0) => {
+                    saves += 1;
+                    server.hangs_after = server.hangs_after.map(|left| left - 1);
+                    if disk.corruption.is_none() || code.bug != Some(Bug::PartialRepairDropped) {
+                        server.disk = disk;
+                    }
                 }
-                Command::Save(disk) => server.disk = disk,
                 _ => {}
             }
         }
-        let saves = server.state.pending_saves();
         if saves > 0 {
             if server.disk.corruption.is_none() {
-                server.logged = server.history();
+                let mut removed = std::mem::replace(&mut server.logged, readable(&server.disk));
+                removed.retain(|it| server.is_corrupt() && !server.logged.contains(it));
+                let counted =
+                    &self.committed[..self.commit_epochs.partition_point(|it| *it <= epoch)];
+                if let Some(entry) = removed.iter().find(|it| counted.contains(it)) {
+                    self.discarded = Some((id, entry.zxid));
+                }
             }
             sent.extend(self.receive(code, id, id, Msg::Saved(saves)));
         }
@@ -349,7 +473,9 @@ pub fn subsets<T: Copy>(items: &[T]) -> Vec<Vec<T>> {
     all
 }
 
-/// Returns all sets of servers.
-pub fn groups() -> impl Iterator<Item = ServerSet> {
-    subsets(&SERVERS).into_iter().map(ServerSet::from_iter)
+/// Returns the transactions of the readable prefix, including those in the snapshot.
+pub fn readable(storage: &Storage<Writes>) -> Vec<Entry<u8>> {
+    let snapshot = storage.history.snapshot();
+    let later = storage.history.after(snapshot.zxid);
+    snapshot.state.iter().chain(later).cloned().collect()
 }

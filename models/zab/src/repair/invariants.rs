@@ -2,12 +2,12 @@
 //!
 //! Spec: `spec/extensions/repair.md`, `spec/invariants.toml`.
 
-use super::ensemble::{Code, Ensemble, SERVERS};
+use super::ensemble::{Code, Ensemble, FOREIGN_WRITE, readable};
 use keepright_engine::explore::checked::{InvariantIds, ids};
 use keepright_properties::corruption::has_copy;
-use keepright_types::Zxid;
 use keepright_types::quorum::ServerSet;
-use keepright_zab::Gap;
+use keepright_types::{ServerId, Zxid};
+use keepright_zab::{DiskState, Gap};
 use std::collections::BTreeSet;
 
 pub struct Invariant {
@@ -16,7 +16,7 @@ pub struct Invariant {
     pub is_witness: fn(&Code, &Ensemble) -> bool,
 }
 
-pub static ALL: [Invariant; 3] = [
+pub static ALL: [Invariant; 4] = [
     Invariant {
         ids: ids("repair_keeps_commits", "commit_has_one_copy"),
         check: keeps_commits,
@@ -26,8 +26,8 @@ pub static ALL: [Invariant; 3] = [
         ids: ids("repair_completes", "all_servers_repairable"),
         check: completes,
         is_witness: |code, ensemble| {
-            ensemble.corrupt() == everyone()
-                && irreplaceable(code, ensemble, &everyone()).is_empty()
+            ensemble.corrupt() == *code.everyone()
+                && irreplaceable(code, ensemble, code.everyone()).is_empty()
         },
     },
     Invariant {
@@ -35,42 +35,98 @@ pub static ALL: [Invariant; 3] = [
         check: reports_loss,
         is_witness: |_, ensemble| has_commit_with_copies(ensemble, 0),
     },
+    Invariant {
+        ids: ids(
+            "replaced_disk_keeps_commits",
+            "only_disk_table_protects_commit",
+        ),
+        check: survives_either_disk,
+        is_witness: |code, ensemble| {
+            let is_intact = |id| ensemble.server(id).disk.disk_state == DiskState::Intact;
+            stale_quorums(code, ensemble).any(|quorum| quorum.iter().all(is_intact))
+        },
+    },
 ];
 
 /// Servers deliver the same transactions, and every quorum that could elect a leader has them all.
+/// A repair removes no commit, and results in a valid history of this ensemble.
 fn keeps_commits(code: &Code, ensemble: &Ensemble) -> Option<String> {
-    let committed = &ensemble.committed;
-    for id in SERVERS {
-        if !committed.starts_with(&ensemble.server(id).delivered()) {
-            return Some(format!(
-                "server {id} has delivered other transactions than its peers"
-            ));
+    if let Some((id, zxid)) = ensemble.discarded {
+        return Some(format!("server {id} has discarded the commit {zxid}"));
+    }
+    if let Some(problem) = ensemble.ids().find_map(|id| check_history(ensemble, id)) {
+        return Some(problem);
+    }
+    let has_first_disks = |it: &ServerSet| ensemble.replaced().is_none_or(|id| !it.contains(id));
+    let quorum = stale_quorums(code, ensemble).find(has_first_disks)?;
+    Some(format!(
+        "the servers {quorum:?} can elect a leader that lacks a commit"
+    ))
+}
+
+fn check_history(ensemble: &Ensemble, id: ServerId) -> Option<String> {
+    let server = ensemble.server(id);
+    let is_in_lineage = |zxid: Zxid| {
+        let record = server.disk.lineage.epoch_of(zxid);
+        record.is_some_and(|it| it.epoch == zxid.epoch())
+    };
+    let problem = if !ensemble.committed.starts_with(&server.delivered()) {
+        "has delivered other transactions than its peers"
+    } else if server.logged.iter().any(|it| it.txn == FOREIGN_WRITE) {
+        "has logged a transaction of another ensemble"
+    } else if !server.logged.iter().all(|it| is_in_lineage(it.zxid)) {
+        "has logged a transaction whose epoch is not in its lineage"
+    } else {
+        return None;
+    };
+    Some(format!("server {id} {problem}"))
+}
+
+/// A quorum that lacks a commit starts no epoch, whichever disk the replaced server has.
+fn survives_either_disk(code: &Code, ensemble: &Ensemble) -> Option<String> {
+    let replaced = ensemble.replaced()?;
+    let mut swapped = ensemble.clone();
+    swapped.swap_disk(code, replaced);
+    for (start, disk) in [(ensemble, "present"), (&swapped, "other")] {
+        for quorum in stale_quorums(code, start) {
+            for leader in quorum.iter() {
+                let mut end = start.clone();
+                end.elect(code, leader, &quorum, true);
+                if end.server(leader).state.broadcast().is_some() {
+                    return Some(format!(
+                        "if server {replaced} restarts with its {disk} disk, the servers \
+                         {quorum:?} can start an epoch that lacks a commit"
+                    ));
+                }
+            }
         }
     }
+    None
+}
+
+/// Returns the quorums without a corrupt server whose most recent disk lacks a commit.
+fn stale_quorums(code: &Code, ensemble: &Ensemble) -> impl Iterator<Item = ServerSet> {
     let corrupt = ensemble.corrupt();
-    let mut quorums = code
-        .quorums()
-        .filter(|group| group.intersection(&corrupt).is_empty());
-    quorums.find_map(|quorum| {
-        let best = quorum
-            .iter()
-            .max_by_key(|id| ensemble.server(*id).state.summary())?;
-        let last = committed.last()?.zxid;
-        (!ensemble.server(best).history().starts_with(committed)).then(|| {
-            format!("the servers {quorum:?} can elect a leader that lacks commits up to {last}")
-        })
+    code.quorums().filter(move |quorum| {
+        let disks = quorum.iter().map(|id| &ensemble.server(id).disk);
+        let best = disks.max_by_key(|disk| disk.summary());
+        quorum.intersection(&corrupt).is_empty()
+            && best.is_some_and(|disk| !readable(disk).starts_with(&ensemble.committed))
     })
 }
 
 /// Each quorum that has a copy of every transaction that it may have committed repairs itself.
 fn completes(code: &Code, ensemble: &Ensemble) -> Option<String> {
+    if has_other_faults(ensemble) {
+        return None;
+    }
     let corrupt = ensemble.corrupt();
     let quorums = code
         .quorums()
         .filter(|group| !group.intersection(&corrupt).is_empty());
     let mut repairable = quorums.filter(|group| {
         let mut lost = irreplaceable(code, ensemble, group).into_iter();
-        lost.all(|zxid| *group == everyone() && is_abandoned(code, ensemble, zxid))
+        lost.all(|zxid| *group == *code.everyone() && is_abandoned(code, ensemble, zxid))
     });
     repairable.find_map(|group| {
         let mut end = ensemble.clone();
@@ -87,13 +143,13 @@ fn completes(code: &Code, ensemble: &Ensemble) -> Option<String> {
 /// The servers report each committed transaction without a copy, and only irreplaceable ones. Their
 /// disks have all other committed transactions that they had logged.
 fn reports_loss(code: &Code, ensemble: &Ensemble) -> Option<String> {
-    let lost = irreplaceable(code, ensemble, &everyone());
-    if lost.is_empty() {
+    let lost = irreplaceable(code, ensemble, code.everyone());
+    if lost.is_empty() || has_other_faults(ensemble) {
         return None;
     }
     let mut end = ensemble.clone();
-    end.settle(code, &everyone());
-    SERVERS.into_iter().find_map(|id| {
+    end.settle(code, code.everyone());
+    ensemble.ids().find_map(|id| {
         let server = end.server(id);
         let gaps = code.zab.lost(id, &server.state).unwrap_or_default();
         server.logged.iter().find_map(|entry| {
@@ -142,18 +198,19 @@ fn is_abandoned(code: &Code, ensemble: &Ensemble, zxid: Zxid) -> bool {
 /// Returns the servers that have logged a transaction, even if they cannot read it.
 fn holders(ensemble: &Ensemble, zxid: Zxid) -> ServerSet {
     let has_logged = |id: &_| ensemble.server(*id).logged.iter().any(|it| it.zxid == zxid);
-    SERVERS.into_iter().filter(has_logged).collect()
+    ensemble.ids().filter(has_logged).collect()
 }
 
 fn has_commit_with_copies(ensemble: &Ensemble, count: usize) -> bool {
     ensemble.committed.iter().any(|entry| {
-        let holders = SERVERS
-            .iter()
-            .filter(|id| ensemble.server(**id).has_copy(entry.zxid));
+        let holders = ensemble
+            .ids()
+            .filter(|id| ensemble.server(*id).has_copy(entry.zxid));
         holders.count() == count
     })
 }
 
-fn everyone() -> ServerSet {
-    SERVERS.into_iter().collect()
+/// Returns whether a repair may have to wait for a hung disk or for a recovering voter.
+fn has_other_faults(ensemble: &Ensemble) -> bool {
+    ensemble.replaced().is_some() || ensemble.ids().any(|id| ensemble.server(id).is_hung())
 }

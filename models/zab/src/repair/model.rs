@@ -1,7 +1,7 @@
 //! The transitions of the repair model, and their descriptions.
 
 use super::bounds::Bounds;
-use super::ensemble::{Code, Ensemble, SERVERS, groups, subsets};
+use super::ensemble::{Code, Ensemble, subsets};
 use super::invariants::Invariant;
 use keepright_engine::explore::checked::{Checked, ModelInfo, StateLine};
 use keepright_engine::explore::differences::Differences;
@@ -48,6 +48,9 @@ pub enum Step {
         lost: Vec<Zxid>,
     },
     Crash,
+    SwapDisk,
+    /// The peer responds from the foreign disk with this index.
+    AskForeign(ServerId, usize),
     Ask {
         peer: ServerId,
         is_late: bool,
@@ -56,7 +59,12 @@ pub enum Step {
     Receive(usize),
 }
 
-type Action = (ServerId, Step);
+/// A server whose disk hangs during a step, and the number of saves that it completes first.
+type Hang = (ServerId, usize);
+type Action = (ServerId, Step, Option<Hang>);
+
+/// The largest number of saves in a [`Hang`]. An election saves a promise, a history and an epoch.
+const MAX_SAVES: usize = 2;
 
 impl State {
     /// Returns the steps that a server can take.
@@ -64,15 +72,23 @@ impl State {
         let server = self.ensemble.server(id);
         let left = self.left;
         let mut steps = Vec::new();
+        if left.swaps > 0 && self.ensemble.replaced().is_none_or(|it| it == id) {
+            steps.push(Step::SwapDisk);
+        }
+        if left.crashes > 0 && (server.is_corrupt() || server.is_hung()) {
+            steps.push(Step::Crash);
+        }
         if server.is_corrupt() {
-            for peer in SERVERS.into_iter().filter(|peer| *peer != id) {
+            for peer in self.ensemble.ids().filter(|peer| *peer != id) {
                 let ask = |is_late| Step::Ask { peer, is_late };
                 steps.push(ask(false));
                 steps.extend((left.late_responses > 0).then(|| ask(true)));
+                let foreign = (0..code.foreign_disks.len()).filter(|_| left.foreign_responses > 0);
+                steps.extend(foreign.map(|index| Step::AskForeign(peer, index)));
             }
             let late = (0..self.late.len()).filter(|index| self.late[*index].0 == id);
             steps.extend(late.map(Step::Receive));
-            steps.extend((left.crashes > 0).then_some(Step::Crash));
+
             return steps;
         }
         for group in code
@@ -85,7 +101,7 @@ impl State {
             }));
         }
         if left.writes > 0 && server.state.next_zxid().is_some() {
-            steps.extend(groups().filter(|it| it.contains(id)).map(Step::Write));
+            steps.extend(code.groups().filter(|it| it.contains(id)).map(Step::Write));
         }
         let snapshot = server.disk.history.snapshot().zxid;
         if left.snapshots > 0 && server.state.committed > snapshot {
@@ -125,13 +141,22 @@ impl State {
             };
             format!("{}{note}", entry.zxid)
         });
+        let disk = &server.disk;
+        let identity = self.ensemble.replaced().map(|replaced| {
+            let recorded = disk.lineage.disks().get(replaced).unwrap_or_default();
+            format!(
+                ", disk {} ({:?}), expects disk {recorded} in s{replaced}",
+                disk.disk_id, disk.disk_state
+            )
+        });
         format!(
-            "s{id} {}, epochs {}/{}, snapshot {}, [{}]",
+            "s{id} {}, epochs {}/{}, snapshot {}, [{}]{}",
             self.lane(id).label,
             server.disk.accepted_epoch,
             server.disk.current_epoch,
             server.disk.history.snapshot().zxid,
             Vec::from_iter(records).join(", "),
+            identity.unwrap_or_default(),
         )
     }
 }
@@ -142,24 +167,35 @@ impl stateright::Model for Model {
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            ensemble: Ensemble::new(&self.code),
+            ensemble: Ensemble::new(&self.code, 1),
             late: Vec::new(),
             left: self.bounds,
         }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
-        for id in SERVERS {
-            actions.extend(
-                state
-                    .steps(&self.code, id)
-                    .into_iter()
-                    .map(|step| (id, step)),
-            );
+        for id in state.ensemble.ids() {
+            for step in state.steps(&self.code, id) {
+                actions.push((id, step.clone(), None));
+                let saving = match &step {
+                    _ if state.left.hangs == 0 => continue,
+                    Step::Lead { group, .. } | Step::Write(group) => group.clone(),
+                    Step::Ask { .. } => ServerSet::of(id),
+                    _ => continue,
+                };
+                for hung in saving
+                    .iter()
+                    .filter(|it| !state.ensemble.server(*it).is_hung())
+                {
+                    actions.extend(
+                        (0..=MAX_SAVES).map(|saves| (id, step.clone(), Some((hung, saves)))),
+                    );
+                }
+            }
         }
     }
 
-    fn next_state(&self, state: &State, (id, step): Action) -> Option<State> {
+    fn next_state(&self, state: &State, (id, step, hang): Action) -> Option<State> {
         let code = &self.code;
         let mut next = state.clone();
         let State {
@@ -167,6 +203,10 @@ impl stateright::Model for Model {
             late,
             left,
         } = &mut next;
+        if let Some((hung, saves)) = hang {
+            left.hangs -= 1;
+            ensemble.hang_disk(hung, saves);
+        }
         match step {
             Step::Lead { group, completes } => {
                 left.timeouts -= 1;
@@ -191,6 +231,19 @@ impl stateright::Model for Model {
                 left.crashes -= 1;
                 ensemble.restart(code, id);
             }
+            Step::SwapDisk => {
+                left.swaps -= 1;
+                // No message outlives the replacement of a disk.
+                late.retain(|(to, from, _)| *to != id && *from != id);
+                ensemble.swap_disk(code, id);
+            }
+            Step::AskForeign(peer, index) => {
+                left.foreign_responses -= 1;
+                let response = ensemble
+                    .with_foreign_disk(code, peer, index)
+                    .ask(code, id, peer)?;
+                ensemble.respond(code, id, peer, response);
+            }
             Step::Ask { peer, is_late } => {
                 let response = ensemble.ask(code, id, peer)?;
                 let mut after = ensemble.clone();
@@ -210,6 +263,9 @@ impl stateright::Model for Model {
                 ensemble.respond(code, id, peer, response);
             }
         }
+        if hang.is_some_and(|(hung, _)| !ensemble.server(hung).is_hung()) {
+            return None;
+        }
         (next.ensemble != state.ensemble || next.late != state.late).then_some(next)
     }
 
@@ -218,7 +274,7 @@ impl stateright::Model for Model {
         properties::all(ids.enumerate(), self.mutant.is_none())
     }
 
-    fn format_action(&self, (id, step): &Action) -> String {
+    fn format_action(&self, (id, step, hang): &Action) -> String {
         let text = match step {
             Step::Lead { group, completes } => {
                 let note = if *completes {
@@ -239,6 +295,10 @@ impl stateright::Model for Model {
                 format!("restarts and cannot read {}", parts.join(", "))
             }
             Step::Crash => "crashes and restarts".to_owned(),
+            Step::SwapDisk => "restarts with its other disk".to_owned(),
+            Step::AskForeign(peer, index) => {
+                format!("requests a repair from server {peer}, which has foreign disk {index}")
+            }
             Step::Ask { peer, is_late } => {
                 let note = if *is_late {
                     ", whose response is late"
@@ -249,7 +309,8 @@ impl stateright::Model for Model {
             }
             Step::Receive(index) => format!("receives late response {}", index + 1),
         };
-        format!("server {id} {text}")
+        let hang = hang.map(|(id, saves)| format!("; save {} of server {id} hangs", saves + 1));
+        format!("server {id} {text}{}", hang.unwrap_or_default())
     }
 }
 
@@ -279,7 +340,8 @@ impl Checked for Model {
     }
 
     fn lines(&self, before: Option<&State>, state: &State) -> Vec<StateLine> {
-        let describe = |state: &State| SERVERS.map(|id| state.describe(id));
+        let describe =
+            |state: &State| Vec::from_iter(state.ensemble.ids().map(|id| state.describe(id)));
         StateLine::compare(before.map(describe), describe(state))
     }
 
@@ -297,12 +359,13 @@ impl Checked for Model {
     }
 
     fn diagram(&self, path: &[(State, Option<Action>)]) -> Diagram {
-        let lanes = SERVERS.map(|id| format!("server {id}")).to_vec();
+        let lanes = Vec::from_iter(self.code.everyone().iter().map(|id| format!("server {id}")));
         trace::diagram(self, path, lanes, |row, state, taken| {
-            row.states.extend(SERVERS.map(|id| state.lane(id)));
-            row.marks.extend(taken.map(|(_, (id, step))| {
+            row.states
+                .extend(state.ensemble.ids().map(|id| state.lane(id)));
+            row.marks.extend(taken.map(|(_, (id, step, _))| {
                 let mark = match step {
-                    Step::Corruption { .. } | Step::Crash => Mark::Fault,
+                    Step::Corruption { .. } | Step::Crash | Step::SwapDisk => Mark::Fault,
                     _ => Mark::Step,
                 };
                 (id.0 as usize - 1, mark)

@@ -6,7 +6,6 @@
 use super::transition::{Transition, Verdict};
 use crate::service::log::{is_expiry, is_handshake};
 use crate::service::steps::Output;
-use keepright_service::replica::renewal::RenewalStep;
 use keepright_service::sessions::secret::Secret;
 use keepright_service::{ClientInput, ClientOutput, Input, PeerMsg, reconfig};
 use keepright_wire::jute::Request;
@@ -43,8 +42,6 @@ struct Connection {
     session: Option<SessionId>,
     /// The session timeout in the response to the handshake.
     timeout_ms: i32,
-    /// The time of the handshake, or of the last request for a renewal that a peer has granted.
-    renewed_ms: i64,
     /// Whether the client has sent closeSession.
     is_closing: bool,
     /// Whether a snapshot has skipped transactions since the connection last forwarded a request.
@@ -218,12 +215,6 @@ impl Connections {
         };
         let mut lost = None;
         for connection in &mut self.open {
-            if let Some(Input::Peer(_, PeerMsg::Renewal(renewal, RenewalStep::Grant(granted)))) =
-                t.input
-                && connection.session.is_some_and(|it| granted.contains(&it))
-            {
-                connection.renewed_ms = connection.renewed_ms.max(renewal.requested_ms);
-            }
             connection.has_gap =
                 connection.has_gap && !passes_request(t, connection) || t.skips_transactions;
         }
@@ -233,7 +224,6 @@ impl Connections {
                     id,
                     session: None,
                     timeout_ms: 0,
-                    renewed_ms: service.now_ms(),
                     is_closing: false,
                     has_gap: false,
                 };
@@ -360,7 +350,5 @@ fn may_close(t: &Transition<'_>, connection: &Connection) -> bool {
             .any(|it| it.txn.session == session && (it.txn.cxid < 0 || connection.has_gap))
     };
     let is_in_doubt = t.skips_transactions || connection.has_gap && is_decided();
-    let unrenewed_ms = t.after.now_ms() - connection.renewed_ms;
-    let lacks_lease = t.is_tick() && 3 * unrenewed_ms > connection.timeout_ms.into();
-    connection.is_closing || is_lost || is_in_doubt || lacks_lease
+    connection.is_closing || is_lost || is_in_doubt
 }

@@ -2,7 +2,7 @@
 //!
 //! The servers tick in turn, so their clocks run at the same rate but out of phase. Time passes
 //! only while a leader is established and no request is in progress. A Touch message arrives before
-//! the next tick of its sender. The scenarios on Zab check lost messages and leases.
+//! the next tick of its sender. The model `lease` checks lost messages and leases.
 //!
 //! A ghost timer counts the ticks of a client's server since the client's last request. If it never
 //! exceeds the timeout, the client is active and its session must not expire.

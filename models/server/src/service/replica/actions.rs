@@ -58,9 +58,6 @@ impl Model {
                 all.extend(self.contacts(world, id));
             }
         }
-        if scenario.has_ticks {
-            self.restrict_to_time(world, all);
-        }
     }
 
     /// Returns the messages of an inbox whose delivery has an effect.

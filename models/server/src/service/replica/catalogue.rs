@@ -42,9 +42,6 @@ pub const RECORDED: &[Bounds] = &[
     bounds("two_holds", &[Timeout, Timeout]).with(Tick, 3),
     bounds("backlog", &[Timeout]),
     bounds("closing", &[Timeout, Reconnect]),
-    bounds("lease", &[Partition, Partition, Timeout]),
-    bounds("leader_lease", &[Partition, Timeout, Timeout]),
-    bounds("late_grants", &[]),
     bounds("streams", &[Timeout, Reconnect]),
     bounds("early_writes", &[Crash, Reconnect]),
     bounds("window", &[Retransmit]),
@@ -174,31 +171,6 @@ pub static ALL: &[Scenario] = &[
         configure: |service, _| service.hold_connections = false,
         clients: &[client(1, 1).sends(&[WRITE, READ, Set("/a", 7)])],
         suspects: Suspects::Any,
-        ..PAIR
-    },
-    Scenario {
-        name: "lease",
-        about: "in real time, the link of a follower fails repeatedly, and its session can expire",
-        clients: &[without_reconnect(1, 1)],
-        faulty: Some(&[1]),
-        has_ticks: true,
-        ..BASE
-    },
-    Scenario {
-        name: "leader_lease",
-        about: "in real time, a new leader expires a session of the isolated leader",
-        clients: &[without_reconnect(3, 1)],
-        suspects: Suspects::LostPeer,
-        faulty: Some(&[3]),
-        has_ticks: true,
-        ..BASE
-    },
-    Scenario {
-        name: "late_grants",
-        about: "in real time, renewals and their grants are lost, delayed and duplicated",
-        has_ticks: true,
-        clients: &[without_reconnect(1, 1)],
-        unreliable: SERVICE,
         ..PAIR
     },
     Scenario {

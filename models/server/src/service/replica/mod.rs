@@ -11,7 +11,6 @@ mod fault_free;
 pub(crate) mod operators;
 mod protocol;
 mod step;
-mod time;
 
 use crate::service::steps::Output;
 use keepright_engine::search::intern::Interned;
@@ -23,7 +22,7 @@ use keepright_types::ServerId;
 use keepright_zab::Storage;
 use stateright::actor::{Command, Out};
 
-/// The first reading of the clocks. Only the scenarios with real time have others.
+/// The reading of the clocks, which stand still in this model.
 pub const NOW: Time = Time {
     stamp_ms: 1000,
     elapsed_ms: 0,
@@ -79,7 +78,7 @@ pub fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Ou
 }
 
 /// Returns the line of the server `id` in a member list, followed by a comma.
-fn line(id: u8, is_observer: bool) -> String {
+pub(crate) fn line(id: u8, is_observer: bool) -> String {
     let host = char::from(b'a' + id - 1);
     let role = if is_observer { ":observer" } else { "" };
     format!("server.{id}={host}:1:2{role};9,")

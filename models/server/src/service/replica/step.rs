@@ -14,7 +14,6 @@ use keepright_engine::search::memo::Memo;
 use keepright_properties::invariants::is_durable;
 use keepright_properties::obsolete::Sender;
 use keepright_properties::refinement;
-use keepright_service::clock::Time;
 use keepright_service::replica::{State, Timer};
 use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
 use keepright_types::ServerId;
@@ -61,9 +60,6 @@ impl Model {
                 )
             };
             scenario.settings().apply(&mut config);
-            if scenario.has_ticks {
-                super::time::configure(&mut config, &mut zab);
-            }
             (scenario.configure)(&mut config, &mut zab);
             let mut running = config.clone();
             self.mutant.configure(&mut running, &mut zab);
@@ -129,10 +125,6 @@ impl Run<'_> {
             }
             steps::Input::Starts(_) => self.start(node),
             _ if node.state.is_none() => {}
-            steps::Input::Clock(now_ms) => {
-                let elapsed_ms = now_ms.into();
-                self.handle(node, &Input::Clock(Time { elapsed_ms, ..NOW }));
-            }
             _ => {
                 let input = input
                     .to_runtime()
