@@ -39,6 +39,9 @@ pub fn run(sh: &Shell, options: &Options) -> Result<()> {
     sh.set_var("CARGO_INCREMENTAL", "0");
     // The compiler is faster with huge pages.
     sh.set_var("MALLOC_CONF", "thp:always,metadata_thp:always");
+    if sh.var_os("RUSTC_WRAPPER").is_none() {
+        sh.set_var("RUSTC_WRAPPER", sh.current_dir().join(".ci/rustc"));
+    }
 
     let log = steps::log_path(sh, "ci", "tests")?;
     if options.runs("tests") {
