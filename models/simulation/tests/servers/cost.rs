@@ -1,6 +1,6 @@
 //! The I/O and the latency of writes. The numbers do not depend on the machine.
 
-use super::{CONNECTION, Ensemble, Settings, USUAL, handshake, write};
+use super::{CONNECTION, Ensemble, FIVE, Settings, USUAL, handshake, write};
 use keepright_service::{ClientInput, Input};
 
 /// Sends 6,000 writes of 100 bytes, 100 in each millisecond to each of `hosts`. Returns the disk
@@ -103,4 +103,16 @@ fn lost_datagrams_cost_a_few_milliseconds_and_drop_no_follower() {
         ensemble.run_ms(50);
         assert_eq!(ensemble.state(leader).zab().learners().len(), 2);
     }
+}
+
+/// The server that resumes finds the attempts that its peers have abandoned meanwhile.
+#[test]
+fn abandoned_connection_attempts_cause_few_datagrams() {
+    let mut ensemble = Ensemble::serving(FIVE, 1);
+    ensemble.pause_ms(1, 18_000);
+    ensemble.run_ms(17_999);
+    let before = ensemble.datagrams();
+    ensemble.run_ms(2000);
+    let sent = ensemble.datagrams() - before;
+    assert!(sent < 3000, "{sent}");
 }

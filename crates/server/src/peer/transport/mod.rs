@@ -268,6 +268,10 @@ impl Transport {
             let bytes = datagram.into();
             let mut out = Vec::new();
             match (self.endpoint).handle(now, remote, local_ip, None, bytes, &mut out) {
+                // An abandoned attempt would respond to a Retry with another Initial packet, which
+                // causes the next Retry.
+                Some(DatagramEvent::ConnectionEvent(handle, _))
+                    if is_retry(datagram) && self.connection(handle).quic.is_closed() => {}
                 Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                     self.connection(handle).on_datagram(now, event);
                     self.process_events(now, handle);
@@ -460,4 +464,9 @@ impl Transport {
         let matching = self.connections.values_mut().filter(|it| test(it));
         matching.for_each(|it| it.close(now, reason));
     }
+}
+
+/// Returns whether a datagram has a long header of the type Retry (RFC 9000, section 17.2.5).
+fn is_retry(datagram: &[u8]) -> bool {
+    datagram.first().is_some_and(|first| first & 0xb0 == 0xb0)
 }
