@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The operator abandons a procedure after waiting for this long.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which no fault begins while empty servers depend on finding the ensemble.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 /// The longest time until a server notices a change of its key file.
@@ -173,7 +173,7 @@ impl World<'_> {
             (Step::KillLeader, Some(leader)) => {
                 self.carry_out(Action::Inject(FaultKind::Kill, leader, Duration::ZERO))
             }
-            _ if waited > PATIENCE => self.procedure.steps.clear(),
+            _ if waited > STEP_TIMEOUT => self.procedure.steps.clear(),
             (step, _) => return self.procedure.steps.push_front(step),
         }
         self.procedure.since = self.now;
