@@ -34,6 +34,8 @@ struct Extent {
     snapshot: Zxid,
     /// The number of snapshots that the server has received in this epoch without serving.
     received: u32,
+    /// The earliest time at which a response to the last of them can arrive.
+    response_at: Duration,
 }
 
 /// The age of the znode whose TTL is [`LEASE_MS`].
@@ -60,6 +62,7 @@ impl World<'_> {
             last: history.last_zxid(),
             snapshot: snapshot.zxid,
             received: 0,
+            response_at: Duration::ZERO,
         };
         let extent = self
             .limits
@@ -69,16 +72,22 @@ impl World<'_> {
         let old = std::mem::replace(extent, new);
         if old.epoch == new.epoch && !process.status.serves {
             extent.received = old.received;
+            extent.response_at = old.response_at;
         }
         if old.snapshot == new.snapshot {
             return;
         }
         let leader = self
-            .machines
+            .setup
+            .ids
             .iter()
-            .find(|it| Some(it.id) == zab.leader(id));
-        let Some(config) = leader.and_then(|it| Some(&it.process.as_ref()?.replica.zab().config))
-        else {
+            .position(|it| Some(*it) == zab.leader(id));
+        let Some((leader, config)) = leader.and_then(|it| {
+            Some((
+                it,
+                &self.machines[it].process.as_ref()?.replica.zab().config,
+            ))
+        }) else {
             return;
         };
         let limit = config
@@ -102,7 +111,12 @@ impl World<'_> {
             } else if bytes > 0 {
                 self.count(Witness::RetainedLog);
             }
-        } else if receives_snapshot {
+        } else if receives_snapshot && extent.response_at <= self.now {
+            // Unlike the transport, a bare link does not report a short transfer. A leader then also
+            // responds to the requests that were repeated before the first snapshot arrived.
+            if !self.setup.runs_servers {
+                extent.response_at = self.now + 2 * self.network.latency(self.now, index, leader);
+            }
             // A learner needs another snapshot if its leader may not keep what it lacks.
             let was_needed = self.oracle.bytes_after(old.last) > limit / 2;
             extent.received = if was_needed { 1 } else { extent.received + 1 };
