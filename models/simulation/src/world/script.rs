@@ -10,6 +10,7 @@ use crate::promises::oracle::Oracle;
 use crate::server::files::{KINDS, Kind};
 use crate::setup::{Adjust, Setup, with_server};
 use crate::sites::Sites;
+use crate::witness::Witness;
 use crate::{Bug, Plan, Subject};
 use keepright_properties::Mutant;
 use keepright_server::peer::link_layer::LinkLayer;
@@ -204,6 +205,14 @@ impl Script {
             .server_mut()
             .expect("the server runs")
             .loses_power_at_error = true;
+    }
+
+    /// Returns whether a failed disk call has ended any process.
+    pub fn has_disk_failed(&self) -> bool {
+        self.world
+            .outcome
+            .witnesses
+            .contains_key(&Witness::FatalDiskError)
     }
 
     /// Ends a server and corrupts some of its log records. Each must span three sectors.

@@ -70,11 +70,11 @@ fn cut_power(step: usize) {
     {
         let mut ensemble = Ensemble::new(settings, call as u64);
         ensemble.cut_power_at(sid, call);
-        ensemble.within(5000, |it| it.serves(sid) || it.replica(sid).is_none());
+        ensemble.within(5000, |it| it.serves(sid) || it.has_disk_failed());
         ensemble.connect(sid);
         ensemble.within(5000, |it| {
             it.write(1500);
-            it.replica(sid).is_none()
+            it.has_disk_failed()
         });
         ensemble.assert_all_serve_within(15_000);
         assert!(ensemble.can_commit(ensemble.leader()));
