@@ -3,7 +3,7 @@
 //! Spec: `spec/service/leases.md`, `spec/invariants.toml`.
 
 use super::TICK_MS;
-use super::definition::Fault;
+use super::bounds::Fault;
 use super::node::Code;
 use super::world::World;
 use keepright_engine::explore::checked::{InvariantIds, ids};

@@ -6,6 +6,7 @@
 //!
 //! Spec: `spec/service/leases.md`.
 
+mod bounds;
 mod definition;
 mod invariants;
 mod model;

@@ -1,7 +1,7 @@
 //! The steps that the lease model explores, and their descriptions.
 
 use super::TICK_MS;
-use super::definition::Fault;
+use super::bounds::Fault;
 use super::invariants::Invariant;
 use super::node::{Code, Node};
 use super::world::{Step, World};

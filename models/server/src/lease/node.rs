@@ -1,7 +1,7 @@
 //! One replica of the lease model. Many states share it, so each of its steps is computed once.
 
 use super::TICK_MS;
-use super::definition::{Bounds, Fault};
+use super::bounds::{Bounds, Fault};
 use crate::service::cache::{Store, pack};
 use crate::service::replica::{NOW, line};
 use keepright_engine::search::intern::Interned;

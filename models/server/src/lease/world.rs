@@ -1,7 +1,7 @@
 //! The state of the lease model, and the effect of each step.
 
 use super::TICK_MS;
-use super::definition::{Budget, Fault};
+use super::bounds::{Budget, Fault};
 use super::node::{Addressed, Code, Node};
 use crate::service::ADDRESS;
 use crate::service::script::{EPHEMERAL, Op};
