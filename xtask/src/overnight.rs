@@ -74,8 +74,12 @@ fn quick(sh: &Shell, options: &Options) -> Result<()> {
 
 /// Runs the searches of `spec/verification/conditions.md` that `--all` omits.
 fn large_searches(sh: &Shell, options: &Options) -> Result<()> {
-    let disks = "run repair --writes 2 --timeouts 2 --corruptions 0 --swaps 3";
-    checker(sh, options, "check").args(disks.split(' ')).run()?;
+    for line in [
+        "run repair --writes 2 --timeouts 2 --corruptions 0 --swaps 3",
+        "run repair --writes 2 --timeouts 1 --corruptions 2 --imports 1",
+    ] {
+        checker(sh, options, "check").args(line.split(' ')).run()?;
+    }
     let leases = "run lease --last-tick 3 --faults partition,timeout,swap,swap";
     check_server(sh, options, leases)
 }

@@ -29,6 +29,18 @@ pub struct Options {
     /// Maximum number of times that a disk completes no more saves until its server restarts
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub hangs: u8,
+    /// Maximum number of saves that a hung disk still completes, each in a step of its own
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub late_saves: u8,
+    /// Maximum number of responses for which the sender or the recipient has other settings
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub misconfigurations: u8,
+    /// Maximum number of times that all servers restart without lineages, as from ZooKeeper's files
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub imports: u8,
+    /// Add one observer to the servers
+    #[arg(long)]
+    pub with_observer: bool,
     /// Give server 1 two votes, so that exactly half of the votes can log a write
     #[arg(long)]
     pub even_votes: bool,
@@ -50,6 +62,10 @@ pub struct Bounds {
     pub swaps: u8,
     pub copied_disk: bool,
     pub hangs: u8,
+    pub late_saves: u8,
+    pub misconfigurations: u8,
+    pub imports: u8,
+    pub with_observer: bool,
     pub even_votes: bool,
 }
 
@@ -74,6 +90,7 @@ impl Bounds {
         }
         flags.extend(self.copied_disk.then(|| "--copied-disk".to_owned()));
         flags.extend(self.even_votes.then(|| "--even-votes".to_owned()));
+        flags.extend(self.with_observer.then(|| "--with-observer".to_owned()));
         flags.join(" ")
     }
 
@@ -89,7 +106,7 @@ impl Bounds {
         indices.filter_map(lower).collect()
     }
 
-    fn budgets(&mut self) -> [(&'static str, &mut u8); 10] {
+    fn budgets(&mut self) -> [(&'static str, &mut u8); 13] {
         [
             ("writes", &mut self.writes),
             ("timeouts", &mut self.timeouts),
@@ -101,6 +118,9 @@ impl Bounds {
             ("foreign-responses", &mut self.foreign_responses),
             ("swaps", &mut self.swaps),
             ("hangs", &mut self.hangs),
+            ("late-saves", &mut self.late_saves),
+            ("misconfigurations", &mut self.misconfigurations),
+            ("imports", &mut self.imports),
         ]
     }
 }
@@ -114,6 +134,9 @@ impl Display for Bounds {
         )?;
         if self.even_votes {
             f.write_str(" even")?;
+        }
+        if self.with_observer {
+            f.write_str(" observer")?;
         }
         let mut bounds = *self;
         let others = bounds.budgets().into_iter().skip(3);

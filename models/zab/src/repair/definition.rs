@@ -37,7 +37,7 @@ impl Definition for RepairModel {
         let new = Bounds::new;
         vec![
             Bounds { snapshots: 1, ..new(2, 0, 1, 3) },
-            new(2, 1, 0, 2),
+            new(2, 1, 0, 3),
             Bounds { snapshots: 1, ..new(2, 1, 0, 1) },
             Bounds { snapshots: 1, late_responses: 1, ..new(1, 1, 0, 2) },
             Bounds { empty_responses: 2, ..new(2, 0, 1, 2) },
@@ -54,6 +54,14 @@ impl Definition for RepairModel {
             Bounds { swaps: 2, servers: 5, ..new(2, 0, 0, 0) },
             Bounds { swaps: 2, empty_responses: 2, ..new(2, 0, 0, 1) },
             Bounds { swaps: 1, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },
+            Bounds { swaps: 1, snapshots: 1, with_observer: true, ..new(3, 0, 0, 0) },
+            Bounds { empty_responses: 1, hangs: 1, ..new(1, 1, 0, 1) },
+            Bounds { misconfigurations: 1, ..new(2, 1, 0, 1) },
+            Bounds { imports: 1, ..new(2, 1, 0, 1) },
+            Bounds {
+                servers: 2, late_responses: 1, empty_responses: 1, hangs: 1, late_saves: 1,
+                ..new(2, 0, 0, 2)
+            },
         ]
     }
 
@@ -100,6 +108,10 @@ impl Definition for RepairModel {
             swaps: options.swaps,
             copied_disk: options.copied_disk,
             hangs: options.hangs,
+            late_saves: options.late_saves,
+            misconfigurations: options.misconfigurations,
+            imports: options.imports,
+            with_observer: options.with_observer,
             even_votes: options.even_votes,
         })
     }

@@ -5,8 +5,8 @@ use keepright_properties::{Writes, corruption};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{
-    Config, Difference, DiskId, DiskState, Elections, Entry, Gap, Message, Msg, Out, PeerSummary,
-    RepairResponse, Snapshot, State, Storage, Timer, Zab,
+    Config, Difference, DiskId, DiskState, Elections, Entry, Gap, History, Lineage, Message, Msg,
+    Out, PeerSummary, RepairResponse, Snapshot, State, Storage, Timer, Zab,
 };
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
@@ -40,7 +40,19 @@ impl Bug {
     }
 }
 
+/// A setting with which one server runs for the duration of a repair request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// The requester's configuration file lists only itself, and it runs a real election.
+    OneVoter,
+    /// The requester's configuration file lists only itself and the peer.
+    TwoVoters,
+    /// The peer is migrating, and has a snapshot of its whole log, as ZooKeeper can write one.
+    Migration,
+}
+
 /// The code that all servers run.
+#[derive(Clone)]
 pub struct Code {
     pub zab: Zab<Writes>,
     pub membership: Membership,
@@ -49,6 +61,8 @@ pub struct Code {
     /// Whether each disk and each process has its own id. That adds states.
     has_ids: bool,
     copies_disk: bool,
+    late_saves: usize,
+    everyone: ServerSet,
     bug: Option<Bug>,
 }
 
@@ -60,6 +74,11 @@ pub struct Server {
     pub logged: Vec<Entry<u8>>,
     /// The number of saves that the disk completes before it hangs.
     hangs_after: Option<usize>,
+    /// The oldest saves of a hung disk, as far as they can still complete.
+    unsaved: VecDeque<Storage<Writes>>,
+    /// The last commit when the other disk of this server began to count. It is `None` once this
+    /// disk is marked as wiped.
+    pub superseded_at: Option<Zxid>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -67,8 +86,10 @@ pub struct Ensemble {
     servers: Vec<Arc<Server>>,
     /// The server that has two disks, and the state in which it would start from the other one.
     spare: Option<(ServerId, Arc<Server>)>,
-    /// A commit that this server has discarded in a repair, although its Ack may have counted.
-    pub discarded: Option<(ServerId, Zxid)>,
+    /// A wrong step of a repair, which the resulting state would not show.
+    pub violation: Option<String>,
+    /// The last epoch that the lineages lack.
+    pub imported: Epoch,
     /// The longest sequence of transactions that a server has delivered.
     pub committed: Vec<Entry<u8>>,
     /// The epoch in which each of them was committed.
@@ -81,20 +102,31 @@ type Sent = VecDeque<(ServerId, ServerId, Message<Writes>)>;
 impl Code {
     pub fn new(bug: Option<Bug>, bounds: Bounds) -> Self {
         let ids = (1..=bounds.servers.into()).map(ServerId);
-        let membership = if bounds.even_votes {
+        let mut membership = if bounds.even_votes {
             Membership::weighted([ids.map(|id| (id, if id.0 == 1 { 2 } else { 1 })).collect()])
         } else {
             Membership::majority(ids.collect())
         };
+        if bounds.with_observer {
+            membership
+                .observers
+                .insert(ServerId(u64::from(bounds.servers) + 1));
+        }
         // Each response has one transaction, and a snapshot replaces all that it covers.
-        let config = Config {
+        let mut config = Config {
             elections: Elections::External,
             retain: 0,
             ..Config::new(membership.clone()).without(keepright_zab::Feature::ALL)
         };
+        if bounds.swaps > 0 {
+            // A snapshot can then replace the proposal that has a changed disk table.
+            config.learner_log_bytes = 0;
+        }
         let zab = Zab::new(config);
         let mut code = Self {
             zab,
+            everyone: membership.voters.union(&membership.observers),
+            late_saves: bounds.late_saves.into(),
             membership,
             foreign_disks: Vec::new(),
             has_ids: bounds.swaps > 0,
@@ -108,7 +140,13 @@ impl Code {
     }
 
     pub fn everyone(&self) -> &ServerSet {
-        &self.membership.voters
+        &self.everyone
+    }
+
+    fn with_config(&self, change: impl FnOnce(&mut Config)) -> Self {
+        let mut code = self.clone();
+        change(&mut code.zab.config);
+        code
     }
 
     /// Returns all sets of servers.
@@ -153,8 +191,9 @@ impl Server {
             state: code.start(id, disk.clone()),
             logged: readable(&disk),
             disk,
-
             hangs_after: None,
+            unsaved: VecDeque::new(),
+            superseded_at: None,
         })
     }
 
@@ -166,14 +205,21 @@ impl Server {
         self.state.repair().is_some()
     }
 
-    pub fn gaps(&self) -> Option<Vec<Gap>> {
-        self.state.repair().map(keepright_zab::Repair::gaps)
+    /// Returns the gaps and the end of the history that is being repaired.
+    pub fn progress(&self) -> Option<(Vec<Gap>, Zxid)> {
+        self.state.repair().map(|it| (it.gaps(), it.storage.end()))
     }
 
     pub fn delivered(&self) -> Vec<Entry<u8>> {
         let mut entries = readable(&self.state.storage);
         entries.retain(|entry| entry.zxid <= self.state.committed);
         entries
+    }
+
+    /// Returns whether a transaction is in the history, even if it is unreadable or not durable.
+    pub fn has_in_history(&self, zxid: Zxid) -> bool {
+        let has = |entries: &[Entry<u8>]| entries.iter().any(|it| it.zxid == zxid);
+        has(&self.logged) || has(&readable(&self.state.storage))
     }
 
     /// Returns whether the disk or the memory has a copy of a transaction.
@@ -202,7 +248,8 @@ impl Ensemble {
         let mut ensemble = Self {
             servers: code.everyone().iter().map(server).collect(),
             spare: None,
-            discarded: None,
+            violation: None,
+            imported: Epoch(0),
             committed: Vec::new(),
             commit_epochs: Vec::new(),
         };
@@ -219,6 +266,12 @@ impl Ensemble {
         self.spare.as_ref().map(|(id, _)| *id)
     }
 
+    /// Returns the servers, and the one with two disks again with its other disk.
+    pub fn disks(&self) -> impl Iterator<Item = (ServerId, &Server)> {
+        let spare = self.spare.iter().map(|(id, it)| (*id, &**it));
+        self.ids().map(|id| (id, self.server(id))).chain(spare)
+    }
+
     pub fn server(&self, id: ServerId) -> &Server {
         &self.servers[id.0 as usize - 1]
     }
@@ -233,6 +286,7 @@ impl Ensemble {
         let server = self.server_mut(id);
         if server.is_hung() {
             server.hangs_after = None;
+            server.unsaved.clear();
         }
         server.disk.incarnation += u64::from(code.has_ids);
         server.state = code.start(id, server.disk.clone());
@@ -272,6 +326,26 @@ impl Ensemble {
         self.server_mut(id).hangs_after = Some(after_saves);
     }
 
+    pub fn complete_late_save(&mut self, code: &Code, id: ServerId) {
+        if let Some(disk) = self.server_mut(id).unsaved.pop_front() {
+            self.store(code, id, disk);
+            if self.server(id).state.pending_saves() == 1 {
+                self.server_mut(id).hangs_after = None;
+            }
+            let sent = self.receive(code, id, id, Msg::Saved(1));
+            self.exchange(code, sent, code.everyone(), true);
+        }
+    }
+
+    /// Restarts all servers as if ZooKeeper had written their histories.
+    pub fn import(&mut self, code: &Code) {
+        for id in self.ids() {
+            self.imported = self.imported.max(self.server(id).disk.accepted_epoch);
+            self.server_mut(id).disk.lineage = Lineage::default();
+            self.restart(code, id);
+        }
+    }
+
     pub fn corrupt_disk(&mut self, code: &Code, id: ServerId, loses_snapshot: bool, lost: &[Zxid]) {
         let server = self.server_mut(id);
         server.disk = corruption::apply(&server.disk, loses_snapshot, lost);
@@ -291,7 +365,7 @@ impl Ensemble {
     pub fn write(&mut self, code: &Code, leader: ServerId, group: &ServerSet, txn: u8) {
         self.join(code, leader, group, true);
         let mut sent = self.receive(code, leader, leader, Msg::Propose(vec![txn]));
-        sent.extend(self.heartbeat(code, leader));
+        sent.extend(self.fire(code, leader, Timer::Heartbeat));
         self.exchange(code, sent, group, true);
     }
 
@@ -313,7 +387,9 @@ impl Ensemble {
     ) -> Option<Box<RepairResponse<Writes>>> {
         // The order in which a server asks its peers is not a part of the model's state.
         let mut copy = self.clone();
-        let mut sent = self.ids().flat_map(|_| copy.heartbeat(code, id));
+        let mut sent = self
+            .ids()
+            .flat_map(|_| copy.fire(code, id, Timer::Heartbeat));
         let (.., request) = sent.find(|(_, to, _)| *to == peer)?;
         let (.., Message::RepairResponse(mut response)) = copy
             .receive(code, peer, id, Msg::Peer(request))
@@ -331,6 +407,48 @@ impl Ensemble {
         Some(response)
     }
 
+    /// Runs one request of the server `id`. Returns `None` if `setting` does not apply.
+    pub fn ask_misconfigured(
+        &mut self,
+        code: &Code,
+        id: ServerId,
+        peer: ServerId,
+        setting: Setting,
+    ) -> Option<()> {
+        match setting {
+            Setting::OneVoter => {
+                let changed = code.with_config(|it| {
+                    *it = Config::new(Membership::majority(ServerSet::of(id)))
+                        .without(keepright_zab::Feature::ALL)
+                });
+                self.restart(&changed, id);
+                self.fire(&changed, id, Timer::Finalize);
+                self.restart(code, id);
+            }
+            Setting::TwoVoters => {
+                let voters = Membership::majority([id, peer].into_iter().collect());
+                let changed = code.with_config(|it| it.membership = voters);
+                self.restart(&changed, id);
+                self.respond(&changed, id, peer, self.ask(&changed, id, peer)?);
+                self.restart(code, id);
+            }
+            Setting::Migration if self.server(peer).is_corrupt() => return None,
+            Setting::Migration => {
+                let changed = code.with_config(|it| it.provisional_snapshots = true);
+                self.restart(code, peer);
+                let mut copy = self.clone();
+                let disk = &mut copy.server_mut(peer).disk;
+                disk.history = History::from_snapshot(Snapshot {
+                    zxid: disk.end(),
+                    state: readable(disk).into(),
+                });
+                copy.restart(&changed, peer);
+                self.respond(code, id, peer, copy.ask(&changed, id, peer)?);
+            }
+        }
+        Some(())
+    }
+
     pub fn respond(
         &mut self,
         code: &Code,
@@ -338,7 +456,12 @@ impl Ensemble {
         peer: ServerId,
         response: Box<RepairResponse<Writes>>,
     ) {
-        self.receive(code, id, peer, Msg::Peer(Message::RepairResponse(response)));
+        let input = Msg::Peer(Message::RepairResponse(response));
+        // A response that causes another request arrives twice. If the duplicate did so too, it would
+        // start a second sequence of transfers.
+        if (0..2).all(|_| !self.receive(code, id, peer, input.clone()).is_empty()) {
+            self.violation = Some(format!("server {id} treats a duplicate as progress"));
+        }
     }
 
     /// Runs `group` without faults until no repair makes progress. Its intact servers elect a
@@ -355,23 +478,24 @@ impl Ensemble {
     }
 
     fn repair(&mut self, code: &Code, group: &ServerSet) {
-        let gaps = |it: &Self| Vec::from_iter(it.servers.iter().map(|it| it.gaps()));
+        let progress = |it: &Self| Vec::from_iter(it.servers.iter().map(|it| it.progress()));
         loop {
-            let before = gaps(self);
+            let before = progress(self);
             // Each heartbeat reaches one peer.
             for id in self.ids().skip(1).flat_map(|_| group.iter()) {
                 if self.server(id).is_corrupt() {
-                    let sent = self.heartbeat(code, id);
+                    let sent = self.fire(code, id, Timer::Heartbeat);
                     self.exchange(code, sent, group, true);
                 }
             }
-            if gaps(self) == before {
+            if progress(self) == before {
                 return;
             }
         }
     }
 
-    fn join(&mut self, code: &Code, leader: ServerId, group: &ServerSet, completes: bool) {
+    /// Lets the LOOKING servers of `group` follow `leader`.
+    pub fn join(&mut self, code: &Code, leader: ServerId, group: &ServerSet, completes: bool) {
         let sent = group
             .iter()
             .flat_map(|id| self.receive(code, id, id, Msg::Elected(leader)));
@@ -388,11 +512,10 @@ impl Ensemble {
         }
     }
 
-    fn heartbeat(&mut self, code: &Code, id: ServerId) -> Sent {
+    fn fire(&mut self, code: &Code, id: ServerId, timer: Timer) -> Sent {
         let mut out = Out::new();
         let state = &mut self.server_mut(id).state;
-        code.zab
-            .on_timeout(id.into(), state, &Timer::Heartbeat, &mut out);
+        code.zab.on_timeout(id.into(), state, &timer, &mut out);
         self.execute(code, id, out)
     }
 
@@ -424,8 +547,8 @@ impl Ensemble {
         }
         let mut sent = Sent::new();
         let mut saves = 0;
-        let server = self.server_mut(id);
         for command in out {
+            let server = self.server_mut(id);
             match command {
                 Command::Send(to, Msg::Peer(message)) => {
                     sent.extend(ServerId::from_actor(to).map(|to| (id, to, message)));
@@ -433,26 +556,51 @@ impl Ensemble {
                 Command::Save(disk) if server.hangs_after != Some(0) => {
                     saves += 1;
                     server.hangs_after = server.hangs_after.map(|left| left - 1);
-                    if disk.corruption.is_none() || code.bug != Some(Bug::PartialRepairDropped) {
-                        server.disk = disk;
-                    }
+                    self.store(code, id, disk);
+                }
+                Command::Save(disk) if server.unsaved.len() < code.late_saves => {
+                    server.unsaved.push_back(disk);
                 }
                 _ => {}
             }
         }
         if saves > 0 {
-            if server.disk.corruption.is_none() {
-                let mut removed = std::mem::replace(&mut server.logged, readable(&server.disk));
-                removed.retain(|it| server.is_corrupt() && !server.logged.contains(it));
-                let counted =
-                    &self.committed[..self.commit_epochs.partition_point(|it| *it <= epoch)];
-                if let Some(entry) = removed.iter().find(|it| counted.contains(it)) {
-                    self.discarded = Some((id, entry.zxid));
-                }
-            }
             sent.extend(self.receive(code, id, id, Msg::Saved(saves)));
         }
         sent
+    }
+
+    /// Makes a save durable.
+    fn store(&mut self, code: &Code, id: ServerId, disk: Storage<Writes>) {
+        let server = Arc::make_mut(&mut self.servers[id.0 as usize - 1]);
+        if disk.corruption.is_none() {
+            let mut removed = std::mem::replace(&mut server.logged, readable(&disk));
+            removed.retain(|it| server.is_corrupt() && !server.logged.contains(it));
+            let count = self
+                .commit_epochs
+                .partition_point(|it| *it <= disk.current_epoch);
+            if let Some(Entry { zxid, .. }) = removed
+                .iter()
+                .find(|it| self.committed[..count].contains(it))
+            {
+                self.violation = Some(format!("server {id} has discarded the commit {zxid}"));
+            }
+        } else if disk.summary() != server.disk.summary() {
+            // The real store panics, because it can only add files to a corrupt directory.
+            self.violation = Some(format!("server {id} moves the end of a corrupt log"));
+        } else if code.bug == Some(Bug::PartialRepairDropped) {
+            return;
+        }
+        if disk.disk_state == DiskState::Wiped {
+            server.superseded_at = None;
+        } else if disk.disk_state == DiskState::Intact
+            && server.disk.disk_state == DiskState::Wiped
+            && let Some((_, other)) = self.spare.as_mut().filter(|it| it.0 == id)
+            && other.disk.disk_state == DiskState::Intact
+        {
+            Arc::make_mut(other).superseded_at = self.committed.last().map(|it| it.zxid);
+        }
+        server.disk = disk;
     }
 
     fn server_mut(&mut self, id: ServerId) -> &mut Server {

@@ -6,7 +6,7 @@ use super::ensemble::{Code, Ensemble, FOREIGN_WRITE, readable};
 use keepright_engine::explore::checked::{InvariantIds, ids};
 use keepright_properties::corruption::has_copy;
 use keepright_types::quorum::ServerSet;
-use keepright_types::{ServerId, Zxid};
+use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{DiskState, Gap};
 use std::collections::BTreeSet;
 
@@ -19,7 +19,9 @@ pub struct Invariant {
 pub static ALL: [Invariant; 4] = [
     Invariant {
         ids: ids("repair_keeps_commits", "commit_has_one_copy"),
-        check: keeps_commits,
+        check: |code, ensemble| {
+            keeps_commits(code, ensemble).or_else(|| has_true_evidence(code, ensemble))
+        },
         is_witness: |_, ensemble| has_commit_with_copies(ensemble, 1),
     },
     Invariant {
@@ -40,7 +42,11 @@ pub static ALL: [Invariant; 4] = [
             "replaced_disk_keeps_commits",
             "only_disk_table_protects_commit",
         ),
-        check: survives_either_disk,
+        check: |code, ensemble| {
+            survives_either_disk(code, ensemble)
+                .or_else(|| excludes_superseded_disk(code, ensemble))
+                .or_else(|| confirms_no_deposed_leader(code, ensemble))
+        },
         is_witness: |code, ensemble| {
             let is_intact = |id| ensemble.server(id).disk.disk_state == DiskState::Intact;
             stale_quorums(code, ensemble).any(|quorum| quorum.iter().all(is_intact))
@@ -51,8 +57,8 @@ pub static ALL: [Invariant; 4] = [
 /// Servers deliver the same transactions, and every quorum that could elect a leader has them all.
 /// A repair removes no commit, and results in a valid history of this ensemble.
 fn keeps_commits(code: &Code, ensemble: &Ensemble) -> Option<String> {
-    if let Some((id, zxid)) = ensemble.discarded {
-        return Some(format!("server {id} has discarded the commit {zxid}"));
+    if ensemble.violation.is_some() {
+        return ensemble.violation.clone();
     }
     if let Some(problem) = ensemble.ids().find_map(|id| check_history(ensemble, id)) {
         return Some(problem);
@@ -68,7 +74,7 @@ fn check_history(ensemble: &Ensemble, id: ServerId) -> Option<String> {
     let server = ensemble.server(id);
     let is_in_lineage = |zxid: Zxid| {
         let record = server.disk.lineage.epoch_of(zxid);
-        record.is_some_and(|it| it.epoch == zxid.epoch())
+        zxid.epoch() <= ensemble.imported || record.is_some_and(|it| it.epoch == zxid.epoch())
     };
     let problem = if !ensemble.committed.starts_with(&server.delivered()) {
         "has delivered other transactions than its peers"
@@ -76,10 +82,84 @@ fn check_history(ensemble: &Ensemble, id: ServerId) -> Option<String> {
         "has logged a transaction of another ensemble"
     } else if !server.logged.iter().all(|it| is_in_lineage(it.zxid)) {
         "has logged a transaction whose epoch is not in its lineage"
+    } else if server.disk.corruption.is_some() && !server.is_corrupt() {
+        "takes part in elections with a history that a crash would remove"
     } else {
         return None;
     };
     Some(format!("server {id} {problem}"))
+}
+
+/// The facts on which a repair relies are true, whether or not they suffice for a decision yet.
+fn has_true_evidence(code: &Code, ensemble: &Ensemble) -> Option<String> {
+    ensemble.corrupt().iter().find_map(|id| {
+        let repair = ensemble.server(id).state.repair()?;
+        let own = &repair.storage;
+        own.corruption.as_ref()?;
+        let mut logged = ensemble.server(id).logged.iter().map(|it| it.zxid);
+        let missing = logged.find(|it| *it > own.history.last_zxid())?;
+        let has_leader = ensemble.ids().filter_map(|it| ensemble.server(it).state.broadcast()).any(|it| it.epoch == own.current_epoch);
+        let can_acknowledge = |peer: &ServerId| {
+            has_leader && ensemble.replaced() != Some(*peer) && ensemble.server(*peer).disk.accepted_epoch <= own.current_epoch
+        };
+        if let Some(peer) = repair.behind.iter().find(can_acknowledge) && missing.epoch() == own.current_epoch {
+            return Some(format!("server {id} relies on server {peer}, which can still acknowledge {missing}"));
+        }
+        ensemble.ids().filter(|it| *it != id).find_map(|peer| {
+            let common = ensemble.ask(code, id, peer)?.common;
+            let lacks = |it: &ServerId| common > Zxid::ZERO && !ensemble.server(*it).has_in_history(common);
+            let other = [id, peer].into_iter().find(lacks)?;
+            Some(format!("server {peer} reports {common} as common to server {id}, but server {other} lacks it"))
+        })
+    })
+}
+
+/// Once a successor counts, no history that a discovery could select lets the old disk count. That
+/// includes the history of an observer, which a reconfiguration can promote.
+fn excludes_superseded_disk(code: &Code, ensemble: &Ensemble) -> Option<String> {
+    let (id, old) = ensemble
+        .disks()
+        .find(|(_, it)| it.superseded_at.is_some())?;
+    let others = code.everyone().difference(&ServerSet::of(id));
+    if !code.membership.voters.contains(id) || !code.membership.is_quorum(&others) {
+        return None;
+    }
+    let (holder, _) = ensemble.disks().find(|(_, it)| {
+        Some(it.disk.end()) >= old.superseded_at
+            && !it.disk.lineage.disks().is_replaced(id, old.disk.disk_id)
+    })?;
+    Some(format!(
+        "the history of server {holder} lets the old disk of server {id} count without a recovery"
+    ))
+}
+
+/// A deposed leader gets no read index if the other disk returns to it, and all its learners confirm.
+fn confirms_no_deposed_leader(code: &Code, ensemble: &Ensemble) -> Option<String> {
+    let replaced = ensemble.replaced()?;
+    let leaders = || {
+        ensemble.ids().filter_map(|id| {
+            let broadcast = ensemble.server(id).state.broadcast()?;
+            broadcast.established.then_some((broadcast.epoch, id))
+        })
+    };
+    let (latest, _) = leaders().max()?;
+    leaders()
+        .filter(|it| it.0 < latest)
+        .find_map(|(epoch, id)| {
+            let mut end = ensemble.clone();
+            end.swap_disk(code, replaced);
+            // The confirmation can precede the first save.
+            end.hang_disk(replaced, 0);
+            end.join(code, id, &[id, replaced].into_iter().collect(), true);
+            let learners = end
+                .ids()
+                .filter(|it| end.server(*it).state.epoch() == Some(epoch));
+            code.zab
+                .read_index(id, &end.server(id).state, learners.collect())?;
+            Some(format!(
+                "the other disk of server {replaced} can confirm the deposed leader {id}"
+            ))
+        })
 }
 
 /// A quorum that lacks a commit starts no epoch, whichever disk the replaced server has.
@@ -149,6 +229,9 @@ fn reports_loss(code: &Code, ensemble: &Ensemble) -> Option<String> {
     }
     let mut end = ensemble.clone();
     end.settle(code, code.everyone());
+    if end.violation.is_some() {
+        return end.violation;
+    }
     ensemble.ids().find_map(|id| {
         let server = end.server(id);
         let gaps = code.zab.lost(id, &server.state).unwrap_or_default();
@@ -210,7 +293,10 @@ fn has_commit_with_copies(ensemble: &Ensemble, count: usize) -> bool {
     })
 }
 
-/// Returns whether a repair may have to wait for a hung disk or for a recovering voter.
+/// Returns whether a repair may have to wait for a hung disk or for a recovering voter, or may
+/// lack the lineage that it needs.
 fn has_other_faults(ensemble: &Ensemble) -> bool {
-    ensemble.replaced().is_some() || ensemble.ids().any(|id| ensemble.server(id).is_hung())
+    ensemble.imported > Epoch(0)
+        || ensemble.replaced().is_some()
+        || ensemble.ids().any(|id| ensemble.server(id).is_hung())
 }

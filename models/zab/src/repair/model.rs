@@ -1,7 +1,7 @@
 //! The transitions of the repair model, and their descriptions.
 
 use super::bounds::Bounds;
-use super::ensemble::{Code, Ensemble, subsets};
+use super::ensemble::{Code, Ensemble, Setting, subsets};
 use super::invariants::Invariant;
 use keepright_engine::explore::checked::{Checked, ModelInfo, StateLine};
 use keepright_engine::explore::differences::Differences;
@@ -49,6 +49,10 @@ pub enum Step {
     },
     Crash,
     SwapDisk,
+    /// A hung disk completes its oldest save.
+    LateSave,
+    Import,
+    AskMisconfigured(ServerId, Setting),
     /// The peer responds from the foreign disk with this index.
     AskForeign(ServerId, usize),
     Ask {
@@ -78,11 +82,21 @@ impl State {
         if left.crashes > 0 && (server.is_corrupt() || server.is_hung()) {
             steps.push(Step::Crash);
         }
+        if left.late_saves > 0 && server.is_hung() {
+            steps.push(Step::LateSave);
+        }
+        if left.imports > 0 && id == ServerId(1) && self.ensemble.corrupt().is_empty() {
+            steps.push(Step::Import);
+        }
         if server.is_corrupt() {
             for peer in self.ensemble.ids().filter(|peer| *peer != id) {
                 let ask = |is_late| Step::Ask { peer, is_late };
                 steps.push(ask(false));
                 steps.extend((left.late_responses > 0).then(|| ask(true)));
+                if left.misconfigurations > 0 {
+                    let settings = [Setting::OneVoter, Setting::TwoVoters, Setting::Migration];
+                    steps.extend(settings.map(|it| Step::AskMisconfigured(peer, it)));
+                }
                 let foreign = (0..code.foreign_disks.len()).filter(|_| left.foreign_responses > 0);
                 steps.extend(foreign.map(|index| Step::AskForeign(peer, index)));
             }
@@ -91,10 +105,9 @@ impl State {
 
             return steps;
         }
-        for group in code
-            .quorums()
-            .filter(|group| left.timeouts > 0 && group.contains(id))
-        {
+        for group in code.quorums().filter(|group| {
+            left.timeouts > 0 && code.membership.voters.contains(id) && group.contains(id)
+        }) {
             steps.extend([true, false].map(|completes| Step::Lead {
                 group: group.clone(),
                 completes,
@@ -237,6 +250,19 @@ impl stateright::Model for Model {
                 late.retain(|(to, from, _)| *to != id && *from != id);
                 ensemble.swap_disk(code, id);
             }
+            Step::LateSave => {
+                left.late_saves -= 1;
+                ensemble.complete_late_save(code, id);
+            }
+            Step::Import => {
+                left.imports -= 1;
+                late.clear();
+                ensemble.import(code);
+            }
+            Step::AskMisconfigured(peer, setting) => {
+                left.misconfigurations -= 1;
+                ensemble.ask_misconfigured(code, id, peer, setting)?;
+            }
             Step::AskForeign(peer, index) => {
                 left.foreign_responses -= 1;
                 let response = ensemble
@@ -248,7 +274,7 @@ impl stateright::Model for Model {
                 let response = ensemble.ask(code, id, peer)?;
                 let mut after = ensemble.clone();
                 after.respond(code, id, peer, response.clone());
-                if after.server(id).gaps() == ensemble.server(id).gaps() {
+                if after.server(id).progress() == ensemble.server(id).progress() {
                     left.empty_responses = left.empty_responses.checked_sub(1)?;
                 }
                 if is_late {
@@ -296,6 +322,15 @@ impl stateright::Model for Model {
             }
             Step::Crash => "crashes and restarts".to_owned(),
             Step::SwapDisk => "restarts with its other disk".to_owned(),
+            Step::LateSave => "completes one save".to_owned(),
+            Step::Import => "and all others restart without lineages".to_owned(),
+            Step::AskMisconfigured(_, Setting::OneVoter) => "runs as the only voter".to_owned(),
+            Step::AskMisconfigured(peer, Setting::TwoVoters) => {
+                format!("requests a repair from server {peer}, its only configured peer")
+            }
+            Step::AskMisconfigured(peer, Setting::Migration) => {
+                format!("requests a repair from server {peer}, whose snapshot is provisional")
+            }
             Step::AskForeign(peer, index) => {
                 format!("requests a repair from server {peer}, which has foreign disk {index}")
             }
