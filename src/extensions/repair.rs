@@ -478,7 +478,9 @@ impl<P: Payload> RepairResponse<P> {
                 }
                 storage.restore_snapshot(snapshot);
             }
-            Difference::Trunc { to, .. } => storage.discard_after(corrupt.floor(to)?),
+            // The history before the epoch of the end is committed, so the peer's later epoch has
+            // the same one. This history thus has `to`, even if no record shows that.
+            Difference::Trunc { to, .. } => storage.discard_after(corrupt.floor(to).unwrap_or(to)),
         }
         if storage.end() > corrupt.end() {
             storage.lineage = self.lineage.up_to(storage.end());

@@ -8,7 +8,6 @@ use super::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
 use super::log::{History, Payload, Snapshot};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use serde::{Deserialize, Serialize};
-use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// The part of a server's state that survives a crash.
@@ -170,16 +169,15 @@ impl<P: Payload> Storage<P> {
             Some(run) => run.after,
             None => self.end(),
         };
+        let epoch_ends = self.lineage.records().iter().map(|record| record.after);
+        let next = epoch_ends.filter(|end| *end >= zxid).fold(next, Zxid::min);
         // A history that has a transaction also has all earlier ones of the same epoch.
         if zxid.epoch() == next.epoch() || zxid == Zxid::ZERO {
             return Some(zxid);
         }
+        // Otherwise epochs without a record can lie between `zxid` and `next`.
         let record = self.lineage.epoch_of(zxid)?;
-        match record.epoch.cmp(&zxid.epoch()) {
-            Ordering::Equal => Some(zxid),
-            Ordering::Greater => Some(record.after),
-            Ordering::Less => None, // Apache ZooKeeper does not record its epochs.
-        }
+        (record.epoch > zxid.epoch()).then_some(record.after)
     }
 
     /// Returns the parts of `runs` that lie in the gaps.

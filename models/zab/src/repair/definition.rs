@@ -57,7 +57,7 @@ impl Definition for RepairModel {
             Bounds { swaps: 1, snapshots: 1, with_observer: true, ..new(3, 0, 0, 0) },
             Bounds { empty_responses: 1, hangs: 1, ..new(1, 1, 0, 1) },
             Bounds { misconfigurations: 1, ..new(2, 1, 0, 1) },
-            Bounds { imports: 1, ..new(2, 1, 0, 1) },
+            Bounds { imports: 1, ..new(2, 1, 0, 2) },
             Bounds {
                 servers: 2, late_responses: 1, empty_responses: 1, hangs: 1, late_saves: 1,
                 ..new(2, 0, 0, 2)

@@ -293,10 +293,7 @@ fn has_commit_with_copies(ensemble: &Ensemble, count: usize) -> bool {
     })
 }
 
-/// Returns whether a repair may have to wait for a hung disk or for a recovering voter, or may
-/// lack the lineage that it needs.
+/// Returns whether a repair may have to wait for a hung disk or for a recovering voter.
 fn has_other_faults(ensemble: &Ensemble) -> bool {
-    ensemble.imported > Epoch(0)
-        || ensemble.replaced().is_some()
-        || ensemble.ids().any(|id| ensemble.server(id).is_hung())
+    ensemble.replaced().is_some() || ensemble.ids().any(|id| ensemble.server(id).is_hung())
 }
