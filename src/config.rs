@@ -48,7 +48,7 @@ pub struct Config {
     /// [consult](crate::extensions::consultation). With zero, it votes at once.
     pub consultation_wait: Duration,
     /// The number of earlier epochs that a [lineage](crate::lineage) remembers in addition to the
-    /// current one. It must be at least 1. Older epochs are compared only by their zxids.
+    /// current one. It must be at least 1. Older epochs are compared only by their zxids and voters.
     pub remembered_epochs: usize,
     /// The maximum total size of the transactions that [`Self::retain`] keeps, in bytes.
     pub retain_bytes: usize,

@@ -8,8 +8,8 @@
 //! [`Lineage`] that lists its epochs. [`HistoryId::may_follow`] compares two lineages and decides
 //! whether one history may be truncated to match the other without losing an acknowledged write.
 //!
-//! A lineage remembers only the newest epochs. Its [`EnsembleId`] distinguishes histories with
-//! different origins, however old those are.
+//! A lineage remembers only the newest epochs, and those in which the voters have changed. Its
+//! [`EnsembleId`] distinguishes histories with different origins, however old those are.
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
@@ -18,6 +18,9 @@ use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, EpochId, Zxid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+
+/// The number of changes of the configured voters that a lineage keeps before its newest epochs.
+const REMEMBERED_VOTER_CHANGES: usize = 16;
 
 /// The identity of an ensemble, like etcd's cluster id. It is the number and the id of the epoch
 /// that started the ensemble. Every later epoch inherits it.
@@ -76,8 +79,9 @@ impl EpochRecord {
 /// The ensemble to which a history belongs, and the newest epochs that have transactions in it,
 /// oldest first. They are followed by the current epoch, which may have none yet.
 ///
-/// The records are always consecutive. The only gap is before the oldest record, whose
-/// [`after`](EpochRecord::after) states where that gap ends.
+/// Older records remain where the voters have changed. Each also stands for the forgotten epochs
+/// that follow it, which had the same voters. The [`after`](EpochRecord::after) of the next record
+/// states where those end.
 ///
 /// A lineage also contains the [`DiskTable`], which thus accompanies the history wherever it goes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -218,14 +222,20 @@ impl Lineage {
         Self(Arc::new((ensemble, records, self.disks().clone())))
     }
 
-    /// Returns the newest record and at most `earlier` records before it.
+    /// Returns the newest record, at most `earlier` records before it, and the older records in
+    /// which the voters have changed. Without those, a server that has run standalone for many
+    /// epochs would appear to continue the history of its ensemble.
     pub fn newest(&self, earlier: usize) -> Self {
         let excess = self
             .records()
             .len()
             .saturating_sub(1)
             .saturating_sub(earlier);
-        self.with_records(self.records()[excess..].to_vec())
+        let (old, recent) = self.records().split_at(excess);
+        let mut changes = old.to_vec();
+        changes.dedup_by(|later, first| later.voters == first.voters);
+        let forgotten = changes.len().saturating_sub(REMEMBERED_VOTER_CHANGES);
+        self.with_records([&changes[forgotten..], recent].concat())
     }
 
     /// Returns the records of the epochs that have transactions in a history that ends at `last`.
@@ -245,7 +255,8 @@ impl Lineage {
         self.with_records(records.cloned().collect())
     }
 
-    /// Returns the record of the epoch that wrote the transaction `zxid`, if it is known.
+    /// Returns the record of the epoch that wrote the transaction `zxid`. If that epoch has no
+    /// record, returns the last one before it.
     #[inline]
     pub fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
         self.records()
@@ -294,43 +305,46 @@ impl<'a> HistoryId<'a> {
         self.lineage.spans(self.last)
     }
 
-    /// Returns the zxid after which the lineage describes every transaction, or `None` if it
-    /// describes none.
-    fn known_after(self) -> Option<Zxid> {
-        self.spans().next().map(|(record, _)| record.after)
-    }
-
-    /// Returns the last transaction of this history that is not after `zxid`, or `zxid` itself if
-    /// the lineage does not reach back that far.
-    fn last_up_to(self, zxid: Zxid) -> Zxid {
-        match self
-            .spans()
-            .filter(|(record, _)| record.after < zxid)
-            .last()
-        {
-            Some((record, end)) if record.epoch <= zxid.epoch() => end.min(zxid),
-            Some((record, _)) => record.after,
-            None => zxid,
+    /// Returns whether `record` can describe an epoch of this history that the lineage omits.
+    fn may_have_forgotten(self, record: &EpochRecord) -> bool {
+        let earlier = self.spans().filter(|(own, _)| own.epoch <= record.epoch);
+        match earlier.last() {
+            // The maximum zxid stands for the unknown end of a leader's current epoch.
+            Some((_, Zxid(u64::MAX))) => false,
+            Some((own, end)) => {
+                own.epoch < record.epoch
+                    && record.epoch <= end.epoch()
+                    && own.voters == record.voters
+            }
+            None => self
+                .spans()
+                .next()
+                .is_some_and(|(oldest, _)| record.epoch <= oldest.after.epoch()),
         }
     }
 
     /// Returns the last zxid that both histories can have in common, or `None` if a lineage is
-    /// missing. Epochs that a lineage has forgotten are compared only by zxids, as in Zab.
+    /// missing. Epochs that a lineage has forgotten are compared only by their zxids and voters.
     fn common_prefix(self, other: Self) -> Option<Zxid> {
-        let common = self.spans().filter_map(|(record, end)| {
-            let mut theirs = other.spans();
-            let same = theirs.find(|(theirs, _)| theirs.may_be(record));
-            same.map(|(_, theirs)| end.min(theirs))
+        let shorter = self.last.min(other.last);
+        if shorter > Zxid::ZERO {
+            self.spans().next().and(other.spans().next())?;
+        }
+        let is_shared = |record: &&EpochRecord| other.spans().any(|(it, _)| it.may_be(record));
+        let shared = self.spans().map(|(record, _)| record).filter(is_shared);
+        let newest_shared = shared.last().map(|record| record.epoch);
+        // The histories differ from the first later epoch that only one of them has.
+        let forks = [(self, other), (other, self)].map(|(one, two)| {
+            let mut records = one.spans().map(|(record, _)| record);
+            records.find(|it| Some(it.epoch) > newest_shared && !two.may_have_forgotten(it))
         });
-        if let Some(common) = common.last() {
-            return Some(common);
-        }
-        if self.last == Zxid::ZERO || other.last == Zxid::ZERO {
-            return Some(Zxid::ZERO);
-        }
-        // No epoch is in both lineages, so the histories differ after the later of the two gaps.
-        let gap = self.known_after()?.max(other.known_after()?);
-        Some(self.last_up_to(gap).min(other.last_up_to(gap)))
+        Some(
+            forks
+                .iter()
+                .flatten()
+                .map(|record| record.after)
+                .fold(shorter, Zxid::min),
+        )
     }
 
     /// Returns an epoch number that occurs in both histories with different ids.
@@ -604,8 +618,9 @@ mod tests {
             let mut last = Zxid::ZERO;
             let mut members = Vec::new();
             for epoch in 1..=8 {
-                lineage = lineage.begin(record(epoch, 7, last, &ALL)).newest(limit);
-                assert!(lineage.records().len() <= limit + 1);
+                let voters = &[1, 2, 3, 4][..if epoch < 4 { 3 } else { 4 }];
+                lineage = lineage.begin(record(epoch, 7, last, voters)).newest(limit);
+                assert!(lineage.records().len() <= limit + 3);
                 for (earlier, end) in &members {
                     for now in [lineage.clone(), lineage.up_to(last)] {
                         assert_eq!(follows((earlier, *end), (&now, last)), Ok(()));
@@ -618,6 +633,18 @@ mod tests {
                 members.extend([last, at(epoch, 2)].map(|end| (lineage.clone(), end)));
             }
         }
+    }
+
+    #[test]
+    fn end_of_the_epoch_before_a_gap_is_unknown() {
+        let records = vec![record(1, 7, Zxid::ZERO, &ALL), record(5, 7, at(4, 1), &ALL)];
+        let mut storage = crate::testing::TestServer::new().state.storage.clone();
+        storage.lineage = Lineage::of(records);
+        let runs = Vec::new();
+        let end = at(5, 1);
+        storage.set_corruption(crate::Corruption { runs, end });
+        assert_eq!(storage.floor(at(1, 9)), None);
+        assert_eq!(storage.floor(at(4, 9)), Some(at(4, 1)));
     }
 
     #[test]

@@ -34,7 +34,8 @@ fn set(ids: &[u64]) -> ServerSet {
     ids.iter().copied().map(ServerId).collect()
 }
 
-/// Appends an epoch of `leader`, with `numbers` as its transactions, to the disk of server `id`.
+/// Appends an epoch of `leader`, with `numbers` as its transactions, to the disk of server `id`. The
+/// lineage remembers one earlier epoch.
 fn begin(cluster: &mut Cluster, id: u64, epoch: u32, leader: u64, voters: &[u64], numbers: &[u8]) {
     let disk = cluster.disk_mut(s(id));
     let epoch_record = EpochRecord {
@@ -46,7 +47,7 @@ fn begin(cluster: &mut Cluster, id: u64, epoch: u32, leader: u64, voters: &[u64]
         after: disk.history.last_zxid(),
         voters: set(voters),
     };
-    disk.lineage = disk.lineage.begin(epoch_record);
+    disk.lineage = disk.lineage.begin(epoch_record).newest(1);
     disk.accepted_epoch = Epoch(epoch);
     disk.current_epoch = Epoch(epoch);
     disk.disk_state = DiskState::Intact;
@@ -79,26 +80,30 @@ fn leads(cluster: &Cluster, among: &[u64]) -> bool {
 
 #[test]
 fn server_with_conflicting_standalone_writes_is_rejected() {
-    let mut cluster = ensemble(config(3, 0));
-    for id in [1, 2, 3] {
-        begin(&mut cluster, id, 1, 3, &[1, 2, 3], &[11, 12]);
+    for (alone, together) in (2..8).flat_map(|alone| (1..8).map(move |it| (alone, it))) {
+        println!("the last epochs are {alone} alone and {together} in the ensemble");
+        let mut cluster = ensemble(config(3, 0));
+        begin(&mut cluster, 1, 1, 3, &[1, 2, 3], &[11, 12]);
+        for epoch in 2..=alone {
+            begin(&mut cluster, 1, epoch, 1, &[1], &[91, 92]);
+        }
+        for epoch in 1..=together {
+            for id in [2, 3] {
+                begin(&mut cluster, id, epoch, 3, &[1, 2, 3], &[11, 12, 13]);
+            }
+        }
+        start(&mut cluster, &[1, 2, 3]);
+        let histories = |cluster: &Cluster| [1, 2, 3].map(|id| has(cluster, id));
+        let before = histories(&cluster);
+        cluster.until("there is a leader", |cluster| cluster.leader().is_some());
+        assert_eq!(histories(&cluster), before, "nothing is truncated");
+        cluster.until("both sides detect the divergence", |cluster| {
+            let knows = |id| !cluster.state(s(id)).diverged().is_empty();
+            knows(1) && (knows(2) || knows(3))
+        });
+        assert_eq!(histories(&cluster), before, "nothing is truncated");
+        assert!(!cluster.state(s(1)).serving());
     }
-    begin(&mut cluster, 1, 2, 1, &[1], &[91, 92]);
-    for id in [2, 3] {
-        let disk = cluster.disk_mut(s(id));
-        disk.history.append(z(1, 3), 13);
-    }
-    start(&mut cluster, &[1, 2, 3]);
-    cluster.until("server 2 or 3 leads", |cluster| leads(cluster, &[2, 3]));
-    cluster.until("both sides detect the divergence", |cluster| {
-        let knows = |id| !cluster.state(s(id)).diverged().is_empty();
-        knows(1) && (knows(2) || knows(3))
-    });
-    cluster.until("servers 2 and 3 agree", |cluster| {
-        has(cluster, 2) == [11, 12, 13] && has(cluster, 3) == [11, 12, 13]
-    });
-    assert_eq!(has(&cluster, 1), [11, 12, 91, 92], "nothing is truncated");
-    assert!(!cluster.state(s(1)).serving());
 }
 
 #[test]

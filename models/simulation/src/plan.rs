@@ -71,13 +71,6 @@ impl Plan {
         if self.has(Feature::Drift) {
             setup.max_drift_ppm = MAX_DRIFT_PPM;
         }
-        if self
-            .faults
-            .iter()
-            .any(|it| it.kind == FaultKind::ForeignData)
-        {
-            setup.remember_epochs();
-        }
         setup
     }
 

@@ -52,7 +52,6 @@ pub struct Setup {
     pub servers: ServerSetup,
     max_counter: u32,
     has_sites: bool,
-    forgets_epochs: bool,
     /// Replaces the drawing of limits and options.
     adjust: Option<Adjust>,
 }
@@ -116,7 +115,6 @@ impl Setup {
             file_seed: seed.wrapping_add(1 << 62),
             anchor: None,
             has_sites: false,
-            forgets_epochs: true,
             runs_servers: false,
             servers: ServerSetup::default(),
             adjust: None,
@@ -186,12 +184,6 @@ impl Setup {
         };
     }
 
-    /// Ensures that lineages cover the whole run. A divergence in a forgotten epoch is not detected.
-    pub fn remember_epochs(&mut self) {
-        self.forgets_epochs = false;
-        self.max_counter = self.max_counter.max(200);
-    }
-
     pub fn for_script(script: &Settings, seed: u64) -> Self {
         let count = u64::from(script.servers);
         let voters = count - u64::from(script.observers);
@@ -258,9 +250,7 @@ impl Setup {
         zab.max_counter = self.max_counter;
         vary(rng, &mut zab.retain, &[0, 2, 20]);
         vary(rng, &mut zab.retain_bytes, &[500]);
-        if self.forgets_epochs {
-            vary(rng, &mut zab.remembered_epochs, &[1, 2]);
-        }
+        vary(rng, &mut zab.remembered_epochs, &[1, 2]);
         vary(rng, &mut zab.learner_log_bytes, &[1, 2000]);
         vary(rng, &mut zab.repeat_window, &[1, 2]);
         vary(rng, &mut zab.max_batch_bytes, &[1, 500]);

@@ -75,7 +75,11 @@ pub(crate) fn shared_end(old: HistoryId<'_>, new: HistoryId<'_>) -> Option<Zxid>
                         .map_or(history.last, |next| next.after.min(history.last)),
                 )
             };
-            Some(end_in(old)?.min(end_in(new)?))
+            // A later end lies in an epoch whose id is not known.
+            let ends = [end_in(old)?, end_in(new)?];
+            ends.iter()
+                .all(|end| end.epoch() <= record.epoch)
+                .then(|| ends[0].min(ends[1]))
         });
     shared.max()
 }

@@ -71,18 +71,20 @@ pub fn member_never_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     Ok(())
 }
 
-/// Witness: a server follows a leader that has forgotten the epoch in which its history ends.
+/// Witness: a server follows a leader that has forgotten its last epoch or a later one.
 pub fn member_missed_forgotten_epoch<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     e.epochs().any(|(leader, state, _)| {
-        let gap = state
-            .storage()
-            .lineage
-            .records()
-            .first()
-            .map(|record| record.after);
+        let lineage = &state.storage().lineage;
         e.running().any(|(_, other)| {
             let last = other.summary().last_zxid;
-            other.following() == Some(leader) && Zxid::ZERO < last && Some(last) <= gap
+            let mut records = lineage.records().iter();
+            let has_gap_after = |it: &keepright_zab::EpochRecord| {
+                last <= it.after
+                    && lineage
+                        .epoch_of(it.after)
+                        .is_none_or(|own| own.epoch < it.after.epoch())
+            };
+            other.following() == Some(leader) && Zxid::ZERO < last && records.any(has_gap_after)
         })
     })
 }

@@ -135,10 +135,10 @@ const FRESH: Setting = Setting {
     ..PRODUCTION
 };
 
-/// Two epochs of two writes each. The third epoch forgets the first.
+/// Three epochs of two writes each. The fourth epoch forgets the second.
 const FORGOTTEN_EPOCH: Bounds = Bounds {
     max_counter: 2,
-    ..Bounds::new(2, 4, 0, 0)
+    ..Bounds::new(2, 6, 0, 0)
 };
 
 /// Every model, in the order in which `check --all` runs them.
