@@ -326,13 +326,10 @@ impl<P: Payload> Step<'_, '_, P> {
                 self.conclude_discovery();
                 StepOutcome::Handled
             }
-            Stage::Broadcast(_)
-                if report.has_all_promises() && self.is_replaced(peer, report.disk_id) =>
-            {
-                self.reject_disk(peer, report.disk_id)
-            }
             Stage::Broadcast(_) => {
-                self.check_for_lost_disk(peer, &report);
+                if let Err(outcome) = self.admit_disk(peer, &report) {
+                    return outcome;
+                }
                 self.activate(peer);
                 if !self.state.counts_toward_quorum(peer) && self.has_lost_quorum() {
                     // No commit could readmit this voter, but the next discovery may count it.
@@ -501,7 +498,7 @@ impl<P: Payload> Step<'_, '_, P> {
         start: EpochStart<P>,
         reports: &VecMap<ServerId, Report<P>>,
     ) {
-        if start.is_leader_replaced && !self.is_durably_wiped() {
+        if start.is_leader_replaced && !self.state.durable.is_wiped {
             return self.mark_disk_wiped(); // `on_leader_saved` concludes the discovery again.
         }
         if let Some((history, lineage)) = start.adopted {
@@ -511,14 +508,10 @@ impl<P: Payload> Step<'_, '_, P> {
         self.record_disk(self.me, self.state.storage.disk_id);
         let mut recovering = start.recovering;
         for (&peer, report) in reports {
-            let is_replaced = self.is_replaced(peer, report.disk_id);
-            let is_counted = start.counted.contains(peer);
-            if is_counted || !is_replaced || !report.has_all_promises() {
+            if start.counted.contains(peer) {
                 self.record_disk(peer, report.disk_id);
-            }
-            // The plan covers only the servers that have promised the epoch.
-            let is_lost = is_replaced || !report.has_all_promises();
-            if is_lost && !is_counted && self.is_voter(peer) {
+            } else if !report.has_all_promises() && self.is_voter(peer) {
+                // The plan covers only the servers that have promised the epoch.
                 recovering.insert(peer);
             }
         }
@@ -533,11 +526,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 // Reports come from the network, so the other branch still checks that this server
                 // leads.
                 let _ = self.reject(peer, epoch, report.summary(), divergence);
-            } else if self.state.broadcast().is_none() {
-                continue;
-            } else if self.is_replaced(peer, report.disk_id) {
-                let _ = self.reject_disk(peer, report.disk_id);
-            } else {
+            } else if self.state.broadcast().is_some() && self.admit_disk(peer, report).is_ok() {
                 self.synchronize(peer, report.last_zxid);
             }
         }

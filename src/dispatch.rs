@@ -34,6 +34,7 @@ impl<P: Payload> Actor for Zab<P> {
         let mut state = Cow::Owned(state);
         let mut step = Step::new(self, me, &mut state, out);
         step.set_timer(Timer::Heartbeat);
+        step.identify_disk();
         step.begin_repair();
         step.begin_search();
         step.begin_consultation();

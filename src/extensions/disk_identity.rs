@@ -10,13 +10,15 @@
 //!    so every later discovery selects a history whose table has the change.
 //! 3. A disk that differs from the table counts neither in discovery nor for a commit. Its server
 //!    marks it as wiped, and can then recover like a server with an empty disk.
+//! 4. A server that starts from another server's directory gives it a new id, which differs even
+//!    from a table without an entry for that server.
 //!
 //! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
 use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
 use crate::message::{Message, Notice};
 use crate::outcome::{Ignored, StepOutcome};
-use crate::state::State;
+use crate::state::{Report, State};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -32,13 +34,11 @@ pub(crate) struct Disk {
 /// Returns the servers among `disks` that discovery must not count, because `table` has another
 /// disk for them.
 pub(crate) fn replaced_disks(disks: &[Disk], table: &DiskTable, voters: &ServerSet) -> ServerSet {
-    let disk_of = |voter| {
-        let disk = disks.iter().find(|disk| disk.server == voter)?;
-        Some((disk.id, disk.history))
-    };
-    // An operator has copied one data directory to all voters, or to a standalone server.
-    let first = voters.iter().next().and_then(disk_of);
-    if first.is_some() && voters.iter().all(|voter| disk_of(voter) == first) {
+    let history_of = |voter| Some(disks.iter().find(|disk| disk.server == voter)?.history);
+    // An operator may have copied one data directory to all voters. A disk whose successor has
+    // counted cannot be among them, because it lacks a transaction that another voter has.
+    let first = voters.iter().next().and_then(history_of);
+    if first.is_some() && voters.iter().all(|voter| history_of(voter) == first) {
         return ServerSet::EMPTY;
     }
     // A disk that has never adopted an epoch is a successor. The rules for empty disks apply to it.
@@ -74,14 +74,15 @@ impl<P: Payload> Step<'_, '_, P> {
         self.state.storage.lineage.disks().is_replaced(server, disk)
     }
 
-    /// Records the disk of a server. Returns whether the table has changed and must be saved.
+    /// Records the disk of a server. The next proposal saves the change, and nothing relies on it
+    /// before that.
     ///
     /// A replaced disk must be durably marked as wiped first. Otherwise it would count again after
     /// a crash, without having recovered.
-    pub(crate) fn record_disk(&mut self, server: ServerId, disk: DiskId) -> bool {
+    pub(crate) fn record_disk(&mut self, server: ServerId, disk: DiskId) {
         let disks = self.state.storage.lineage.disks();
         if disk == DiskId::NONE || disks.get(server) == Some(disk) {
-            return false;
+            return;
         }
         let disks = disks.iter().chain([(server, disk)]).collect();
         self.adopt_disks(Some(disks));
@@ -89,7 +90,23 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Some(broadcast) = self.state.to_mut().broadcast_mut() {
             broadcast.disks_changed_after = Some(last);
         }
-        true
+    }
+
+    /// Records the disk of a learner that reports in a running epoch.
+    ///
+    /// # Errors
+    /// Rejects a replaced disk that is not marked as wiped, and returns the outcome.
+    pub(crate) fn admit_disk(
+        &mut self,
+        peer: ServerId,
+        report: &Report<P>,
+    ) -> Result<(), StepOutcome> {
+        if report.has_all_promises() && self.is_replaced(peer, report.disk_id) {
+            return Err(self.reject_disk(peer, report.disk_id));
+        }
+        self.record_disk(peer, report.disk_id);
+        self.check_for_lost_disk(peer, report);
+        Ok(())
     }
 
     /// Responds to a report or an acknowledgement from a replaced disk.
@@ -103,6 +120,34 @@ impl<P: Payload> Step<'_, '_, P> {
 
 /// The learner's side.
 impl<P: Payload> Step<'_, '_, P> {
+    /// Changes the id of this disk at startup if its own table records it for another server. The
+    /// next save stores the id, and a promise or the mark as wiped needs such a save.
+    pub(crate) fn identify_disk(&mut self) {
+        let storage = &self.state.storage;
+        let table = storage.lineage.disks();
+        let id = storage.disk_id;
+        if id == DiskId::NONE || table.get(self.me) == Some(id) {
+            return;
+        }
+        // A voter that the operator has just added to the configuration had no earlier disk.
+        let is_added = self.is_voter(self.me)
+            && !storage.history.has_membership()
+            && storage
+                .lineage
+                .last()
+                .is_some_and(|it| !it.voters.contains(self.me));
+        let related = Vec::from_iter(table.iter().filter(|(_, disk)| disk.has_origin_of(id)));
+        self.storage_mut().disk_id = match related[..] {
+            // A migration or a forced recovery has discarded the table.
+            [] if table.iter().next().is_none() => DiskId::new(id.0),
+            // The directory is back at its server, and has not joined under another one.
+            [(server, recorded)] if server == self.me => recorded,
+            _ if related.iter().all(|(_, disk)| *disk != id) => id,
+            _ if is_added => DiskId::new(storage.incarnation),
+            _ => id.for_copy(storage.incarnation),
+        };
+    }
+
     /// Replaces the table, if there is a new one. The caller must save it.
     pub(crate) fn adopt_disks(&mut self, disks: Option<DiskTable>) {
         if let Some(disks) = disks {
@@ -133,10 +178,5 @@ impl<P: Payload> Step<'_, '_, P> {
             self.storage_mut().disk_state = DiskState::Wiped;
             self.save();
         }
-    }
-
-    /// Returns whether this disk would be marked as wiped after any crash.
-    pub(crate) fn is_durably_wiped(&self) -> bool {
-        self.state.durable.is_wiped && self.state.pending.iter().all(|mark| mark.is_wiped)
     }
 }

@@ -195,22 +195,19 @@ impl<P: Payload> Step<'_, '_, P> {
         (!self.is_quorum(&trusted) && self.is_quorum(&trusted.union(&empty))).then_some(empty)
     }
 
-    /// Records the disk of a learner that joins a running epoch, and starts the recovery if that
-    /// disk was empty.
+    /// Starts the recovery of a learner that joins a running epoch, if its disk was empty.
     pub(crate) fn check_for_lost_disk(&mut self, peer: ServerId, report: &Report<P>) {
         let has_all_promises = report.has_all_promises();
         mutant!(self.hooks, has_all_promises = disk_has_all_promises());
         // A duplicate report must not restart the recovery. It has the same incarnation id, and a
         // process with another disk has a different one.
         let is_known = self.broadcast().incarnations.get(&peer) == Some(&report.incarnation);
-        if self.record_disk(peer, report.disk_id) {
-            self.save();
-        }
         if !has_all_promises && !is_known {
             let broadcast = self.broadcast_mut();
             broadcast.incarnations.insert(peer, report.incarnation);
             broadcast.recovering.insert(peer, NOT_CAUGHT_UP);
-            // Its earlier acknowledgements were lost with the disk.
+            // Its earlier acknowledgements were lost with the disk. They would also make its next
+            // Ack a duplicate, so it would not catch up.
             broadcast.acked.remove(&peer);
         }
     }
@@ -276,7 +273,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Reports a wiped disk to the leader, unless that state or the adoption of `epoch` is not
     /// durable yet. The leader repeats the message that has led here.
     pub(crate) fn report_wiped_disk(&mut self, epoch: Epoch) {
-        if self.state.durable.current_epoch == epoch && self.is_durably_wiped() {
+        if self.state.durable.current_epoch == epoch && self.state.durable.is_wiped {
             let report = self.report_without_promise(epoch);
             self.send(self.follower().leader, Message::AckEpoch(report));
         }

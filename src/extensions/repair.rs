@@ -204,7 +204,9 @@ impl<P: Payload> Step<'_, '_, P> {
             .lineage
             .disks()
             .get(peer)
-            .is_none_or(|it| Some(it) == disk);
+            .map_or(!disk.is_some_and(|it| it.needs_entry()), |it| {
+                Some(it) == disk
+            });
         is_same_disk
             && response.has_all_promises
             && own

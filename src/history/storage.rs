@@ -44,7 +44,7 @@ impl<P: Payload> Storage<P> {
     pub fn for_process(mut self, random: u64) -> Self {
         self.incarnation = random.max(1);
         if self.disk_id == DiskId::NONE {
-            self.disk_id = DiskId(self.incarnation);
+            self.disk_id = DiskId::new(random);
         }
         self
     }

@@ -180,6 +180,37 @@ fn one_directory_can_be_copied_to_all_voters() {
 }
 
 #[test]
+fn any_quorum_starts_from_copies_of_a_standalone_directory() {
+    let disk = remove(&mut ensemble(1, 1), s(1));
+    let mut cluster = Cluster::new(config(3, 0)).with_seed(2);
+    cluster.ignore_invariants();
+    start_with(&mut cluster, s(1), disk.clone());
+    start_with(&mut cluster, s(2), disk.clone());
+    commit(&mut cluster, 2);
+    remove(&mut cluster, s(1));
+    start_with(&mut cluster, s(3), disk);
+    settle(&mut cluster);
+    assert!(cluster.delivered(s(3)).contains(&2));
+}
+
+#[test]
+fn misplaced_directory_counts_after_its_return_or_without_a_table() {
+    for discards_table in [false, true] {
+        let mut cluster = ensemble(3, 1);
+        let [first, mut second, _] = [1, 2, 3].map(|id| remove(&mut cluster, s(id)));
+        start_with(&mut cluster, s(3), first);
+        let mut first = cluster.state(s(3)).storage().clone();
+        remove(&mut cluster, s(3));
+        if discards_table {
+            (first.lineage, second.lineage) = Default::default();
+        }
+        start_with(&mut cluster, s(1), first);
+        start_with(&mut cluster, s(2), second);
+        commit(&mut cluster, 2);
+    }
+}
+
+#[test]
 fn disks_that_are_declared_as_new_count_in_discovery() {
     let mut cluster = ensemble(3, 1);
     for id in cluster.ids() {

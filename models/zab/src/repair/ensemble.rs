@@ -257,6 +257,20 @@ impl Ensemble {
         ensemble
     }
 
+    /// Returns the ensemble that starts if an operator copies the disk of server 1 to all servers.
+    pub fn seeded(&self, code: &Code) -> Self {
+        let source = ServerId(1);
+        let disk = &self.server(source).disk;
+        let start = |id: ServerId| Server::new(code, id, disk.clone().for_process(id.0 << 8));
+        let mut seeded = self.clone();
+        seeded.servers = self.ids().map(start).collect();
+        seeded.elect(code, source, code.everyone(), true);
+        if !self.ids().all(|id| seeded.server(id).state.serving()) {
+            seeded.violation = Some("the copies of one disk start no ensemble".to_owned());
+        }
+        seeded
+    }
+
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.servers.len() as u64).map(ServerId)
     }
@@ -297,22 +311,24 @@ impl Ensemble {
         self.restart(code, id);
         let other = match self.spare.take() {
             Some((_, other)) => other,
-            None => Server::new(code, id, self.second_disk(code, id).for_process(1 << 16)),
+            None => self.with_second_disk(code, id),
         };
         let removed = std::mem::replace(&mut self.servers[id.0 as usize - 1], other);
         self.spare = Some((id, removed));
     }
 
-    fn second_disk(&self, code: &Code, id: ServerId) -> Storage<Writes> {
+    fn with_second_disk(&self, code: &Code, id: ServerId) -> Arc<Server> {
+        let start = |disk: Storage<Writes>| Server::new(code, id, disk.for_process(1 << 16));
         if code.copies_disk {
-            return self.servers[id.0 as usize % self.servers.len()]
-                .disk
-                .clone();
+            let source = &self.servers[id.0 as usize % self.servers.len()];
+            let mut copy = start(source.disk.clone());
+            Arc::make_mut(&mut copy).logged = source.logged.clone();
+            return copy;
         }
-        Storage {
+        start(Storage {
             disk_state: DiskState::New,
             ..Storage::default()
-        }
+        })
     }
 
     /// Returns this ensemble with one of [`Code::foreign_disks`] in the server `id`.
@@ -367,6 +383,31 @@ impl Ensemble {
         let mut sent = self.receive(code, leader, leader, Msg::Propose(vec![txn]));
         sent.extend(self.fire(code, leader, Timer::Heartbeat));
         self.exchange(code, sent, group, true);
+    }
+
+    /// Connects all servers to `leader`, which proposes a write wherever it would propose a no-op.
+    pub fn recover(&mut self, code: &Code, leader: ServerId) {
+        for id in self.ids() {
+            if self.server(id).state.epoch() != self.server(leader).state.epoch() {
+                self.restart(code, id);
+            }
+        }
+        self.join(code, leader, code.everyone(), true);
+        // A recovery starts again if its server has restarted in the meantime.
+        for _ in 0..3 {
+            for id in self.ids() {
+                let sent = self.fire(code, id, Timer::Heartbeat);
+                self.exchange(code, sent, code.everyone(), true);
+            }
+            let state = &self.server(leader).state;
+            let last = state.storage.end();
+            if state
+                .broadcast()
+                .is_some_and(|it| it.recovering.values().any(|at| *at == last))
+            {
+                self.write(code, leader, code.everyone(), 0);
+            }
+        }
     }
 
     pub fn take_snapshot(&mut self, code: &Code, id: ServerId) {
@@ -523,7 +564,7 @@ impl Ensemble {
         if code.has_ids && matches!(input, Msg::Peer(Message::RepairResponse(_))) {
             // A repair reads only this field of a summary.
             let summary = PeerSummary {
-                disk_id: self.server(from).disk.disk_id,
+                disk_id: self.server(from).state.storage.disk_id,
                 ..PeerSummary::default()
             };
             self.receive(code, id, id, Msg::Summary(from, Box::new(summary)));

@@ -26,7 +26,7 @@ pub static ALL: [Invariant; 4] = [
     },
     Invariant {
         ids: ids("repair_completes", "all_servers_repairable"),
-        check: completes,
+        check: |code, ensemble| completes(code, ensemble).or_else(|| recovers(code, ensemble)),
         is_witness: |code, ensemble| {
             ensemble.corrupt() == *code.everyone()
                 && irreplaceable(code, ensemble, code.everyone()).is_empty()
@@ -217,6 +217,30 @@ fn completes(code: &Code, ensemble: &Ensemble) -> Option<String> {
             )),
             None => keeps_commits(code, &end),
         }
+    })
+}
+
+/// A server that has changed its disk counts again without a write from a client.
+fn recovers(code: &Code, ensemble: &Ensemble) -> Option<String> {
+    let id = ensemble.replaced()?;
+    let servers = || ensemble.ids().map(|it| ensemble.server(it));
+    let others = code.everyone().difference(&ServerSet::of(id));
+    if !code.membership.is_quorum(&others) || servers().any(|it| it.is_hung() || it.is_corrupt()) {
+        return None;
+    }
+    let latest = servers().map(|it| it.disk.accepted_epoch).max()?;
+    let leader = ensemble.ids().find(|it| {
+        let broadcast = ensemble.server(*it).state.broadcast();
+        broadcast.is_some_and(|it| it.epoch == latest)
+    })?;
+    let mut end = ensemble.clone();
+    end.recover(code, leader);
+    // A leader may step down instead, and the next discovery then decides.
+    end.server(leader).state.broadcast()?;
+    let server = end.server(id);
+    let counts = server.state.serving() && server.disk.disk_state == DiskState::Intact;
+    (!counts).then(|| {
+        format!("server {id} does not recover, although all servers follow server {leader}")
     })
 }
 

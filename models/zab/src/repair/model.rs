@@ -179,11 +179,14 @@ impl stateright::Model for Model {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State {
-            ensemble: Ensemble::new(&self.code, 1),
+        let first = Ensemble::new(&self.code, 1);
+        let seeded = self.bounds.copied_disk.then(|| first.seeded(&self.code));
+        let state = |ensemble| State {
+            ensemble,
             late: Vec::new(),
             left: self.bounds,
-        }]
+        };
+        [first].into_iter().chain(seeded).map(state).collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
