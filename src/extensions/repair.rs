@@ -168,9 +168,11 @@ impl<P: Payload> Step<'_, '_, P> {
             }
             Some(_) => return StepOutcome::Ignored(Ignored::Duplicate),
         };
-        // A peer that has lost its disk may have acknowledged anything.
+        // The peer may have logged more than the common zxid, because a lineage can lack epochs. A
+        // peer that has lost its disk may have acknowledged anything.
+        let last = response.history.last_zxid;
         let logged = if response.has_all_promises {
-            response.common
+            repair.storage.floor(last).unwrap_or(last)
         } else {
             end
         };

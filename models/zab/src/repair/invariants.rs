@@ -6,7 +6,7 @@ use super::ensemble::{Code, Ensemble, FOREIGN_WRITE, readable};
 use keepright_engine::explore::checked::{InvariantIds, ids};
 use keepright_properties::corruption::has_copy;
 use keepright_types::quorum::ServerSet;
-use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_types::{ServerId, Zxid};
 use keepright_zab::{DiskState, Gap};
 use std::collections::BTreeSet;
 
@@ -261,10 +261,20 @@ fn reports_loss(code: &Code, ensemble: &Ensemble) -> Option<String> {
         let gaps = code.zab.lost(id, &server.state).unwrap_or_default();
         server.logged.iter().find_map(|entry| {
             let zxid = entry.zxid;
-            let is_reported = gaps
+            let gap = gaps
                 .iter()
-                .any(|gap: &Gap| gap.after < zxid && zxid <= gap.through);
-            match (is_reported, lost.contains(&zxid)) {
+                .find(|gap: &&Gap| gap.after < zxid && zxid <= gap.through);
+            // Nothing shows whether a later epoch of ZooKeeper has kept the peer's transaction.
+            let is_unknown = gap.is_some_and(|gap| {
+                let mut later = server
+                    .logged
+                    .iter()
+                    .map(|it| it.zxid)
+                    .filter(|it| *it <= gap.through);
+                later.any(|it| zxid.epoch() < it.epoch() && it.epoch() <= end.imported)
+            });
+            match (gap.is_some(), lost.contains(&zxid)) {
+                (true, false) if is_unknown => None,
                 (true, false) => Some(format!("server {id} wrongly reports {zxid} as lost")),
                 (false, true) if end.committed.contains(entry) => {
                     Some(format!("server {id} does not report the loss of {zxid}"))
