@@ -23,8 +23,8 @@ pub struct Options {
     /// Maximum number of times that one server changes between its first disk and a second one
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub swaps: u8,
-    /// Start the second disk as a copy of the next server's disk, and also check an ensemble that
-    /// has started from copies of one disk
+    /// Start the second disk as a copy of the next server's disk, and also check ensembles that
+    /// have started from copies of one disk or without one server
     #[arg(long)]
     pub copied_disk: bool,
     /// Maximum number of times that a disk completes no more saves until its server restarts

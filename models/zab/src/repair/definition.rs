@@ -52,7 +52,7 @@ impl Definition for RepairModel {
             Bounds { swaps: 2, hangs: 1, ..new(2, 1, 0, 0) },
             Bounds { swaps: 3, copied_disk: true, ..new(2, 1, 0, 0) },
             Bounds { swaps: 2, copied_disk: true, servers: 5, ..new(1, 0, 0, 0) },
-            Bounds { swaps: 3, copied_disk: true, empty_responses: 2, ..new(1, 0, 0, 1) },
+            Bounds { swaps: 1, copied_disk: true, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },
             Bounds { swaps: 2, servers: 5, ..new(2, 0, 0, 0) },
             Bounds { swaps: 2, empty_responses: 2, ..new(2, 0, 0, 1) },
             Bounds { swaps: 1, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },

@@ -271,6 +271,27 @@ impl Ensemble {
         seeded
     }
 
+    /// Returns an ensemble that has started from ZooKeeper's files without server 2, so that no
+    /// table has an entry for it.
+    pub fn with_unrecorded_disk(&self, code: &Code) -> Self {
+        let group = code.everyone().difference(&ServerSet::of(ServerId(2)));
+        let mut ensemble = self.clone();
+        ensemble.import(code);
+        ensemble.elect(code, ServerId(1), &group, true);
+        ensemble
+    }
+
+    /// Returns whether a server can change its disk. Nothing identifies a copy of ZooKeeper's files.
+    pub fn can_swap(&self, code: &Code, id: ServerId) -> bool {
+        let has_source =
+            !code.copies_disk || self.next_server(id).disk.current_epoch > self.imported;
+        self.replaced().map_or(has_source, |it| it == id)
+    }
+
+    fn next_server(&self, id: ServerId) -> &Server {
+        &self.servers[id.0 as usize % self.servers.len()]
+    }
+
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
         (1..=self.servers.len() as u64).map(ServerId)
     }
@@ -320,7 +341,7 @@ impl Ensemble {
     fn with_second_disk(&self, code: &Code, id: ServerId) -> Arc<Server> {
         let start = |disk: Storage<Writes>| Server::new(code, id, disk.for_process(1 << 16));
         if code.copies_disk {
-            let source = &self.servers[id.0 as usize % self.servers.len()];
+            let source = self.next_server(id);
             let mut copy = start(source.disk.clone());
             Arc::make_mut(&mut copy).logged = source.logged.clone();
             return copy;

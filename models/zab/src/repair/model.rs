@@ -76,7 +76,7 @@ impl State {
         let server = self.ensemble.server(id);
         let left = self.left;
         let mut steps = Vec::new();
-        if left.swaps > 0 && self.ensemble.replaced().is_none_or(|it| it == id) {
+        if left.swaps > 0 && self.ensemble.can_swap(code, id) {
             steps.push(Step::SwapDisk);
         }
         if left.crashes > 0 && (server.is_corrupt() || server.is_hung()) {
@@ -180,13 +180,17 @@ impl stateright::Model for Model {
 
     fn init_states(&self) -> Vec<State> {
         let first = Ensemble::new(&self.code, 1);
-        let seeded = self.bounds.copied_disk.then(|| first.seeded(&self.code));
+        let mut ensembles = vec![first.clone()];
+        if self.bounds.copied_disk {
+            ensembles.push(first.seeded(&self.code));
+            ensembles.push(first.with_unrecorded_disk(&self.code));
+        }
         let state = |ensemble| State {
             ensemble,
             late: Vec::new(),
             left: self.bounds,
         };
-        [first].into_iter().chain(seeded).map(state).collect()
+        ensembles.into_iter().map(state).collect()
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
