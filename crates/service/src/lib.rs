@@ -399,7 +399,6 @@ impl Service {
                 incarnation: config.incarnation,
                 requested_ms: self.clock.now_ms(),
             },
-            epoch: self.epoch,
             sessions: sessions.to_vec(),
         };
         sessions.chunks(MAX_TOUCHED_SESSIONS).map(touch).collect()

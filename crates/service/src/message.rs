@@ -260,8 +260,6 @@ impl ClientOutput {
 pub struct Touch {
     /// The renewal that is requested.
     pub id: RenewalId,
-    /// The sender's epoch. It counts like [`RenewalStep::Confirm`].
-    pub epoch: Epoch,
     /// The active sessions.
     pub sessions: Vec<SessionId>,
 }
@@ -280,10 +278,10 @@ pub struct RenewalId {
 /// A step of a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RenewalStep {
-    /// From the leader: the recipient must report its accepted epoch.
+    /// From the leader: the recipient must confirm that it still follows the sender.
     Query,
-    /// To the leader: the sender's accepted epoch.
-    Confirm(Epoch),
+    /// To the leader: the sender follows it, and is serving. A [`Touch`] implies the same.
+    Confirm,
     /// To the origin: these sessions stay open for their timeout after the request.
     Grant(Vec<SessionId>),
 }
@@ -292,7 +290,7 @@ impl Display for RenewalStep {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Query => f.write_str("query"),
-            Self::Confirm(epoch) => write!(f, "confirms epoch {epoch}"),
+            Self::Confirm => f.write_str("confirms"),
             Self::Grant(sessions) => write!(f, "grants {} sessions", sessions.len()),
         }
     }

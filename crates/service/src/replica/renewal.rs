@@ -222,21 +222,18 @@ impl ActorStep<'_> {
         }
     }
 
-    /// Leader: restarts the timeouts, and collects confirmations for the sessions that stay open.
+    /// Leader: restarts the timeouts, and collects confirmations.
     pub(super) fn on_touch(&mut self, from: ServerId, touch: Touch) {
         let message = PeerMsg::Touch(touch.clone());
         self.service.on_peer(&mut self.env, from, message);
-        let Some(leading) = self.service.leader_state() else {
+        if self.service.leader_state().is_none() {
             return;
-        };
+        }
         let key = (self.established_epoch(), touch.id);
         let open = self.renewals.open.entry(key).or_default();
         open.received_ms = self.service.now_ms();
-        let sessions = touch.sessions.into_iter();
-        open.sessions.extend(
-            sessions.filter(|it| leading.keeps_open(*it) && !leading.expiry.is_revoked(*it)),
-        );
-        self.count_confirmation(from, touch.id, touch.epoch);
+        open.sessions.extend(touch.sessions);
+        self.count_confirmation(from, touch.id);
         if let Some(open) = self.renewals.open.get(&key) {
             for peer in self.unconfirmed_followers(&open.confirmed).iter() {
                 self.send_to_peer(peer, PeerMsg::Renewal(touch.id, RenewalStep::Query));
@@ -248,17 +245,15 @@ impl ActorStep<'_> {
     /// been delayed. The origin's next tick could be too late for a short session.
     pub(super) fn restart_interrupted_renewals(&mut self) {
         while let Some(&(key @ (opened_in, id), ref open)) = self.renewals.open.get_min()
-            && let Some(epoch) = self.established_epoch()
-            && opened_in < Some(epoch)
+            && opened_in < self.established_epoch()
             && (self.env.budget).take(Job::Renew, cost::SESSION * open.sessions.len())
         {
             let touch = Touch {
                 id,
-                epoch,
                 sessions: open.sessions.iter().copied().collect(),
             };
             self.renewals.open.remove(&key);
-            self.on_touch(self.replication.me, touch);
+            self.on_touch(id.origin, touch);
         }
     }
 
@@ -274,10 +269,9 @@ impl ActorStep<'_> {
         let config = self.env.config;
         match step {
             RenewalStep::Query if state.serving() && state.following() == Some(from) => {
-                let step = RenewalStep::Confirm(state.storage().accepted_epoch);
-                self.send_to_peer(from, PeerMsg::Renewal(id, step));
+                self.send_to_peer(from, PeerMsg::Renewal(id, RenewalStep::Confirm));
             }
-            RenewalStep::Confirm(epoch) => self.count_confirmation(from, id, epoch),
+            RenewalStep::Confirm => self.count_confirmation(from, id),
             RenewalStep::Grant(sessions)
                 if (id.origin, id.incarnation) == (config.sid, config.incarnation) =>
             {
@@ -289,19 +283,27 @@ impl ActorStep<'_> {
         }
     }
 
-    /// Leader: grants a renewal if a quorum has confirmed the epoch in which its Touch arrived.
-    fn count_confirmation(&mut self, from: ServerId, id: RenewalId, epoch: Epoch) {
+    /// Leader: grants a renewal for the sessions that stay open, if a quorum has confirmed it.
+    ///
+    /// The sender may have been serving in an earlier epoch of this leader. It counts only once it
+    /// has acknowledged the present epoch, and that later Ack is a confirmation too.
+    fn count_confirmation(&mut self, from: ServerId, id: RenewalId) {
         let state = &*self.replication.state;
-        let open = self.renewals.open.get_mut(&(Some(epoch), id));
-        let Some(open) = open.filter(|_| state.epoch() == Some(epoch)) else {
+        let key = (self.established_epoch(), id);
+        let Some(open) = self.renewals.open.get_mut(&key) else {
             return;
         };
         open.confirmed.insert(from);
         let zab = self.replication.actor;
         let index = zab.read_index(self.replication.me, state, open.confirmed.clone());
         let is_confirmed = index.is_some();
-        if is_confirmed && let Some(open) = self.renewals.open.remove(&(Some(epoch), id)) {
-            let step = RenewalStep::Grant(open.sessions.into_iter().collect());
+        if is_confirmed
+            && let Some(leading) = self.service.leader_state()
+            && let Some(open) = self.renewals.open.remove(&key)
+        {
+            let mut sessions = Vec::from_iter(open.sessions);
+            sessions.retain(|it| leading.keeps_open(*it) && !leading.expiry.is_revoked(*it));
+            let step = RenewalStep::Grant(sessions);
             self.send_to_peer(id.origin, PeerMsg::Renewal(id, step));
         }
     }

@@ -29,6 +29,8 @@ pub enum Fault {
     Renegotiate,
     /// Another client sends two writes at once
     Burst,
+    /// Other clients use the remaining zxids of the epoch
+    Rollover,
     /// An operator ends the session
     Revoke,
     /// The session is local until the client acquires its lock

@@ -65,6 +65,8 @@ impl Definition for LeaseModel {
             Bounds::new(3, 4000, 3, &[Timeout, Upgrade]),
             Bounds::new(3, 4000, 3, &[Partition, Reconnect, Revoke]),
             Bounds::new(3, 4000, 2, &[Partition, Timeout, Swap]),
+            Bounds::new(3, 4000, 2, &[Partition, Timeout, Rollover]),
+            Bounds::new(3, 4000, 3, &[Delay, Rollover]),
             Bounds::new(3, 4000, 7, &[Partition, Silence]),
             Bounds::new(2, 4000, 7, &[Delay, Reconnect]),
             Bounds::new(2, 4000, 7, &[Duplicate, Crash, Reconnect]),

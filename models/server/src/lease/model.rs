@@ -69,7 +69,7 @@ impl stateright::Model for Model {
             steps.push(Step::Crash(id));
             steps.extend([Fault::Reconnect, Fault::Renegotiate].map(|it| Step::Reconnect(id, it)));
             if world.node(id).leads() {
-                steps.extend([Step::Revoke(id), Step::Burst(id)]);
+                steps.extend([Step::Revoke(id), Step::Burst(id), Step::Rollover(id)]);
             }
         }
         // Each repetition would make the queue of a slow server longer.
@@ -109,6 +109,7 @@ impl stateright::Model for Model {
             Step::Silence(true) => "the client stops its pings".to_owned(),
             Step::Silence(false) => "the client continues its pings".to_owned(),
             Step::Burst(id) => format!("another client sends two writes to server {id}"),
+            Step::Rollover(id) => format!("other clients use the remaining zxids of server {id}"),
             Step::Reconnect(id, Fault::Renegotiate) => {
                 format!("the client connects to server {id} with a longer timeout")
             }

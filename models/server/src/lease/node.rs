@@ -17,6 +17,9 @@ use keepright_zab::{Feature, Storage, Zab};
 use stateright::actor::{Command, Id, Out};
 use std::time::Duration;
 
+/// The number of zxids in an epoch, if the bounds allow a rollover.
+pub const MAX_COUNTER: u32 = 5;
+
 /// A deliberate bug. The model injects it into the inputs of the unmodified replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
@@ -88,7 +91,10 @@ impl Code {
         self.replicas.get((id.0, incarnation), || {
             let lines = String::from_iter((1..=self.bounds.servers).map(|id| line(id, false)));
             let members = Members::parse(&lines).expect("the member list is valid");
-            let zab = keepright_zab::Config::new(members.membership().clone());
+            let mut zab = keepright_zab::Config::new(members.membership().clone());
+            if self.bounds.budget.allows(Fault::Rollover) {
+                zab.max_counter = MAX_COUNTER;
+            }
             let tick_time = Duration::from_millis(2 * TICK_MS.unsigned_abs());
             let mut config = Config::new(id, incarnation, tick_time);
             config.members = Some(members);

@@ -2,7 +2,7 @@
 
 use super::TICK_MS;
 use super::bounds::{Budget, Fault};
-use super::node::{Addressed, Code, Node};
+use super::node::{Addressed, Code, MAX_COUNTER, Node};
 use crate::service::ADDRESS;
 use crate::service::script::{EPHEMERAL, Op};
 use keepright_engine::search::intern::Interned;
@@ -83,6 +83,7 @@ pub enum Step {
     Silence(bool),
     Reconnect(ServerId, Fault),
     Burst(ServerId),
+    Rollover(ServerId),
     Revoke(ServerId),
 }
 
@@ -103,6 +104,7 @@ impl Step {
             Self::Swap(_) => Fault::Swap,
             Self::Silence(true) => Fault::Silence,
             Self::Burst(_) => Fault::Burst,
+            Self::Rollover(_) => Fault::Rollover,
             Self::Revoke(_) => Fault::Revoke,
             _ => return None,
         })
@@ -189,6 +191,14 @@ impl World {
                 run.connect(id);
             }
             Step::Burst(id) => run.run_other_client(id, vec![Op::Set("/", -1).request(0); 2]),
+            Step::Rollover(id) => {
+                // Each handshake takes one zxid, and none waits for a commit.
+                let next = self.node(id).state.zab().next_zxid();
+                for _ in next.iter().flat_map(|it| it.counter()..=MAX_COUNTER) {
+                    let connection = run.next_id();
+                    run.handshake(id, connection, &Client::default());
+                }
+            }
             Step::Revoke(id) => {
                 let session = self.client.session;
                 run.run_other_client(id, vec![Request::EndSession { session }]);

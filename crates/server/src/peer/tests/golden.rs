@@ -373,11 +373,10 @@ fn messages() -> Vec<PeerMsg> {
         PeerMsg::DigestMismatch { zxid: ZXID },
         PeerMsg::Touch(Touch {
             id,
-            epoch: EPOCH,
             sessions: vec![SessionId(0x10)],
         }),
         PeerMsg::Renewal(id, RenewalStep::Query),
-        PeerMsg::Renewal(id, RenewalStep::Confirm(EPOCH)),
+        PeerMsg::Renewal(id, RenewalStep::Confirm),
         PeerMsg::Renewal(id, RenewalStep::Grant(vec![SessionId(0x10)])),
         PeerMsg::DeclineLeadership { epoch: EPOCH },
         PeerMsg::Capacity(keepright_service::capacity::Capacity {
