@@ -22,7 +22,7 @@
 
 use crate::actor::Zab;
 use crate::history::lineage::HistoryId;
-use crate::history::{Difference, Entry, Gap, Payload, Run, StateSummary, Storage};
+use crate::history::{Difference, Entry, EpochRecord, Gap, Payload, Run, StateSummary, Storage};
 use crate::message::{Message, RepairRequest, RepairResponse};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Repair, State};
@@ -152,7 +152,6 @@ impl<P: Payload> Step<'_, '_, P> {
             let repair = self.repair_mut();
             repair.storage = storage;
             repair.without_copy = VecMap::new();
-            repair.behind = ServerSet::EMPTY;
             repair.has_unsaved_parts = true;
             self.request_repair(peer);
             return StepOutcome::Handled;
@@ -220,18 +219,17 @@ impl<P: Payload> Step<'_, '_, P> {
                 .is_ok()
     }
 
-    /// Returns whether `peer` cannot acknowledge anything in the current epoch of `own` after
-    /// sending `response`. Either the leader of that epoch has stopped, or `peer` has accepted a
-    /// later one.
+    /// Returns whether `peer` cannot acknowledge the tail of `own` in its epoch after sending
+    /// `response`. Either the leader of that epoch has stopped, or `peer` has accepted a later one.
     fn has_left_epoch(
         &self,
         peer: ServerId,
         response: &RepairResponse<P>,
         own: &Storage<P>,
     ) -> bool {
-        let leader = own.lineage.last().map(|epoch| epoch.id.leader);
-        leader.is_some_and(|it| it == self.me || it == peer)
-            || response.accepted_epoch > own.current_epoch
+        epoch_of_tail(own).is_some_and(|it| {
+            [self.me, peer].contains(&it.id.leader) || response.accepted_epoch > own.current_epoch
+        })
     }
 
     /// Returns the readable prefix, if no member has the next transaction and its leader has not
@@ -240,11 +238,7 @@ impl<P: Payload> Step<'_, '_, P> {
     fn without_uncommitted_tail(&self) -> Option<Storage<P>> {
         let repair = self.state.repair()?;
         let own = &repair.storage;
-        let prefix = own.history.last_zxid();
-        // Only the leader of this epoch can have counted an acknowledgement of the transaction.
-        let epoch = own.lineage.last().filter(|it| {
-            it.epoch == own.current_epoch && it.after <= prefix && it.id != EpochId::NONE
-        })?;
+        let epoch = epoch_of_tail(own)?;
         let config = self.zab.voter_config_of(&own.history);
         let has_same_voters = own.history.has_membership() || epoch.voters == config.voters();
         let mut memberships = config.memberships();
@@ -257,7 +251,7 @@ impl<P: Payload> Step<'_, '_, P> {
             return None;
         }
         let mut storage = own.clone();
-        storage.discard_after(prefix);
+        storage.discard_after(own.history.last_zxid());
         // As after a TRUNC, the server must never return to the epoch.
         storage.accepted_epoch = own.accepted_epoch.max(own.current_epoch.next()?);
         Some(storage)
@@ -340,14 +334,12 @@ impl<P: Payload> Step<'_, '_, P> {
         ];
         let mut steps = steps.into_iter().flatten();
         // A TRUNC that is not allowed by itself may still show that a tail is uncommitted.
-        let is_shorter = storage.end() < request.history.last_zxid;
         // The requester relies on a later accepted epoch, so a crash must not revoke it.
         let is_binding = storage.accepted_epoch <= request.history.current_epoch
             || (self.state.pending.is_empty()
                 && self.state.storage.accepted_epoch > request.history.current_epoch);
-        let is_evidence = |step: &Difference<P>| {
-            is_shorter && is_binding && matches!(step, Difference::Trunc { .. })
-        };
+        let is_evidence =
+            |step: &Difference<P>| is_binding && matches!(step, Difference::Trunc { .. });
         response.step = steps.find(|step| request.allows(&response, step) || is_evidence(step));
         self.send(peer, Message::RepairResponse(Box::new(response)));
         StepOutcome::Handled
@@ -415,14 +407,12 @@ impl RepairRequest {
                 is_shared(last) && self.gaps.iter().any(has_first)
             }),
             // A snapshot is committed. If it is beyond the corrupt history, it therefore includes
-            // every transaction of that history that can ever be committed. If it is from an
-            // earlier epoch, that history includes it, even if the lineages no longer have a common
-            // epoch.
+            // every transaction of that history that can ever be committed. Otherwise that history
+            // includes it, even if the lineages no longer have a common epoch.
             Difference::Snap { snapshot, .. } => {
                 let zxid = snapshot.zxid;
                 let is_needed = self.gaps.first().is_some_and(|gap| gap.after < zxid);
-                let is_inherited = zxid.epoch() < own.last.epoch() && own.may_share(other, zxid);
-                is_needed && (is_shared(zxid) || is_inherited || (zxid > own.last && may_follow))
+                is_needed && (own.may_share(other, zxid) || (zxid > own.last && may_follow))
             }
             // An epoch starts with everything that earlier epochs can commit. Within one epoch, a
             // shorter history proves nothing, because its server may only be lagging.
@@ -503,6 +493,15 @@ impl<P: Payload> RepairResponse<P> {
             last: self.history.last_zxid,
         }
     }
+}
+
+/// Returns the current epoch, if its leader is known and has proposed everything after the prefix.
+/// Only that leader can then have counted this server's acknowledgement of those transactions.
+fn epoch_of_tail<P: Payload>(own: &Storage<P>) -> Option<&EpochRecord> {
+    let prefix = own.history.last_zxid();
+    own.lineage
+        .last()
+        .filter(|it| it.epoch == own.current_epoch && it.after <= prefix && it.id != EpochId::NONE)
 }
 
 /// Returns the TRUNC that brings a history that ends at `from` toward that of `storage`.

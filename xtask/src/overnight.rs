@@ -77,6 +77,8 @@ fn large_searches(sh: &Shell, options: &Options) -> Result<()> {
     for line in [
         "run repair --writes 2 --timeouts 2 --corruptions 0 --swaps 3",
         "run repair --writes 2 --timeouts 1 --corruptions 2 --imports 1",
+        "run repair --writes 3 --timeouts 1 --corruptions 2 --long-diffs",
+        "run repair --servers 5 --writes 1 --timeouts 1 --empty-responses 1",
     ] {
         checker(sh, options, "check").args(line.split(' ')).run()?;
     }

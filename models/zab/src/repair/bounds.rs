@@ -39,6 +39,18 @@ pub struct Options {
     /// Maximum number of times that all servers restart without lineages, as from ZooKeeper's files
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub imports: u8,
+    /// Maximum number of epochs that the lineages omit, as after a rollback to ZooKeeper
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub rollbacks: u8,
+    /// In each state, also try responses that describe any history
+    #[arg(long)]
+    pub forged_responses: bool,
+    /// Let a DIFF have more than one transaction
+    #[arg(long)]
+    pub long_diffs: bool,
+    /// Start epochs without ids, and number the servers from 0
+    #[arg(long, conflicts_with_all = ["swaps", "copied_disk", "foreign_responses"])]
+    pub unnamed_epochs: bool,
     /// Add one observer to the servers
     #[arg(long)]
     pub with_observer: bool,
@@ -66,6 +78,10 @@ pub struct Bounds {
     pub late_saves: u8,
     pub misconfigurations: u8,
     pub imports: u8,
+    pub rollbacks: u8,
+    pub forged_responses: bool,
+    pub long_diffs: bool,
+    pub unnamed_epochs: bool,
     pub with_observer: bool,
     pub even_votes: bool,
 }
@@ -90,8 +106,7 @@ impl Bounds {
             flags.extend((index < 4 || *value > 0).then(|| format!("--{name} {value}")));
         }
         flags.extend(self.copied_disk.then(|| "--copied-disk".to_owned()));
-        flags.extend(self.even_votes.then(|| "--even-votes".to_owned()));
-        flags.extend(self.with_observer.then(|| "--with-observer".to_owned()));
+        flags.extend(self.switches().map(|(option, _)| format!("--{option}")));
         flags.join(" ")
     }
 
@@ -107,7 +122,20 @@ impl Bounds {
         indices.filter_map(lower).collect()
     }
 
-    fn budgets(&mut self) -> [(&'static str, &mut u8); 13] {
+    /// Returns the option and the label of each switch that is on.
+    fn switches(self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        let all = [
+            self.even_votes.then_some(("even-votes", "even")),
+            self.with_observer.then_some(("with-observer", "observer")),
+            self.forged_responses
+                .then_some(("forged-responses", "forged")),
+            self.long_diffs.then_some(("long-diffs", "long")),
+            self.unnamed_epochs.then_some(("unnamed-epochs", "unnamed")),
+        ];
+        all.into_iter().flatten()
+    }
+
+    fn budgets(&mut self) -> [(&'static str, &mut u8); 14] {
         [
             ("writes", &mut self.writes),
             ("timeouts", &mut self.timeouts),
@@ -122,6 +150,7 @@ impl Bounds {
             ("late-saves", &mut self.late_saves),
             ("misconfigurations", &mut self.misconfigurations),
             ("imports", &mut self.imports),
+            ("rollbacks", &mut self.rollbacks),
         ]
     }
 }
@@ -133,11 +162,8 @@ impl Display for Bounds {
             "({},{},{},{})",
             self.servers, self.writes, self.timeouts, self.crashes
         )?;
-        if self.even_votes {
-            f.write_str(" even")?;
-        }
-        if self.with_observer {
-            f.write_str(" observer")?;
+        for (_, label) in self.switches() {
+            write!(f, " {label}")?;
         }
         let mut bounds = *self;
         let others = bounds.budgets().into_iter().skip(3);

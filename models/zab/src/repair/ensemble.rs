@@ -49,6 +49,8 @@ pub enum Setting {
     TwoVoters,
     /// The peer is migrating, and has a snapshot of its whole log, as ZooKeeper can write one.
     Migration,
+    /// The peer has lost its metadata and its log, but not the epoch files of ZooKeeper.
+    OnlyEpochs,
 }
 
 /// The code that all servers run.
@@ -58,6 +60,7 @@ pub struct Code {
     pub membership: Membership,
     /// The disks of another ensemble, whose transactions have the same zxids.
     pub foreign_disks: Vec<Storage<Writes>>,
+    pub forges_responses: bool,
     /// Whether each disk and each process has its own id. That adds states.
     has_ids: bool,
     copies_disk: bool,
@@ -83,6 +86,7 @@ pub struct Server {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Ensemble {
+    first_id: u64,
     servers: Vec<Arc<Server>>,
     /// The server that has two disks, and the state in which it would start from the other one.
     spare: Option<(ServerId, Arc<Server>)>,
@@ -101,16 +105,16 @@ type Sent = VecDeque<(ServerId, ServerId, Message<Writes>)>;
 
 impl Code {
     pub fn new(bug: Option<Bug>, bounds: Bounds) -> Self {
-        let ids = (1..=bounds.servers.into()).map(ServerId);
+        let first_id = u64::from(!bounds.unnamed_epochs);
+        let observer_id = first_id + u64::from(bounds.servers);
+        let ids = (first_id..observer_id).map(ServerId);
         let mut membership = if bounds.even_votes {
             Membership::weighted([ids.map(|id| (id, if id.0 == 1 { 2 } else { 1 })).collect()])
         } else {
             Membership::majority(ids.collect())
         };
         if bounds.with_observer {
-            membership
-                .observers
-                .insert(ServerId(u64::from(bounds.servers) + 1));
+            membership.observers.insert(ServerId(observer_id));
         }
         // Each response has one transaction, and a snapshot replaces all that it covers.
         let mut config = Config {
@@ -122,6 +126,9 @@ impl Code {
             // A snapshot can then replace the proposal that has a changed disk table.
             config.learner_log_bytes = 0;
         }
+        if bounds.long_diffs {
+            config.max_batch_bytes = usize::MAX;
+        }
         let zab = Zab::new(config);
         let mut code = Self {
             zab,
@@ -129,6 +136,7 @@ impl Code {
             late_saves: bounds.late_saves.into(),
             membership,
             foreign_disks: Vec::new(),
+            forges_responses: bounds.forged_responses,
             has_ids: bounds.swaps > 0,
             copies_disk: bounds.copied_disk,
             bug,
@@ -246,6 +254,7 @@ impl Ensemble {
             Server::new(code, id, disk)
         };
         let mut ensemble = Self {
+            first_id: code.everyone().iter().next().map_or(0, |id| id.0),
             servers: code.everyone().iter().map(server).collect(),
             spare: None,
             violation: None,
@@ -293,7 +302,12 @@ impl Ensemble {
     }
 
     pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
-        (1..=self.servers.len() as u64).map(ServerId)
+        (self.first_id..).take(self.servers.len()).map(ServerId)
+    }
+
+    /// Returns the position of a server in [`Self::ids`].
+    pub fn index(&self, id: ServerId) -> usize {
+        (id.0 - self.first_id) as usize
     }
 
     /// Returns the server that has two disks.
@@ -308,7 +322,7 @@ impl Ensemble {
     }
 
     pub fn server(&self, id: ServerId) -> &Server {
-        &self.servers[id.0 as usize - 1]
+        &self.servers[self.index(id)]
     }
 
     pub fn corrupt(&self) -> ServerSet {
@@ -334,7 +348,8 @@ impl Ensemble {
             Some((_, other)) => other,
             None => self.with_second_disk(code, id),
         };
-        let removed = std::mem::replace(&mut self.servers[id.0 as usize - 1], other);
+        let index = self.index(id);
+        let removed = std::mem::replace(&mut self.servers[index], other);
         self.spare = Some((id, removed));
     }
 
@@ -355,7 +370,7 @@ impl Ensemble {
     /// Returns this ensemble with one of [`Code::foreign_disks`] in the server `id`.
     pub fn with_foreign_disk(&self, code: &Code, id: ServerId, index: usize) -> Self {
         let mut copy = self.clone();
-        copy.servers[id.0 as usize - 1] = Server::new(code, id, code.foreign_disks[index].clone());
+        copy.servers[self.index(id)] = Server::new(code, id, code.foreign_disks[index].clone());
         copy
     }
 
@@ -380,6 +395,19 @@ impl Ensemble {
             self.imported = self.imported.max(self.server(id).disk.accepted_epoch);
             self.server_mut(id).disk.lineage = Lineage::default();
             self.restart(code, id);
+        }
+    }
+
+    /// Removes the record of an epoch from all lineages, as if ZooKeeper had started that epoch.
+    pub fn omit_epoch(&mut self, epoch: Epoch) {
+        self.imported = self.imported.max(epoch);
+        for id in self.ids() {
+            let server = self.server_mut(id);
+            for storage in [&mut server.disk, &mut server.state.to_mut().storage] {
+                let mut records = storage.lineage.records().to_vec();
+                records.retain(|it| it.epoch != epoch);
+                storage.lineage = storage.lineage.with_records(records);
+            }
         }
     }
 
@@ -492,6 +520,19 @@ impl Ensemble {
                 let changed = code.with_config(|it| it.membership = voters);
                 self.restart(&changed, id);
                 self.respond(&changed, id, peer, self.ask(&changed, id, peer)?);
+                self.restart(code, id);
+            }
+            Setting::OnlyEpochs => {
+                let mut copy = self.clone();
+                let disk = &mut copy.server_mut(peer).disk;
+                *disk = Storage {
+                    accepted_epoch: disk.accepted_epoch,
+                    current_epoch: disk.current_epoch,
+                    disk_state: DiskState::Wiped,
+                    ..Storage::default()
+                };
+                copy.restart(code, peer);
+                self.respond(code, id, peer, copy.ask(code, id, peer)?);
                 self.restart(code, id);
             }
             Setting::Migration if self.server(peer).is_corrupt() => return None,
@@ -634,7 +675,8 @@ impl Ensemble {
 
     /// Makes a save durable.
     fn store(&mut self, code: &Code, id: ServerId, disk: Storage<Writes>) {
-        let server = Arc::make_mut(&mut self.servers[id.0 as usize - 1]);
+        let index = self.index(id);
+        let server = Arc::make_mut(&mut self.servers[index]);
         if disk.corruption.is_none() {
             let mut removed = std::mem::replace(&mut server.logged, readable(&disk));
             removed.retain(|it| server.is_corrupt() && !server.logged.contains(it));
@@ -666,7 +708,8 @@ impl Ensemble {
     }
 
     fn server_mut(&mut self, id: ServerId) -> &mut Server {
-        Arc::make_mut(&mut self.servers[id.0 as usize - 1])
+        let index = self.index(id);
+        Arc::make_mut(&mut self.servers[index])
     }
 }
 

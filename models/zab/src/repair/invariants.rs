@@ -3,6 +3,7 @@
 //! Spec: `spec/extensions/repair.md`, `spec/invariants.toml`.
 
 use super::ensemble::{Code, Ensemble, FOREIGN_WRITE, readable};
+use super::forged;
 use keepright_engine::explore::checked::{InvariantIds, ids};
 use keepright_properties::corruption::has_copy;
 use keepright_types::quorum::ServerSet;
@@ -20,7 +21,9 @@ pub static ALL: [Invariant; 4] = [
     Invariant {
         ids: ids("repair_keeps_commits", "commit_has_one_copy"),
         check: |code, ensemble| {
-            keeps_commits(code, ensemble).or_else(|| has_true_evidence(code, ensemble))
+            keeps_commits(code, ensemble)
+                .or_else(|| has_true_evidence(code, ensemble))
+                .or_else(|| forged::check(code, ensemble))
         },
         is_witness: |_, ensemble| has_commit_with_copies(ensemble, 1),
     },
@@ -98,12 +101,19 @@ fn has_true_evidence(code: &Code, ensemble: &Ensemble) -> Option<String> {
         own.corruption.as_ref()?;
         let mut logged = ensemble.server(id).logged.iter().map(|it| it.zxid);
         let missing = logged.find(|it| *it > own.history.last_zxid())?;
-        let has_leader = ensemble.ids().filter_map(|it| ensemble.server(it).state.broadcast()).any(|it| it.epoch == own.current_epoch);
+        // These leaders may have counted the acknowledgement of the repairing server.
+        let servers = ensemble.ids().map(|it| ensemble.server(it));
+        let holders = servers.filter(|it| it.has_in_history(missing));
+        let epochs = holders.filter_map(|it| Some(it.state.broadcast()?.epoch));
+        let latest = epochs.filter(|it| *it <= own.current_epoch).max();
         let can_acknowledge = |peer: &ServerId| {
-            has_leader && ensemble.replaced() != Some(*peer) && ensemble.server(*peer).disk.accepted_epoch <= own.current_epoch
+            ensemble.replaced() != Some(*peer)
+                && Some(ensemble.server(*peer).disk.accepted_epoch) <= latest
         };
-        if let Some(peer) = repair.behind.iter().find(can_acknowledge) && missing.epoch() == own.current_epoch {
-            return Some(format!("server {id} relies on server {peer}, which can still acknowledge {missing}"));
+        if let Some(peer) = repair.behind.iter().find(can_acknowledge) {
+            return Some(format!(
+                "server {id} relies on server {peer}, which can still acknowledge {missing}"
+            ));
         }
         ensemble.ids().filter(|it| *it != id).find_map(|peer| {
             let common = ensemble.ask(code, id, peer)?.common;

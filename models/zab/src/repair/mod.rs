@@ -10,6 +10,7 @@
 mod bounds;
 mod definition;
 mod ensemble;
+mod forged;
 mod invariants;
 mod model;
 

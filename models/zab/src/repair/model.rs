@@ -52,6 +52,8 @@ pub enum Step {
     /// A hung disk completes its oldest save.
     LateSave,
     Import,
+    /// An election whose epoch no lineage records.
+    Rollback(ServerSet),
     AskMisconfigured(ServerId, Setting),
     /// The peer responds from the foreign disk with this index.
     AskForeign(ServerId, usize),
@@ -94,7 +96,12 @@ impl State {
                 steps.push(ask(false));
                 steps.extend((left.late_responses > 0).then(|| ask(true)));
                 if left.misconfigurations > 0 {
-                    let settings = [Setting::OneVoter, Setting::TwoVoters, Setting::Migration];
+                    let settings = [
+                        Setting::OneVoter,
+                        Setting::TwoVoters,
+                        Setting::Migration,
+                        Setting::OnlyEpochs,
+                    ];
                     steps.extend(settings.map(|it| Step::AskMisconfigured(peer, it)));
                 }
                 let foreign = (0..code.foreign_disks.len()).filter(|_| left.foreign_responses > 0);
@@ -112,6 +119,13 @@ impl State {
                 group: group.clone(),
                 completes,
             }));
+        }
+        if left.rollbacks > 0 && code.membership.voters.contains(id) {
+            steps.extend(
+                code.quorums()
+                    .filter(|it| it.contains(id))
+                    .map(Step::Rollback),
+            );
         }
         if left.writes > 0 && server.state.next_zxid().is_some() {
             steps.extend(code.groups().filter(|it| it.contains(id)).map(Step::Write));
@@ -179,7 +193,7 @@ impl stateright::Model for Model {
     type Action = Action;
 
     fn init_states(&self) -> Vec<State> {
-        let first = Ensemble::new(&self.code, 1);
+        let first = Ensemble::new(&self.code, u64::from(!self.bounds.unnamed_epochs));
         let mut ensembles = vec![first.clone()];
         if self.bounds.copied_disk {
             ensembles.push(first.seeded(&self.code));
@@ -266,6 +280,11 @@ impl stateright::Model for Model {
                 late.clear();
                 ensemble.import(code);
             }
+            Step::Rollback(group) => {
+                left.rollbacks -= 1;
+                ensemble.elect(code, id, &group, true);
+                ensemble.omit_epoch(ensemble.server(id).state.broadcast()?.epoch);
+            }
             Step::AskMisconfigured(peer, setting) => {
                 left.misconfigurations -= 1;
                 ensemble.ask_misconfigured(code, id, peer, setting)?;
@@ -275,6 +294,10 @@ impl stateright::Model for Model {
                 let response = ensemble
                     .with_foreign_disk(code, peer, index)
                     .ask(code, id, peer)?;
+                if response.common > Zxid::ZERO {
+                    let problem = "reports a common zxid to another ensemble";
+                    ensemble.violation = Some(format!("server {peer} {problem}"));
+                }
                 ensemble.respond(code, id, peer, response);
             }
             Step::Ask { peer, is_late } => {
@@ -331,6 +354,10 @@ impl stateright::Model for Model {
             Step::SwapDisk => "restarts with its other disk".to_owned(),
             Step::LateSave => "completes one save".to_owned(),
             Step::Import => "and all others restart without lineages".to_owned(),
+            Step::Rollback(group) => format!("is elected by {group:?}, which run ZooKeeper"),
+            Step::AskMisconfigured(peer, Setting::OnlyEpochs) => {
+                format!("requests a repair from server {peer}, which has only its epoch files")
+            }
             Step::AskMisconfigured(_, Setting::OneVoter) => "runs as the only voter".to_owned(),
             Step::AskMisconfigured(peer, Setting::TwoVoters) => {
                 format!("requests a repair from server {peer}, its only configured peer")
@@ -410,7 +437,7 @@ impl Checked for Model {
                     Step::Corruption { .. } | Step::Crash | Step::SwapDisk => Mark::Fault,
                     _ => Mark::Step,
                 };
-                (id.0 as usize - 1, mark)
+                (state.ensemble.index(*id), mark)
             }));
         })
     }
