@@ -5,7 +5,7 @@ import signal
 import subprocess
 import sys
 
-from benches import build_time, compare, control, counts, instructions, stalls, training
+from benches import build_time, compare, control, counts, instructions, layouts, stalls, training
 from benches.common import UsageError
 
 # Each module has the functions `add_arguments` and `main`. Those that need servers start them with
@@ -13,6 +13,7 @@ from benches.common import UsageError
 COMMANDS = {
     "compare": compare,
     "control": control,
+    "layouts": layouts,
     "stalls": stalls,
     "counts": counts,
     "instructions": instructions,

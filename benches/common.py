@@ -18,9 +18,9 @@ def add_program(add):
     add("program", nargs="?", help="the keepright program (default: make a release build)")
 
 
-def find_program(path):
-    """Return the absolute path of a keepright program. Without a path, make a release build."""
-    path = path or locate("keepright")
+def find_program(path, name="keepright"):
+    """Return the absolute path of the program `name`. Without a path, make a release build."""
+    path = path or locate(name)
     if not (os.path.isfile(path) and os.access(path, os.X_OK)):
         raise UsageError(f"{path} is not a program; build it first")
     return os.path.abspath(path)

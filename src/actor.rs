@@ -45,19 +45,22 @@ impl<P: Payload> Zab<P> {
 pub enum Timer {
     /// Fires every [`Config::heartbeat`]. The server repeats its status.
     Heartbeat,
-    /// Fires when a quorum has supported the server's vote for [`Config::finalize_wait`].
+    /// Fires when the server has had enough votes to lead for [`Config::finalize_wait`].
     Finalize,
     /// Fires when discovery and synchronization have taken [`Config::establish_timeout`].
     Establish,
     /// Fires when this peer has sent nothing for [`Config::peer_timeout`].
     Peer(ServerId),
-    /// Fires immediately after a message has shown that the server's role cannot succeed.
-    Abandon,
-    /// Fires [`Config::finalize_wait`] after the server has won an election.
-    Overdue,
-    /// Fires every [`Config::disk_timeout`] while a leader's disk is stalled, and once if it is
-    /// slow at a counter rollover.
-    Disk,
+    /// Fires when the candidate of a LOOKING server has sent no status for
+    /// [`Config::candidate_timeout`], or when the server has voted for itself for
+    /// [`Config::discovery_timeout`].
+    Candidate,
+    /// Fires when a leader's discovery has taken [`Config::discovery_timeout`].
+    Discovery,
+    /// Fires when the [`Config::penalty`] of a failed leader ends.
+    Penalty,
+    /// Fires at the end of each stage of a [handover](crate::extensions::handover).
+    Handover,
     /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
     Commit,
     /// Fires [`probe_delay`](crate::FlowControl::probe_delay) after the last broadcast message of a

@@ -1,12 +1,12 @@
 //! Phase 3, broadcast: the leader proposes transactions and commits them in order.
 //!
-//! | paper | action | handler |
+//! | paper | action | function |
 //! | --- | --- | --- |
 //! | l.3.1 | The leader assigns a zxid and proposes the transaction. | `on_propose` |
 //! | f.3.2 | The follower logs the proposal and acknowledges it. | `on_proposal` |
-//! | l.3.2 | The leader commits when a quorum has acknowledged. | `on_ack` |
-//! | f.3.3 | The follower delivers the transaction. | `on_commit` |
-//! | l.3.3, l.3.4 | The leader admits a late learner. | `on_follower_info`, `on_ack` |
+//! | l.3.2 | The leader commits when a quorum has acknowledged. | `advance_commit` |
+//! | f.3.3 | The follower delivers the transaction. | `deliver` |
+//! | l.3.3, l.3.4 | The leader admits a late learner. | `on_late_report`, `bring_up_to_date` |
 //!
 //! A follower appends only the transaction that directly follows its last one, so its history is
 //! always a prefix of the leader's. This lets Ack and Commit be cumulative: each names one zxid and
@@ -21,19 +21,22 @@
 //! Spec: `spec/protocol/broadcast.md`.
 
 use crate::actor::Timer;
+use crate::handler::{BroadcastHandler, LearnerHandler};
 use crate::history::{Batch, Entry, Payload};
 use crate::message::{Ack, Commit, Message, Msg, Proposal};
 use crate::mutant;
-use crate::outcome::{Ignored, StepOutcome};
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::retransmission::Window;
 use crate::state::Broadcast;
-use crate::step::Step;
 use keepright_types::{Epoch, ServerId, Zxid};
 
 /// The leader's side of broadcast.
-impl<P: Payload> Step<'_, '_, P> {
+///
+/// A proposal may use the last zxid of the epoch. A method that proposes therefore consumes the
+/// handler, and returns it only if the epoch continues.
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Step l.3.1: handles the transactions that the service submits.
-    pub(crate) fn on_propose(&mut self, txns: Vec<P::Txn>) -> StepOutcome {
+    pub(crate) fn on_propose(mut self, txns: Vec<P::Txn>) -> StepOutcome {
         let after = self.state.storage.history.last_zxid();
         let appended = txns.into_iter().try_for_each(|txn| {
             let zxid = self.next_zxid().ok_or(Ignored::CannotPropose)?;
@@ -41,21 +44,23 @@ impl<P: Payload> Step<'_, '_, P> {
             self.storage_mut().history.append(zxid, txn);
             Ok(())
         });
-        if self.state.storage.history.last_zxid() > after {
-            self.propose_appended(after);
-            mutant!(self.hooks, transaction_proposed(self));
+        if self.state.storage.history.last_zxid() > after
+            && let Some(leader) = self.propose_appended(after)
+        {
+            mutant!(leader.hooks, transaction_proposed(leader.into_step()));
         }
         appended.map_or_else(StepOutcome::Ignored, |()| StepOutcome::Handled)
     }
 
-    /// Proposes one of the protocol's own transactions. Does nothing unless this server is an
-    /// established leader with a zxid left in its epoch.
-    pub fn propose(&mut self, txn: P::Txn) {
-        if let Some(zxid) = self.next_zxid() {
-            let after = self.state.storage.history.last_zxid();
-            self.storage_mut().history.append(zxid, txn);
-            self.propose_appended(after);
-        }
+    /// Proposes one of the protocol's own transactions. Does nothing unless this leader is
+    /// established and has a zxid left in its epoch.
+    pub fn propose(mut self, txn: P::Txn) -> Option<Self> {
+        let Some(zxid) = self.next_zxid() else {
+            return Some(self);
+        };
+        let after = self.state.storage.history.last_zxid();
+        self.storage_mut().history.append(zxid, txn);
+        self.propose_appended(after)
     }
 
     fn next_zxid(&self) -> Option<Zxid> {
@@ -67,58 +72,63 @@ impl<P: Payload> Step<'_, '_, P> {
     /// followers.
     ///
     /// Departs from ZooKeeper: D14 in `spec/deviations.toml`.
-    fn propose_appended(&mut self, mut after: Zxid) {
+    fn propose_appended(mut self, after: Zxid) -> Option<Self> {
         // The leader does not wait for this save. It counts itself once the save is durable.
         self.save();
         if after <= self.state.committed {
             self.expect_commit();
         }
+        self.send_proposals(after);
+        match self.next_zxid() {
+            Some(_) => Some(self),
+            None => self.roll_over(),
+        }
+    }
 
+    fn send_proposals(&mut self, mut after: Zxid) {
         // If a transaction turns an observer into a follower, that server lacks the earlier
         // uncommitted proposals. The next heartbeat resends them.
         let observers = self.voter_config().observers();
         let followers = self.state.streaming().difference(&observers);
         let epoch = self.broadcast().epoch;
-        let entries = self.state.storage.history.after(after).cloned();
+        let max_bytes = self.zab.config.max_batch_bytes;
+        let (state, out) = self.state_and_out();
+        let entries = state.storage.history.after(after).cloned();
         let entries = entries.take_while(|_| !followers.is_empty());
-        for batch in Batch::split::<P>(entries, self.zab.config.max_batch_bytes) {
+        for batch in Batch::split::<P>(entries, max_bytes) {
             let proposal = Proposal {
                 epoch,
                 after,
                 batch,
-                disks: self.state.disks_to_send(after),
+                disks: state.disks_to_send(after),
             };
             for peer in followers.iter() {
-                self.out
-                    .send(peer.into(), Msg::Peer(Message::Propose(proposal.clone())));
+                out.send(peer.into(), Msg::Peer(Message::Propose(proposal.clone())));
             }
             after = proposal.batch.last_zxid();
         }
         if !followers.is_empty() {
             self.schedule_probe();
         }
-
-        if self.next_zxid().is_none() {
-            // The epoch has no zxids left. Repeat discovery with the same learners; this needs no
-            // election.
-            self.set_timer(Timer::Establish);
-            // Like a new leader, it gets time to finish before a returning voter can interrupt it.
-            self.leader_mut().is_overdue = false;
-            self.set_timer(Timer::Overdue);
-            self.watch_disk_during_rollover();
-            self.propose_epoch(self.state.storage.accepted_epoch);
-        }
     }
 
-    /// Steps l.2.2 and l.3.2: records how far a learner's history is durable, and commits what a
-    /// quorum now has. A learner's first Ack completes its synchronization.
+    /// Repeats discovery with the same learners, because the epoch has no zxids left. This needs no
+    /// election. The epoch continues only if it is the last possible one.
+    fn roll_over(self) -> Option<Self> {
+        let mut leader = self.into_leader();
+        leader.set_timer(Timer::Establish);
+        leader.set_timer(Timer::Discovery);
+        leader.propose_epoch(leader.state.storage.accepted_epoch);
+        leader.into_broadcaster().ok()
+    }
+
+    /// Records how far a learner's history is durable, and commits what a quorum now has. A
+    /// learner's first Ack completes its synchronization.
     ///
     /// Departs from ZooKeeper: D01, D16 in `spec/deviations.toml`.
-    pub(crate) fn on_ack(&mut self, peer: ServerId, ack: Ack) -> StepOutcome {
+    pub(crate) fn on_ack(mut self, peer: ServerId, ack: Ack) -> StepOutcome {
         let Ack { epoch, zxid, .. } = ack;
-        let Some(broadcast) = self.state.broadcast() else {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
-        };
+        let broadcast = self.broadcast();
         let is_stale = epoch != broadcast.epoch;
         mutant!(self.hooks, is_stale = ack_is_stale(epoch, broadcast.epoch));
         if is_stale {
@@ -143,7 +153,7 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Handled;
         }
         let was_streaming = self.state.streaming().contains(peer);
-        self.leader_mut().active.insert(peer);
+        self.active_mut().insert(peer);
         if is_new {
             self.broadcast_mut().acked.insert(peer, zxid);
             self.record_advance(peer, zxid);
@@ -152,7 +162,8 @@ impl<P: Payload> Step<'_, '_, P> {
             self.bring_up_to_date(peer);
         }
         if self.catches_up(peer, zxid) {
-            self.on_caught_up(peer);
+            let leader = self.on_caught_up(peer);
+            return leader.map_or(StepOutcome::Handled, Self::advance_commit);
         }
         self.advance_commit()
     }
@@ -172,13 +183,10 @@ impl<P: Payload> Step<'_, '_, P> {
         self.schedule_probe();
     }
 
-    /// Commits everything that is durable on a quorum, and notifies the learners. The first commit
-    /// covers the initial history and *establishes* the leader.
-    pub(crate) fn advance_commit(&mut self) -> StepOutcome {
-        let Some(broadcast) = self.state.broadcast() else {
-            // A no-op for a recovering voter has just used the last zxid of the epoch.
-            return StepOutcome::Handled;
-        };
+    /// Steps l.2.2 and l.3.2: commits everything that is durable on a quorum, and notifies the
+    /// learners. The first commit covers the initial history and *establishes* the leader.
+    pub(crate) fn advance_commit(mut self) -> StepOutcome {
+        let broadcast = self.broadcast();
         let was_established = broadcast.established;
         let previous = self.state.committed;
         let durable_on_quorum = self.durable_on_quorum(broadcast);
@@ -194,14 +202,23 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.commit(zxid);
         if !was_established {
-            self.broadcast_mut().established = true;
-            self.leader_mut().serving = true;
-            self.end_consultation();
-            self.out.cancel_timer(Timer::Establish);
+            self.establish();
         }
         self.expect_commit();
         self.readmit_recovered();
+        self.announce_commit(previous, was_established);
+        if self.is_removed() {
+            return self.step_down(ElectionReason::Removed);
+        }
+        if let Some(leader) = self.activate_membership() {
+            leader.propose_noop_if_needed();
+        }
+        StepOutcome::Handled
+    }
 
+    /// Sends the new commit point to the followers, and the transactions after the `previous` one
+    /// to the observers.
+    fn announce_commit(&mut self, previous: Zxid, was_established: bool) {
         let observers = self.voter_config().observers();
         let learners = self.state.streaming();
         for peer in learners.iter() {
@@ -214,9 +231,6 @@ impl<P: Payload> Step<'_, '_, P> {
         if !learners.is_empty() {
             self.schedule_probe();
         }
-        let outcome = self.advance_reconfiguration();
-        self.propose_noop_if_needed();
-        outcome
     }
 
     /// Returns the highest zxid that is durable on a quorum in this epoch, or `None` if no quorum
@@ -255,7 +269,7 @@ impl<P: Payload> Step<'_, '_, P> {
             is_in_history,
             "cannot commit {zxid}: the leader's history ends at {last}"
         );
-        self.state.to_mut().committed = self.state.committed.max(zxid);
+        self.set_committed(self.state.committed.max(zxid));
     }
 
     pub(crate) fn send_commit(&mut self, peer: ServerId, zxid: Zxid) {
@@ -272,10 +286,9 @@ impl<P: Payload> Step<'_, '_, P> {
 ///
 /// A learner ignores all broadcast messages until it has adopted the epoch. The leader resends
 /// those that arrived too early.
-impl<P: Payload> Step<'_, '_, P> {
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
     /// Step f.3.2: logs a proposal. The follower sends Ack when the save is durable.
     pub(crate) fn on_proposal(&mut self, peer: ServerId, proposal: Proposal<P>) -> StepOutcome {
-        mutant!(self.hooks, return intercept_proposal(self, peer, &proposal));
         if let Err(reason) = self.check_proposal(peer, &proposal) {
             return StepOutcome::Ignored(reason);
         }
@@ -290,7 +303,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.adopt_disks(proposal.disks.clone());
         self.log(new.iter().cloned());
-        mutant!(self.hooks, proposal_logged(self));
+        mutant!(self.hooks, proposal_logged(self.for_hook()));
         StepOutcome::Handled
     }
 
@@ -350,13 +363,11 @@ impl<P: Payload> Step<'_, '_, P> {
         !is_known || voters.votes(self.me)
     }
 
-    /// Steps f.2.2 and f.3.3: advances the commit point, which lets the service deliver the
-    /// transactions. The first Commit also allows the learner to serve clients.
+    /// Handles the leader's commit point.
     ///
     /// Departs from ZooKeeper: D02, D16 in `spec/deviations.toml`.
     pub(crate) fn on_commit(&mut self, peer: ServerId, commit: Commit) -> StepOutcome {
         if !self.is_synchronized(peer, commit.epoch) {
-            self.notify_former_leader(peer, commit.epoch);
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         self.set_timer(Timer::Peer(peer));
@@ -373,18 +384,24 @@ impl<P: Payload> Step<'_, '_, P> {
             self.hooks,
             committed = delivered_zxid(self.state, commit.zxid)
         );
+        self.deliver(committed);
+        StepOutcome::Handled
+    }
+
+    /// Steps f.2.2 and f.3.3: advances the commit point, which lets the service deliver the
+    /// transactions. The first Commit also allows the learner to serve clients.
+    fn deliver(&mut self, committed: Zxid) {
         let was_serving = self.state.serving();
         let is_heartbeat = was_serving && committed <= self.state.committed;
         if is_heartbeat {
-            return StepOutcome::Handled;
+            return;
         }
         // A learner that has rejoined its leader may receive an older Commit again.
         let highest = self.state.committed.max(committed);
         mutant!(self.hooks, highest = learner_commit_point(committed));
-        self.state.to_mut().committed = highest;
+        self.set_committed(highest);
         self.begin_serving();
-        mutant!(self.hooks, commit_received(self, was_serving));
-        StepOutcome::Handled
+        mutant!(self.hooks, commit_received(self.for_hook(), was_serving));
     }
 
     /// Observer: logs and delivers the next committed transactions.
@@ -399,19 +416,11 @@ impl<P: Payload> Step<'_, '_, P> {
         if after != last || self.is_disk_behind() {
             return self.postpone(Message::Inform(inform));
         }
-        self.state.to_mut().committed = inform.batch.last_zxid();
+        self.set_committed(inform.batch.last_zxid());
         self.begin_serving();
         self.adopt_disks(inform.disks.clone());
         self.log(new.iter().cloned());
         StepOutcome::Handled
-    }
-
-    fn begin_serving(&mut self) {
-        if !self.follower().serving {
-            self.follower_mut().serving = true;
-            self.end_consultation();
-            self.out.cancel_timer(Timer::Establish);
-        }
     }
 }
 
@@ -424,7 +433,12 @@ mod tests {
     #[should_panic(expected = "cannot commit")]
     fn committing_a_missing_transaction_panics() {
         let mut server = TestServer::new();
-        server.step().commit(Zxid::ZERO);
-        server.step().commit(at(1));
+        let mut step = server.step();
+        step.lead();
+        let mut leader = step.as_leader().unwrap();
+        leader.begin_synchronization(Epoch(1), Default::default(), Default::default());
+        let mut leader = step.as_broadcaster().unwrap();
+        leader.commit(Zxid::ZERO);
+        leader.commit(at(1));
     }
 }

@@ -20,13 +20,14 @@
 
 use crate::actor::{Timer, Zab};
 use crate::config::FlowControl;
+use crate::handler::LearnerHandler;
 use crate::history::{Entry, Payload};
 use crate::inflow::Gap;
 use crate::message::{Commit, Message};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::State;
 use crate::step::Step;
-use keepright_types::Zxid;
+use keepright_types::{ServerId, Zxid};
 use std::collections::BTreeMap;
 
 impl<P: Payload> Zab<P> {
@@ -37,11 +38,7 @@ impl<P: Payload> Zab<P> {
     }
 }
 
-impl<P: Payload> Step<'_, '_, P> {
-    pub(crate) fn is_disk_behind(&self) -> bool {
-        self.zab.is_disk_behind(self.state)
-    }
-
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
     /// Handles a Propose or an Inform whose transactions the learner cannot append now.
     pub(crate) fn postpone(&mut self, message: Message<P>) -> StepOutcome {
         let (Some(flow), Some(proposal)) = (self.zab.config.flow_control, message.proposal())
@@ -78,7 +75,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Some(flow) = self.zab.config.flow_control {
             let bytes = P::weight(&entry.txn);
             self.record_unsaved(entry.zxid, bytes);
-            self.state.to_mut().inflow.count_response(flow, bytes);
+            self.inflow_mut().count_response(flow, bytes);
         }
     }
 
@@ -89,11 +86,50 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         let snapshot = self.state.storage.history.snapshot();
         self.record_unsaved(snapshot.zxid, P::snapshot_weight(&snapshot.state));
-        if let Some(gap) = &mut self.state.to_mut().inflow.gap {
+        if let Some(gap) = &mut self.inflow_mut().gap {
             gap.request = None; // The snapshot is the response.
         }
     }
 
+    /// Records that the leader has the transactions up to `known`. The learner must be
+    /// synchronized.
+    fn open_gap(&mut self, flow: FlowControl, known: Zxid) -> &mut Gap<P> {
+        let source = (self.follower().leader, self.state.storage.current_epoch);
+        let open = self
+            .inflow_mut()
+            .gap
+            .take()
+            .filter(|it| it.source == source);
+        let gap = open.unwrap_or_else(|| {
+            self.set_timer(Timer::Fetch);
+            Box::new(Gap {
+                source,
+                early: BTreeMap::new(),
+                early_bytes: 0,
+                known,
+                known_at_tick: known,
+                overdue: Zxid::ZERO,
+                commit: None,
+                window: flow.min_window_bytes,
+                has_overrun: false,
+                timeout: self.state.inflow.timeout(flow),
+                request: None,
+            })
+        });
+        let gap = self.inflow_mut().gap.insert(gap);
+        gap.known = gap.known.max(known);
+        gap
+    }
+
+    fn record_unsaved(&mut self, zxid: Zxid, bytes: usize) {
+        let inflow = self.inflow_mut();
+        inflow.unsaved.push_back((zxid, bytes));
+        inflow.unsaved_bytes += bytes;
+    }
+}
+
+/// The repair of a gap. Unsaved data and a gap can outlast the role of learner.
+impl<P: Payload> Step<'_, '_, P> {
     /// Forgets the transactions that have become durable, and resumes the repair of a gap that
     /// waited for the disk.
     pub(crate) fn release_unsaved(&mut self) {
@@ -127,32 +163,6 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Records that the leader has the transactions up to `known`. The learner must be
-    /// synchronized.
-    fn open_gap(&mut self, flow: FlowControl, known: Zxid) -> &mut Gap<P> {
-        self.drop_stale_gap();
-        if !self.state.inflow.has_gap() {
-            self.set_timer(Timer::Fetch);
-            let gap = Gap {
-                source: (self.follower().leader, self.state.storage.current_epoch),
-                early: BTreeMap::new(),
-                early_bytes: 0,
-                known,
-                known_at_tick: known,
-                overdue: Zxid::ZERO,
-                commit: None,
-                window: flow.min_window_bytes,
-                has_overrun: false,
-                timeout: self.state.inflow.timeout(flow),
-                request: None,
-            };
-            self.state.to_mut().inflow.gap = Some(Box::new(gap));
-        }
-        let gap = self.gap_mut();
-        gap.known = gap.known.max(known);
-        gap
-    }
-
     /// Handles the messages that are no longer early. Then closes the gap, or requests the next
     /// missing range if that is due.
     pub(crate) fn repair_gap(&mut self) {
@@ -161,7 +171,8 @@ impl<P: Payload> Step<'_, '_, P> {
         let (Some(flow), true) = (flow, self.state.inflow.has_gap()) else {
             return;
         };
-        self.redeliver(flow);
+        let (leader, _) = self.gap_mut().source;
+        self.redeliver(leader, flow);
         let last = self.state.storage.history.last_zxid();
         if last >= self.gap_mut().known {
             self.state.to_mut().inflow.gap = None;
@@ -169,14 +180,13 @@ impl<P: Payload> Step<'_, '_, P> {
         } else if !self.is_disk_behind()
             && let Some(fetch) = self.gap_mut().next_request(flow, last)
         {
-            self.send(self.follower().leader, Message::Fetch(fetch));
+            self.send(leader, Message::Fetch(fetch));
         }
     }
 
     /// Passes at most one window of early proposals to their handlers, which bounds the work of a
     /// step, and then the early Commit. The next message or tick continues.
-    fn redeliver(&mut self, flow: FlowControl) {
-        let leader = self.follower().leader;
+    fn redeliver(&mut self, leader: ServerId, flow: FlowControl) {
         let mut last = self.state.storage.history.last_zxid();
         let mut count = 0;
         let mut total_bytes = 0;
@@ -200,10 +210,8 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    fn record_unsaved(&mut self, zxid: Zxid, bytes: usize) {
-        let inflow = &mut self.state.to_mut().inflow;
-        inflow.unsaved.push_back((zxid, bytes));
-        inflow.unsaved_bytes += bytes;
+    pub(crate) fn is_disk_behind(&self) -> bool {
+        self.zab.is_disk_behind(self.state)
     }
 
     /// Drops the gap if it belongs to an earlier leader or epoch. Its transactions may since have

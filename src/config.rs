@@ -28,13 +28,29 @@ pub struct Config {
     pub peer_timeout: Duration,
     /// The time limit for discovery and synchronization together (ZooKeeper's initLimit).
     pub establish_timeout: Duration,
-    /// The time for which a server waits for a better vote once a quorum supports its vote.
+    /// The time for which a candidate with enough votes waits for the remaining ones.
     pub finalize_wait: Duration,
+    /// The time without a status after which a server withdraws its vote for a candidate.
+    pub candidate_timeout: Duration,
+    /// The time limit for a discovery that waits for no slow disk and no transfer. It doubles with
+    /// each [failure](crate::extensions::backstop).
+    pub discovery_timeout: Duration,
+    /// The unit of the time for which a failed leader ranks last. It doubles with each failure.
+    pub penalty: Duration,
+    /// Whether a server with an incarnation id numbers its statuses, so that a delayed one cannot
+    /// replace a later one. A model whose links keep statuses in order disables this.
+    pub numbers_statuses: bool,
     /// The time after which a pending save shows that the disk is slow. An established leader waits
     /// for the same time again before it steps down.
     pub disk_timeout: Duration,
     /// The time for which a leader waits for the next commit before it steps down.
     pub commit_timeout: Duration,
+    /// The operator's preference for this server as the leader. A higher value wins among equal
+    /// histories, and is a reason for a [handover](crate::extensions::handover).
+    pub priority: u16,
+    /// The time for which another server must be better before a working leader hands over. It
+    /// doubles with each such move. With `None`, a working leader stays.
+    pub handover_wait: Option<Duration>,
     /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch
     /// without an election.
     pub max_counter: u32,
@@ -81,6 +97,8 @@ pub struct Config {
 impl Config {
     /// The default of [`Self::retain_bytes`].
     pub const RETAIN_BYTES: usize = 32 << 20;
+    /// The default of [`Self::priority`].
+    pub const DEFAULT_PRIORITY: u16 = 1;
 
     /// Creates the configuration of a server with default settings. Every model starts from it too,
     /// so a feature is checked unless a model [disables](Self::without) it.
@@ -97,10 +115,22 @@ impl Config {
             peer_timeout: tick * settings.sync_limit.max(1),
             establish_timeout: tick * settings.init_limit.max(1),
             finalize_wait: Duration::from_millis(200),
+            candidate_timeout: 4 * MAX_HEARTBEAT,
+            // Discovery takes two round trips and two saves.
+            discovery_timeout: Duration::from_secs(2) + 2 * settings.disk_stall_threshold,
+            penalty: Duration::from_secs(15),
+            numbers_statuses: true,
             disk_timeout: settings.disk_stall_threshold,
             // With short ticks, syncLimit would turn every brief stall of all disks into an
             // election.
             commit_timeout: (tick * settings.sync_limit).max(10 * settings.disk_stall_threshold),
+            // During a migration, all servers must order the candidates as ZooKeeper does.
+            priority: if settings.is_migrating {
+                Self::DEFAULT_PRIORITY
+            } else {
+                settings.priority
+            },
+            handover_wait: (!settings.is_migrating).then_some(Duration::from_secs(10)),
             max_counter: u32::MAX,
             retain: 500,
             bootstrap: settings.search_limits(&membership),
@@ -170,6 +200,8 @@ pub struct Settings {
     pub sync_limit: u32,
     /// The time after which a pending save shows that the disk is slow (`diskStallThresholdMs`).
     pub disk_stall_threshold: Duration,
+    /// The preference for this server as the leader (`leaderPriority`).
+    pub priority: u16,
     /// The time for which an empty server waits for a voter that does not respond
     /// (`bootstrapWait`). `None` means forever.
     pub bootstrap_wait: Option<Duration>,
@@ -188,6 +220,7 @@ impl Default for Settings {
             sync_limit: 5,
             disk_stall_threshold: Duration::from_millis(500),
             bootstrap_wait: Some(Duration::from_secs(10)),
+            priority: Config::DEFAULT_PRIORITY,
             is_standalone: false,
             is_migrating: false,
         }
@@ -195,10 +228,10 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Returns the time for which a server waits for the summaries of its voters.
+    /// Returns the time for which a server waits for the statuses of its voters.
     fn consultation_wait(self) -> Duration {
         if self.is_standalone || self.is_migrating {
-            return Duration::ZERO; // ZooKeeper servers send no summaries.
+            return Duration::ZERO; // ZooKeeper servers send no statuses.
         }
         let wait = MIN_CONSULTATION.max(self.tick / 2);
         self.bootstrap_wait.map_or(wait, |limit| limit.min(wait))

@@ -1,12 +1,12 @@
 //! Phase 1, discovery: a quorum promises a new epoch, and the prospective leader adopts the most
 //! recent history of that quorum.
 //!
-//! | paper | action | handler |
+//! | paper | action | function |
 //! | --- | --- | --- |
-//! | f.1.1 | The learner sends its accepted epoch. | `follow` |
-//! | l.1.1 | The leader proposes an epoch above those of a quorum. | `on_follower_info` |
-//! | f.1.2 | The learner promises the epoch and describes its history. | `on_new_epoch` |
-//! | l.1.2 | The leader selects the most recent history of a quorum. | `on_ack_epoch` |
+//! | f.1.1 | The learner sends its accepted epoch. | `send_follower_info` |
+//! | l.1.1 | The leader proposes an epoch above those of a quorum. | `choose_epoch` |
+//! | f.1.2 | The learner promises the epoch and describes its history. | `accept_epoch` |
+//! | l.1.2 | The leader selects the most recent history of a quorum. | `conclude_discovery` |
 //!
 //! This phase gives two guarantees:
 //!
@@ -18,33 +18,64 @@
 //! Spec: `spec/protocol/discovery.md`.
 
 use crate::actor::Timer;
+use crate::config::Elections;
+use crate::extensions::disk_identity::Disk;
+use crate::handler::{Handler, LeaderHandler, Leads, LearnerHandler};
 use crate::history::{Difference, History, Lineage, Payload, StateSummary};
 use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::{Follower, Leader, Report, Role, Stage};
+use crate::plan::{Plan, Promise};
+use crate::state::{Follower, Leader, Report, Stage};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
-use keepright_types::{Epoch, Round, ServerId, Zxid};
+use keepright_types::{Epoch, ServerId, Zxid};
 
-/// The learner's side of discovery.
+/// The start of discovery.
 impl<P: Payload> Step<'_, '_, P> {
-    /// Step f.1.1: becomes a learner of `leader` and sends it FollowerInfo.
-    pub(crate) fn follow(&mut self, leader: ServerId, round: Round) {
-        self.state.to_mut().role = Role::Following(Follower {
+    /// Becomes a learner of `leader` and sends it FollowerInfo.
+    pub(crate) fn follow(&mut self, leader: ServerId) {
+        let mut learner = self.become_learner(Follower {
             leader,
-            round,
             epoch: None,
             promised: false,
             leader_summary: StateSummary::default(),
             serving: false,
         });
-        self.set_timer(Timer::Peer(leader));
-        self.send_follower_info();
+        learner.set_timer(Timer::Peer(leader));
+        learner.send_follower_info();
     }
 
-    /// Sends the accepted epoch, so that the leader can propose a later one.
+    /// Becomes a prospective leader, which waits for the accepted epochs of a quorum.
+    pub(crate) fn lead(&mut self) {
+        // An epoch that a voter cannot promise would make the leader depend on the others, whose
+        // disks may hang.
+        let accepted = self.state.storage.accepted_epoch;
+        let peers = self.zab.available_peers(self.me, self.state);
+        let voters = peers.intersection(&self.voter_config().voters());
+        let statuses = voters.iter().filter_map(|peer| self.state.status_of(peer));
+        let highest = statuses.fold(accepted, |max, it| max.max(it.facts.accepted_epoch));
+        let mut leader = self.become_leader(Leader {
+            after: match self.zab.config.elections {
+                Elections::Held => accepted,
+                Elections::External => Epoch(0),
+            },
+            active: ServerSet::EMPTY,
+            serving: false,
+            own_summary: StateSummary::default(),
+            own_lineage: Lineage::default(),
+            stage: Stage::Discovery { highest },
+        });
+        leader.set_timer(Timer::Discovery);
+        mutant!(leader.hooks, started_leading(leader.for_hook()));
+        leader.choose_epoch(highest);
+    }
+}
+
+/// The learner's side of discovery.
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
+    /// Step f.1.1: sends the accepted epoch, so that the leader can propose a later one.
     pub(crate) fn send_follower_info(&mut self) {
         let info = FollowerInfo {
             accepted_epoch: self.state.storage.accepted_epoch,
@@ -54,13 +85,12 @@ impl<P: Payload> Step<'_, '_, P> {
         self.send(self.follower().leader, Message::FollowerInfo(info));
     }
 
-    /// Step f.1.2: joins the proposed epoch, and promises it if it is above the accepted epoch. A
-    /// voter ignores the proposal if it has promised a later epoch.
+    /// Handles the proposal of an epoch. A voter ignores it if it has promised a later epoch.
     ///
     /// Departs from ZooKeeper: D05, D50 in `spec/deviations.toml`.
-    pub(crate) fn on_new_epoch(&mut self, peer: ServerId, proposal: NewEpoch) -> StepOutcome {
+    pub(crate) fn on_new_epoch(mut self, peer: ServerId, proposal: NewEpoch) -> StepOutcome {
         let epoch = proposal.epoch;
-        if self.state.following() != Some(peer) {
+        if peer != self.follower().leader {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         let breaks_promise = self.has_promised_later_epoch(epoch);
@@ -72,7 +102,7 @@ impl<P: Payload> Step<'_, '_, P> {
         self.set_timer(Timer::Peer(peer));
         if self.follower().epoch == Some(epoch) {
             // The leader repeats its proposal because it has not received our response.
-            self.send_status();
+            self.report_progress();
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
         // A leader may propose several epochs in turn, and the proposals may be reordered.
@@ -82,13 +112,19 @@ impl<P: Payload> Step<'_, '_, P> {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         if let Err(divergence) = self.check_proposed_epoch(&proposal) {
-            return self.reject(peer, epoch, proposal.summary(), divergence);
+            return self
+                .into_step()
+                .reject(peer, epoch, proposal.summary(), divergence);
         }
         let checked_id = self.check_epoch_id(epoch, proposal.id, proposal.last_zxid);
         if checked_id.is_err() {
             return self.decline_epoch(peer, epoch);
         }
+        self.accept_epoch(epoch, proposal.summary())
+    }
 
+    /// Step f.1.2: joins the proposed epoch, and promises it if it is above the accepted epoch.
+    fn accept_epoch(&mut self, epoch: Epoch, leader_summary: StateSummary) -> StepOutcome {
         // If the epoch equals the accepted epoch, this server has promised it before, possibly to
         // another leader. It joins without a promise, so that it is not counted twice.
         let promised = epoch > self.state.storage.accepted_epoch;
@@ -100,12 +136,12 @@ impl<P: Payload> Step<'_, '_, P> {
         let follower = self.follower_mut();
         follower.epoch = Some(epoch);
         follower.promised = promised;
-        follower.leader_summary = proposal.summary();
+        follower.leader_summary = leader_summary;
         if promised {
             self.storage_mut().accepted_epoch = epoch;
             self.save();
         }
-        self.send_status();
+        self.report_progress();
         StepOutcome::Handled
     }
 
@@ -165,33 +201,11 @@ impl<P: Payload> Step<'_, '_, P> {
 }
 
 /// The leader's side of discovery.
-impl<P: Payload> Step<'_, '_, P> {
-    /// Becomes a prospective leader, which waits for the accepted epochs of a quorum.
-    pub(crate) fn lead(&mut self, round: Round) {
-        // No voter of this round had accepted an epoch above the round's. An epoch that one of them
-        // cannot promise would make the leader depend on the others, whose disks may hang.
-        let highest = self.state.storage.accepted_epoch.max(round.epoch);
-        self.state.to_mut().role = Role::Leading(Leader {
-            round,
-            active: ServerSet::EMPTY,
-            serving: false,
-            own_summary: StateSummary::default(),
-            own_lineage: Lineage::default(),
-            is_overdue: false,
-            stage: Stage::Discovery { highest },
-        });
-        self.set_timer(Timer::Overdue);
-        mutant!(self.hooks, started_leading(self));
-        self.choose_epoch(highest);
-    }
-
-    /// Step l.1.1: registers a learner and its accepted epoch.
+impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
+    /// Registers a learner and its accepted epoch.
     ///
     /// Departs from ZooKeeper: D06, D51 in `spec/deviations.toml`.
-    pub(crate) fn on_follower_info(&mut self, peer: ServerId, info: FollowerInfo) -> StepOutcome {
-        let Some(leader) = self.state.leading() else {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
-        };
+    pub(crate) fn on_follower_info(mut self, peer: ServerId, info: FollowerInfo) -> StepOutcome {
         if self.state.diverged.contains_key(&peer) {
             // A rejected peer does not count. Its history may have been replaced since, and its
             // response to NewEpoch will show that.
@@ -202,7 +216,11 @@ impl<P: Payload> Step<'_, '_, P> {
         // The exception is an observer that has missed its demotion and still keeps its promise.
         let is_demoted = info.is_voter && self.voter_config().observers().contains(peer);
         let is_voter = self.is_voter(peer) || is_demoted;
-        let is_ahead = is_voter && leader.epoch().is_some_and(|it| info.accepted_epoch > it);
+        let is_ahead = is_voter
+            && self
+                .state
+                .epoch()
+                .is_some_and(|it| info.accepted_epoch > it);
         mutant!(self.hooks, is_ahead = voter_is_ahead());
         if is_ahead && self.state.broadcast().is_some() {
             // This voter can never join the epoch. A new election leads to a later epoch.
@@ -226,16 +244,21 @@ impl<P: Payload> Step<'_, '_, P> {
         } else {
             self.announce_epoch(ServerSet::of(peer));
         }
-        if self.state.broadcast().is_some() && self.is_replaced(peer, info.disk_id) {
-            // The Acks of the recorded disk must not let another disk serve.
-            self.broadcast_mut().acked.remove(&peer);
+        match self.into_broadcaster() {
+            Ok(mut leader) => {
+                leader.forget_replaced_acks(peer, info.disk_id);
+                leader.activate(peer);
+            }
+            Err(mut leader) if !leader.leader().active.contains(peer) => {
+                leader.active_mut().insert(peer);
+            }
+            Err(_) => {}
         }
-        self.activate(peer);
         StepOutcome::Handled
     }
 
-    /// Proposes an epoch if a quorum has reported accepted epochs, of which `highest` is the
-    /// maximum.
+    /// Step l.1.1: proposes an epoch if a quorum has reported accepted epochs, of which `highest`
+    /// is the maximum.
     fn choose_epoch(&mut self, highest: Epoch) {
         if self.is_quorum_with_me(&self.leader().active) {
             self.propose_epoch(highest);
@@ -259,16 +282,166 @@ impl<P: Payload> Step<'_, '_, P> {
         leader.stage = Stage::NewEpoch { epoch, reports };
         leader.own_summary = summary;
         leader.own_lineage = lineage;
-        mutant!(self.hooks, epoch = leader_accepted_epoch(self));
+        mutant!(self.hooks, epoch = leader_accepted_epoch(self.for_hook()));
         self.storage_mut().accepted_epoch = epoch;
         self.save();
     }
 
+    /// Handles a learner's report of its history. During discovery the leader collects reports.
+    /// Afterwards it responds to each report with the next synchronization step.
+    pub(crate) fn on_ack_epoch(mut self, peer: ServerId, ack: AckEpoch<P>) -> StepOutcome {
+        let epoch = ack.epoch;
+        if self.leader().epoch() != Some(epoch) {
+            return StepOutcome::Ignored(Ignored::StaleEpoch);
+        }
+        let report = Report::from(ack);
+        if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
+            return self
+                .into_step()
+                .reject(peer, epoch, report.summary(), divergence);
+        }
+        self.set_timer(Timer::Peer(peer));
+        self.readmit_learner(peer);
+        match self.into_broadcaster() {
+            Ok(leader) => leader.on_late_report(peer, &report),
+            Err(leader) => leader.collect_report(peer, report),
+        }
+    }
+
+    /// Stores a report that arrives during discovery.
+    fn collect_report(mut self, peer: ServerId, report: Report<P>) -> StepOutcome {
+        // The first report stands. If a later one lacks the promise, the learner has restarted,
+        // but its promise and its history are still valid.
+        if let Stage::NewEpoch { reports, .. } = &self.leader().stage
+            && reports.contains_key(&peer)
+        {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        // A non-member matters only with a promise: the history that the leader is about to adopt
+        // may make it a voter.
+        let is_member = self.is_voter(peer) || self.voter_config().observers().contains(peer);
+        if !report.promised && !is_member {
+            return StepOutcome::Ignored(Ignored::NoVote);
+        }
+        self.active_mut().insert(peer);
+        if let Stage::NewEpoch { reports, .. } = &mut self.leader_mut().stage {
+            reports.insert(peer, report);
+        }
+        self.retry_epoch_if_needed();
+        self.conclude_discovery();
+        StepOutcome::Handled
+    }
+
+    /// Proposes a later epoch if the learners that are in contact cannot give the current proposal
+    /// a quorum of promises. This happens when too many voters had already accepted the epoch and
+    /// therefore cannot promise it again. A learner with a stalled disk may never promise it.
+    ///
+    /// Departs from ZooKeeper: D06 in `spec/deviations.toml`.
+    pub(crate) fn retry_epoch_if_needed(&mut self) {
+        let leader = self.leader();
+        if let Stage::NewEpoch { epoch, reports } = &leader.stage {
+            let responded: ServerSet = reports.keys().copied().collect();
+            let cannot_promise = |peer: &ServerId| !reports[peer].promised && self.is_voter(*peer);
+            let declined: ServerSet = responded.iter().filter(cannot_promise).collect();
+            let remaining = leader.active.union(&responded).difference(&declined);
+            let remaining = remaining.difference(&self.state.stalled_servers(self.me));
+            if !declined.is_empty() && !self.is_quorum_with_me(&remaining) {
+                self.propose_epoch(*epoch);
+            }
+        }
+    }
+
+    /// Step l.1.2: selects the initial history and starts synchronization, if a quorum has promised
+    /// the epoch.
+    pub(crate) fn conclude_discovery(self) {
+        let leader = self.leader();
+        let (epoch, reports) = match &leader.stage {
+            Stage::NewEpoch { epoch, reports } if self.own_promise_is_durable(*epoch) => {
+                (*epoch, reports)
+            }
+            Stage::Discovery { .. } | Stage::NewEpoch { .. } | Stage::Broadcast(_) => return,
+        };
+        let promised = reports.iter().filter(|(_, report)| report.promised);
+        let promises = Vec::from_iter(promised.map(|(peer, it)| self.promise(epoch, *peer, it)));
+        // `on_ack_epoch` has already compared each report with the leader's own lineage.
+        let may_follow = |learner: ServerId, source: ServerId| {
+            let history = reports[&learner].history_id();
+            let source = reports.get(&source);
+            source.is_none_or(|it| history.may_follow(it.history_id(), Zxid::ZERO).is_ok())
+        };
+        if let Some(plan) = self.zab.plan(self.me, self.state, &promises, may_follow) {
+            let reports = reports.clone();
+            self.start_epoch(epoch, plan, &reports);
+        }
+    }
+
+    /// Describes the promise in the report of `peer`. The leader cannot adopt a malformed history.
+    fn promise(&self, epoch: Epoch, peer: ServerId, report: &Report<P>) -> Promise {
+        let is_newer = report.summary() > self.state.summary();
+        let history = self.reported_history(report);
+        let history = history.filter(|it| is_newer && it.last_zxid().epoch() <= epoch);
+        Promise {
+            disk: Disk {
+                server: peer,
+                id: report.disk_id,
+                state: report.disk_state,
+                history: report.summary(),
+            },
+            newer: history.map(|it| self.zab.electorate(&it, &report.lineage)),
+        }
+    }
+
+    /// Rebuilds a learner's history from the leader's history and the difference in the report.
+    /// Returns `None` if the report has no difference or the difference does not apply.
+    pub(crate) fn reported_history(&self, report: &Report<P>) -> Option<History<P>> {
+        let history = &self.state.storage.history;
+        history.apply(report.newer.as_ref()?, self.state.committed)
+    }
+
+    /// Adopts the selected history and responds to all reports. Learners with a compatible history
+    /// are synchronized, and the others are rejected.
+    fn start_epoch(mut self, epoch: Epoch, start: Plan, reports: &VecMap<ServerId, Report<P>>) {
+        let source = reports.get(&start.source);
+        let lineage = source.map_or(&self.state.storage.lineage, |it| &it.lineage);
+        let is_leader_replaced = !start.counted.contains(self.me)
+            && lineage
+                .disks()
+                .is_replaced(self.me, self.state.storage.disk_id);
+        if is_leader_replaced && !self.state.durable.is_wiped {
+            return self.mark_disk_wiped(); // `on_saved` concludes the discovery again.
+        }
+        if let Some(history) = source.and_then(|it| self.reported_history(it)) {
+            self.storage_mut().lineage = lineage.clone();
+            self.replace_history(epoch, history);
+        }
+        let recovering = self.record_disks(start, reports);
+        let lost_disks = reports
+            .iter()
+            .filter(|(_, report)| !report.has_all_promises());
+        let incarnations = lost_disks.map(|(peer, report)| (*peer, report.incarnation));
+        self.begin_synchronization(epoch, recovering, incarnations.collect());
+        // A quorum supports the selected history, so a rejection should not end the role. Reports
+        // come from the network, so each response still checks that this server leads.
+        let step = self.into_step();
+        for (&peer, report) in reports {
+            if let Err(divergence) = step.check_compatible(report.summary(), &report.lineage) {
+                let _ = step.reject(peer, epoch, report.summary(), divergence);
+            } else if let Some(mut leader) = step.as_broadcaster()
+                && leader.admit_disk(peer, report).is_ok()
+            {
+                leader.synchronize(peer, report.last_zxid);
+            }
+        }
+    }
+}
+
+/// The proposal of the epoch, which the leader also sends to late learners.
+impl<P: Payload, R: Leads> Handler<'_, '_, '_, P, R> {
     /// Sends NewEpoch to `learners` if the leader's own promise is durable.
     pub(crate) fn announce_epoch(&mut self, learners: ServerSet) {
         let leader = self.leader();
         let Some(epoch) = leader.epoch().filter(|it| self.own_promise_is_durable(*it)) else {
-            return; // `on_leader_saved` sends it.
+            return; // `on_saved` sends it.
         };
         let proposal = NewEpoch {
             epoch,
@@ -287,282 +460,6 @@ impl<P: Payload> Step<'_, '_, P> {
         mutant!(self.hooks, is_durable = own_promise_is_durable());
         is_durable
     }
-
-    /// Step l.1.2: handles a learner's report of its history. During discovery the leader collects
-    /// reports. Afterwards it responds to each report with the next synchronization step.
-    pub(crate) fn on_ack_epoch(&mut self, peer: ServerId, ack: AckEpoch<P>) -> StepOutcome {
-        let epoch = ack.epoch;
-        if self.state.leading().and_then(Leader::epoch) != Some(epoch) {
-            return StepOutcome::Ignored(Ignored::StaleEpoch);
-        }
-        let report = Report::from(ack);
-        if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
-            return self.reject(peer, epoch, report.summary(), divergence);
-        }
-        self.set_timer(Timer::Peer(peer));
-        self.readmit_learner(peer);
-
-        let is_member = self.is_voter(peer) || self.voter_config().observers().contains(peer);
-        match &self.leader().stage {
-            Stage::Discovery { .. } => unreachable!("the leader has proposed an epoch"),
-            // The first report stands. If a later one lacks the promise, the learner has restarted,
-            // but its promise and its history are still valid.
-            Stage::NewEpoch { reports, .. } if reports.contains_key(&peer) => {
-                StepOutcome::Ignored(Ignored::Duplicate)
-            }
-            // A non-member matters only with a promise: the history that the leader is about to
-            // adopt may make it a voter.
-            Stage::NewEpoch { .. } if !report.promised && !is_member => {
-                StepOutcome::Ignored(Ignored::NoVote)
-            }
-            Stage::NewEpoch { .. } => {
-                let leader = self.leader_mut();
-                leader.active.insert(peer);
-                let Stage::NewEpoch { reports, .. } = &mut leader.stage else {
-                    unreachable!("the stage has not changed");
-                };
-                reports.insert(peer, report);
-                self.retry_epoch_if_needed();
-                self.conclude_discovery();
-                StepOutcome::Handled
-            }
-            Stage::Broadcast(_) => {
-                if let Err(outcome) = self.admit_disk(peer, &report) {
-                    return outcome;
-                }
-                self.activate(peer);
-                if !self.state.counts_toward_quorum(peer) && self.has_lost_quorum() {
-                    // No commit could readmit this voter, but the next discovery may count it.
-                    return self.step_down(ElectionReason::QuorumLost(peer));
-                }
-                mutant!(
-                    self.hooks,
-                    late_report_received(self, peer, report.last_zxid)
-                );
-                self.synchronize(peer, report.last_zxid);
-                StepOutcome::Handled
-            }
-        }
-    }
-
-    /// Proposes a later epoch if the learners that are in contact cannot give the current proposal
-    /// a quorum of promises. This happens when too many voters had already accepted the epoch and
-    /// therefore cannot promise it again.
-    ///
-    /// Departs from ZooKeeper: D06 in `spec/deviations.toml`.
-    pub(crate) fn retry_epoch_if_needed(&mut self) {
-        let leader = self.leader();
-        if let Stage::NewEpoch { epoch, reports } = &leader.stage {
-            let responded: ServerSet = reports.keys().copied().collect();
-            let cannot_promise = |peer: &ServerId| !reports[peer].promised && self.is_voter(*peer);
-            let declined: ServerSet = responded.iter().filter(cannot_promise).collect();
-            let remaining = leader.active.union(&responded).difference(&declined);
-            if !declined.is_empty() && !self.is_quorum_with_me(&remaining) {
-                self.propose_epoch(*epoch);
-            }
-        }
-    }
-
-    /// Selects the initial history and starts synchronization, if a quorum has promised the epoch.
-    ///
-    /// In the paper, the leader simply selects the most recent history. The same happens here
-    /// unless histories have diverged. In that case the leader selects the most recent history that
-    /// is compatible with a quorum. Every committed transaction is held by a member of that quorum,
-    /// so it is in the selected history.
-    pub(crate) fn conclude_discovery(&mut self) {
-        let leader = self.leader();
-        let (epoch, reports) = match &leader.stage {
-            Stage::NewEpoch { epoch, reports } if self.own_promise_is_durable(*epoch) => {
-                (*epoch, reports)
-            }
-            Stage::Discovery { .. } | Stage::NewEpoch { .. } | Stage::Broadcast(_) => return,
-        };
-        let mut observers = self.voter_config().observers();
-        if !observers.is_empty() {
-            // A more recent history may have promoted an observer, and then needs its promise.
-            observers = observers.difference(&self.possible_voters());
-        }
-        let promises: Vec<Promise<'_, P>> = reports
-            .iter()
-            .filter(|(peer, report)| report.promised && !observers.contains(**peer))
-            .collect();
-
-        // The leader's history has not changed since it proposed the epoch.
-        let mut sources = vec![Source::Leader(leader.own_summary)];
-        for (peer, report) in &promises {
-            let is_newer = report.summary() > leader.own_summary && self.may_adopt(**peer, report);
-            mutant!(self.hooks, is_newer = adopts_newer_history());
-            if is_newer {
-                sources.push(Source::Learner(report));
-            }
-        }
-        sources.sort_by_key(Source::summary);
-
-        for source in sources.iter().rev() {
-            let mut supporters = promises.clone();
-            supporters.retain(|(_, report)| self.can_follow(report, source));
-            if let Some(start) = self.plan_epoch(epoch, source, &supporters) {
-                let reports = reports.clone();
-                return self.start_epoch(epoch, start, &reports);
-            }
-            if supporters.len() == promises.len() {
-                // No history has diverged, so the leader needs more promises. It must not fall back
-                // to an older history, which may lack committed transactions.
-                return;
-            }
-        }
-    }
-
-    /// Returns whether the leader may adopt the history of `peer`. The peer must be a voter, either
-    /// in the leader's membership or in the membership of that history.
-    fn may_adopt(&self, peer: ServerId, report: &Report<P>) -> bool {
-        self.is_voter(peer)
-            || self
-                .reported_history(report)
-                .is_some_and(|history| self.zab.voter_config_of(&history).votes(peer))
-    }
-
-    /// Rebuilds a learner's history from the leader's history and the difference in the report.
-    /// Returns `None` if the report has no difference or the difference does not apply.
-    pub(crate) fn reported_history(&self, report: &Report<P>) -> Option<History<P>> {
-        let history = &self.state.storage.history;
-        history.apply(report.newer.as_ref()?, self.state.committed)
-    }
-
-    /// Returns whether the learner that sent `report` can be synchronized to the history of
-    /// `source`.
-    fn can_follow(&self, report: &Report<P>, source: &Source<'_, P>) -> bool {
-        match source {
-            // `on_ack_epoch` has already compared the report with the leader's lineage.
-            Source::Leader(summary) => {
-                let is_not_newer = report.summary() <= *summary;
-                mutant!(self.hooks, is_not_newer = accepts_leader_history());
-                is_not_newer
-            }
-            Source::Learner(best) => {
-                let compatible = report
-                    .history_id()
-                    .may_follow(best.history_id(), Zxid::ZERO);
-                report.summary() <= best.summary() && compatible.is_ok()
-            }
-        }
-    }
-
-    /// Plans to start `epoch` with the history of `source`. Returns `None` if the leader and
-    /// `supporters` are not a sufficient quorum, or if the history is malformed. The leader then
-    /// waits for more reports or for `Timer::Establish`.
-    fn plan_epoch(
-        &self,
-        epoch: Epoch,
-        source: &Source<'_, P>,
-        supporters: &[Promise<'_, P>],
-    ) -> Option<EpochStart<P>> {
-        let adopted = match source {
-            Source::Leader(_) => None,
-            Source::Learner(best) => {
-                let history = self.reported_history(best)?;
-                if history.last_zxid().epoch() > epoch {
-                    return None;
-                }
-                Some((history, best.lineage.clone()))
-            }
-        };
-        let (history, lineage) = match &adopted {
-            None => (&self.state.storage.history, &self.state.storage.lineage),
-            Some((history, lineage)) => (history, lineage),
-        };
-        let disks = self.group_by_disk_state(lineage, supporters.iter().copied());
-        let counted = self.zab.counted_disks(history, lineage, disks.clone());
-        // The selected history defines the membership, and therefore the quorum. The leader's own
-        // history may lack a reconfiguration, whose voters may have committed more since.
-        let voters = self.zab.voter_config_of(history);
-        if !self.zab.is_quorum(voters, &counted) {
-            return None;
-        }
-        Some(EpochStart {
-            recovering: disks.empty().difference(&counted),
-            is_leader_replaced: !counted.contains(self.me)
-                && lineage
-                    .disks()
-                    .is_replaced(self.me, self.state.storage.disk_id),
-            counted,
-            adopted,
-        })
-    }
-
-    /// Adopts the selected history and responds to all reports. Learners with a compatible history
-    /// are synchronized, and the others are rejected.
-    fn start_epoch(
-        &mut self,
-        epoch: Epoch,
-        start: EpochStart<P>,
-        reports: &VecMap<ServerId, Report<P>>,
-    ) {
-        if start.is_leader_replaced && !self.state.durable.is_wiped {
-            return self.mark_disk_wiped(); // `on_leader_saved` concludes the discovery again.
-        }
-        if let Some((history, lineage)) = start.adopted {
-            self.storage_mut().lineage = lineage;
-            self.replace_history(epoch, history);
-        }
-        self.record_disk(self.me, self.state.storage.disk_id);
-        let mut recovering = start.recovering;
-        for (&peer, report) in reports {
-            if start.counted.contains(peer) {
-                self.record_disk(peer, report.disk_id);
-            } else if !report.has_all_promises() && self.is_voter(peer) {
-                // The plan covers only the servers that have promised the epoch.
-                recovering.insert(peer);
-            }
-        }
-        let lost_disks = reports
-            .iter()
-            .filter(|(_, report)| !report.has_all_promises());
-        let incarnations = lost_disks.map(|(peer, report)| (*peer, report.incarnation));
-        self.begin_synchronization(epoch, recovering, incarnations.collect());
-        for (&peer, report) in reports {
-            if let Err(divergence) = self.check_compatible(report.summary(), &report.lineage) {
-                // A quorum supports the selected history, so a rejection should not end the role.
-                // Reports come from the network, so the other branch still checks that this server
-                // leads.
-                let _ = self.reject(peer, epoch, report.summary(), divergence);
-            } else if self.state.broadcast().is_some() && self.admit_disk(peer, report).is_ok() {
-                self.synchronize(peer, report.last_zxid);
-            }
-        }
-    }
-}
-
-/// A learner that has promised the epoch, with its report.
-type Promise<'a, P> = (&'a ServerId, &'a Report<P>);
-
-/// A server whose history could become the initial history of the epoch.
-enum Source<'a, P: Payload> {
-    /// The leader itself, with the summary of its history.
-    Leader(StateSummary),
-    /// The learner that sent this report.
-    Learner(&'a Report<P>),
-}
-
-impl<P: Payload> Source<'_, P> {
-    fn summary(&self) -> StateSummary {
-        match self {
-            Self::Leader(summary) => *summary,
-            Self::Learner(report) => report.summary(),
-        }
-    }
-}
-
-/// The result of discovery.
-struct EpochStart<P: Payload> {
-    /// The initial history and its lineage, unless the leader keeps its own.
-    adopted: Option<(History<P>, Lineage)>,
-    /// The servers that do not count toward a quorum yet, because they have lost their disks.
-    recovering: ServerSet,
-    /// The servers whose promises count.
-    counted: ServerSet,
-    /// Whether the leader does not count, and the initial history records another disk for it.
-    is_leader_replaced: bool,
 }
 
 #[cfg(test)]

@@ -4,14 +4,14 @@
 //! Spec: `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 
 use crate::actor::{Out, Timer, Zab};
-use crate::history::{Payload, StateSummary, Storage};
+use crate::history::{Payload, Storage};
 use crate::message::{Message, Msg};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::{Role, State};
+use crate::state::{Leader, Role, State};
 use crate::step::Step;
-use crate::vote::{Election, Vote};
-use keepright_types::{Round, ServerId, Zxid};
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
 use stateright::actor::{Actor, Id};
 use std::borrow::Cow;
 
@@ -26,10 +26,7 @@ impl<P: Payload> Actor for Zab<P> {
         let me = server_id(id);
         let storage = storage.clone().unwrap_or_default();
         mutant!(self.hooks, storage = restored_storage());
-        // This role is a placeholder until `look_for_leader` computes the real vote.
-        let vote = Vote::for_self(me, StateSummary::default(), Zxid::ZERO, false);
-        let role = Role::Looking(Election::new(me, Round::default(), vote));
-        let mut state = State::restored(storage, role);
+        let mut state = State::restored(storage, Role::Looking);
         state.committed = self.committed_by_snapshot(&state.storage.history);
         let mut state = Cow::Owned(state);
         let mut step = Step::new(self, me, &mut state, out);
@@ -38,7 +35,7 @@ impl<P: Payload> Actor for Zab<P> {
         step.begin_repair();
         step.begin_search();
         step.begin_consultation();
-        step.look_for_leader(Round::default());
+        let _ = step.run_election(StepOutcome::Handled);
         state.into_owned()
     }
 
@@ -65,13 +62,17 @@ impl<P: Payload> Zab<P> {
         out: &mut Out<P>,
     ) -> StepOutcome {
         let mut step = Step::new(self, server_id(id), state, out);
-        match msg {
+        let is_routine = step.state.serving() && msg.is_replication();
+        let outcome = match msg {
             Msg::Peer(message) => match ServerId::from_actor(src) {
                 Some(peer) if peer != step.me => step.receive(peer, message),
                 Some(_) | None => StepOutcome::Ignored(Ignored::NoPeer),
             },
             Msg::Saved(count) => step.on_saved(count),
-            Msg::Propose(txns) => step.on_propose(txns),
+            Msg::Propose(txns) => match step.as_broadcaster() {
+                Some(leader) => leader.on_propose(txns),
+                None => StepOutcome::Ignored(Ignored::CannotPropose),
+            },
             Msg::Snapshot(_) | Msg::Elected(_) if step.state.repair.is_some() => {
                 StepOutcome::Ignored(Ignored::Corrupt)
             }
@@ -81,10 +82,15 @@ impl<P: Payload> Zab<P> {
             Msg::Links(links) => step.on_links(links),
             Msg::Disk(health) => step.on_disk(health),
             Msg::Transferring(peers) => step.on_transferring(peers),
-            Msg::Yield(yields) => step.on_yield(yields),
+            Msg::RoundTrips(all) => step.on_round_trips(all),
+            Msg::Stopping => step.on_stopping(),
+            Msg::HandOver(to) => step.on_handover_request(to),
             Msg::Congested(peers) => step.on_congested(peers),
-            Msg::Summary(peer, summary) => step.on_summary(peer, *summary),
+        };
+        if is_routine && step.state.serving() {
+            return outcome; // The next status or heartbeat applies the rules of the election.
         }
+        step.run_election(outcome)
     }
 
     /// Handles a timeout like [`Actor::on_timeout`], and returns the outcome for logs and traces.
@@ -100,18 +106,23 @@ impl<P: Payload> Zab<P> {
     ) -> StepOutcome {
         mutant!(self.hooks, return skip_timeout(state, *timer));
         let mut step = Step::new(self, server_id(id), state, out);
-        match *timer {
+        let outcome = match *timer {
             Timer::Heartbeat => step.on_heartbeat_timeout(),
             Timer::Finalize => step.on_finalize_timeout(),
             Timer::Establish => step.on_establish_timeout(),
             Timer::Peer(peer) => step.on_peer_silence(peer),
-            Timer::Abandon => step.on_abandon_timeout(),
-            Timer::Overdue => step.on_overdue_timeout(),
-            Timer::Disk => step.on_disk_timeout(),
-            Timer::Commit => step.on_commit_timeout(),
+            Timer::Candidate => step.on_candidate_timeout(),
+            Timer::Discovery => step.on_discovery_timeout(),
+            Timer::Penalty => step.on_penalty_timeout(),
+            Timer::Handover => step.on_handover_timeout(),
+            Timer::Commit => match step.as_broadcaster() {
+                Some(leader) => leader.on_commit_timeout(),
+                None => StepOutcome::Ignored(Ignored::Obsolete),
+            },
             Timer::Probe => step.on_probe_timeout(),
             Timer::Fetch => step.on_fetch_timeout(),
-        }
+        };
+        step.run_election(outcome)
     }
 }
 
@@ -127,32 +138,41 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     pub(crate) fn on_peer_message(&mut self, peer: ServerId, message: Message<P>) -> StepOutcome {
-        self.notify_stray_learner(peer, &message);
-        match message {
+        mutant!(self.hooks, return intercept_proposal(self, peer, &message));
+        let outcome = self.dispatch(peer, message);
+        outcome.unwrap_or(StepOutcome::Ignored(Ignored::StaleEpoch))
+    }
+
+    /// Passes a message to its handler. Returns `None` if the message is for another role.
+    fn dispatch(&mut self, peer: ServerId, message: Message<P>) -> Option<StepOutcome> {
+        Some(match message {
+            // Phase 0: election.
+            Message::Status(status) => self.on_status(peer, status),
             // Extension: a repairing server takes part only in repairs.
             Message::RepairRequest(request) => self.on_repair_request(peer, request),
             Message::RepairResponse(response) => self.on_repair_response(peer, *response),
             _ if self.state.repair.is_some() => StepOutcome::Ignored(Ignored::Corrupt),
-            // Phase 0: election.
-            Message::Notification(notification) => self.on_notification(peer, notification),
             // Phase 1: discovery.
-            Message::FollowerInfo(info) => self.on_follower_info(peer, info),
-            Message::NewEpoch(new_epoch) => self.on_new_epoch(peer, new_epoch),
-            Message::AckEpoch(ack) => self.on_ack_epoch(peer, ack),
+            Message::FollowerInfo(info) => self.as_leader()?.on_follower_info(peer, info),
+            Message::NewEpoch(new_epoch) => self.as_learner()?.on_new_epoch(peer, new_epoch),
+            Message::AckEpoch(ack) => self.as_leader()?.on_ack_epoch(peer, ack),
             // Phase 2: synchronization.
-            Message::Sync(sync) => self.on_sync(peer, sync),
-            Message::NewLeader(new_leader) => self.on_new_leader(peer, new_leader),
+            Message::Sync(sync) => self.as_learner()?.on_sync(peer, sync),
+            Message::NewLeader(new_leader) => self.as_learner()?.on_new_leader(peer, new_leader),
             // Phase 3: broadcast. The first Ack and the first Commit complete phase 2.
-            Message::Propose(proposal) => self.on_proposal(peer, proposal),
-            Message::Ack(ack) => self.on_ack(peer, ack),
-            Message::Commit(commit) => self.on_commit(peer, commit),
-            Message::Inform(inform) => self.on_inform(peer, inform),
-            Message::Fetch(fetch) => self.on_fetch(peer, fetch),
+            Message::Propose(proposal) => self.as_learner()?.on_proposal(peer, proposal),
+            Message::Ack(ack) => self.as_broadcaster()?.on_ack(peer, ack),
+            Message::Commit(commit) => self.as_learner()?.on_commit(peer, commit),
+            Message::Inform(inform) => self.as_learner()?.on_inform(peer, inform),
+            Message::Fetch(fetch) => self.as_broadcaster()?.on_fetch(peer, fetch),
             // Extension: diverged histories.
             Message::Reject(rejection) => self.on_rejection(peer, rejection),
-            // Extension: futile roles.
-            Message::Notice(notice) => self.on_notice(peer, notice),
-        }
+            // Extension: replaced disks.
+            Message::DiskReplaced(notice) => match self.as_learner() {
+                Some(mut learner) => learner.on_disk_replaced(peer, notice),
+                None => StepOutcome::Ignored(Ignored::Obsolete),
+            },
+        })
     }
 
     /// Handles the report that the oldest `count` pending saves are durable, and sends the messages
@@ -162,32 +182,21 @@ impl<P: Payload> Step<'_, '_, P> {
         let Some(mark) = pending.drain(..count.min(pending.len())).next_back() else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
-        let declined = self.zab.declines_for_disk(self.me, self.state);
         self.state.to_mut().durable = mark;
         self.release_unsaved();
-        match self.state.role {
-            Role::Looking(_) if self.state.repair.is_some() => self.on_repair_saved(),
-            Role::Looking(_) if declined => {
-                self.reconsider_candidacy(None, ElectionReason::DiskStalled)
-            }
-            Role::Looking(_) => StepOutcome::Handled,
-            Role::Following(_) => {
-                self.send_status();
-                self.schedule_probe();
-                StepOutcome::Handled
-            }
-            Role::Leading(_) => self.on_leader_saved(),
+        if let Some(mut learner) = self.as_learner() {
+            learner.report_progress();
+            learner.schedule_probe();
+        } else if let Some(leader) = self.as_broadcaster() {
+            // The leader's own acknowledgement may have become durable.
+            return leader.advance_commit();
+        } else if let Some(mut leader) = self.as_leader() {
+            // The leader's own promise may have become durable.
+            leader.repeat_new_epoch();
+            leader.conclude_discovery();
+        } else if self.state.repair.is_some() {
+            return self.on_repair_saved();
         }
-    }
-
-    /// Continues the leader's current phase, because its own promise or acknowledgement may have
-    /// become durable.
-    fn on_leader_saved(&mut self) -> StepOutcome {
-        if self.state.broadcast().is_some() {
-            return self.advance_commit();
-        }
-        self.repeat_new_epoch();
-        self.conclude_discovery();
         StepOutcome::Handled
     }
 
@@ -200,10 +209,7 @@ impl<P: Payload> Step<'_, '_, P> {
             self.set_timer(Timer::Establish);
             return StepOutcome::Handled;
         }
-        self.step_down(match self.blocking_empty_disks() {
-            Some(servers) => ElectionReason::EmptyDisks(servers),
-            None => ElectionReason::NotEstablished,
-        })
+        self.step_down(ElectionReason::NotEstablished)
     }
 
     /// Handles a peer from which no message has arrived for the peer timeout. A large message that
@@ -221,17 +227,18 @@ impl<P: Payload> Step<'_, '_, P> {
     /// a new election.
     pub(crate) fn on_peer_timeout(&mut self, peer: ServerId) -> StepOutcome {
         if self.state.following() == Some(peer) {
+            self.expire_statuses(&ServerSet::of(peer));
             return self.step_down(ElectionReason::LeaderTimeout(peer));
         }
-        let leader = self.state.leading();
-        if !leader.is_some_and(|leader| leader.active.contains(peer)) {
+        let leader = self.as_leader();
+        let Some(mut leader) = leader.filter(|it| it.leader().active.contains(peer)) else {
             return StepOutcome::Ignored(Ignored::Obsolete);
+        };
+        leader.active_mut().remove(peer);
+        if leader.has_lost_quorum() {
+            return leader.step_down(ElectionReason::QuorumLost(peer));
         }
-        self.leader_mut().active.remove(peer);
-        if self.has_lost_quorum() {
-            return self.step_down(ElectionReason::QuorumLost(peer));
-        }
-        self.retry_epoch_if_needed();
+        leader.retry_epoch_if_needed();
         StepOutcome::Handled
     }
 
@@ -239,7 +246,8 @@ impl<P: Payload> Step<'_, '_, P> {
     /// followers. Recovering voters do not count. A leader that is not yet established keeps
     /// waiting until [`Timer::Establish`] fires.
     pub(crate) fn has_lost_quorum(&self) -> bool {
-        self.leader().established() && !self.is_quorum(&self.state.counted_servers(self.me))
+        self.state.leading().is_some_and(Leader::established)
+            && !self.is_quorum(&self.state.counted_servers(self.me))
     }
 }
 

@@ -3,9 +3,9 @@
 //! Spec: `spec/verification/reports.md`.
 
 use crate::history::{Difference, Entry, Payload};
-use crate::message::{Message, Notice, Proposal};
+use crate::message::{Message, Proposal};
 use crate::state::{Role, Stage};
-use crate::vote::{Notification, PeerState, Penalty};
+use crate::status::{Fitness, PeerRole, Status};
 use std::fmt::{self, Display, Formatter};
 
 /// The maximum number of transactions that are listed. A longer list shows only its first and last
@@ -21,8 +21,10 @@ impl<P: Payload> Display for Message<P> {
             format!("epoch {}, {batch} after {}", m.epoch, m.after)
         };
         match self {
-            Self::Notification(m) => write!(f, "Notification({m})"),
-            Self::Notice(m) => write!(f, "Notice({m})"),
+            Self::Status(m) => write!(f, "Status({m})"),
+            Self::DiskReplaced(m) => {
+                write!(f, "DiskReplaced(epoch {}, disk {})", m.epoch, m.disk_id)
+            }
             Self::FollowerInfo(m) => write!(f, "FollowerInfo(accepted {})", m.accepted_epoch),
             Self::NewEpoch(m) => {
                 let epoch = m.epoch;
@@ -79,59 +81,43 @@ impl<P: Payload> Display for Message<P> {
     }
 }
 
-impl Display for Notice {
+impl Display for Status {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Replaced(epoch, disk, _) => write!(f, "disk {disk} is replaced in epoch {epoch}"),
-            Self::Superseded(epoch) => write!(f, "has accepted an epoch after {epoch}"),
-            Self::NotLeading(None) => f.write_str("does not lead"),
-            Self::NotLeading(Some(epoch)) => write!(f, "does not lead epoch {epoch}"),
-            Self::Leading { round, established } => {
-                let suffix = if established { ", established" } else { "" };
-                write!(f, "round {round}, leads{suffix}")
-            }
+        match self.role {
+            PeerRole::Looking(Some(candidate)) => write!(f, "votes for {candidate}")?,
+            PeerRole::Looking(None) => f.write_str("no vote")?,
+            PeerRole::Following(leader) => write!(f, "follows {leader}")?,
+            PeerRole::Leading { .. } if self.is_serving => f.write_str("leads a quorum")?,
+            PeerRole::Leading { .. } => f.write_str("leads")?,
         }
-    }
-}
-
-/// Formats each reason with a leading comma, and nothing for [`Penalty::NONE`].
-impl Display for Penalty {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let slow_disk = if self.slow_disk { ", slow disk" } else { "" };
-        let yields = if self.yields { ", yields" } else { "" };
-        write!(f, "{slow_disk}{yields}")
-    }
-}
-
-impl Display for Notification {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let round = self.round;
-        match self.peer_state {
-            PeerState::Looking(vote) => write!(
-                f,
-                "round {round}, votes for {} with {}/{}{}",
-                vote.leader, vote.current_epoch, vote.last_zxid, vote.penalty
-            ),
-            PeerState::Asking => f.write_str("who leads?"),
-            PeerState::Following(leader) => write!(f, "round {round}, follows {leader}"),
-            PeerState::Leading { has_quorum: true } => write!(f, "round {round}, leads a quorum"),
-            PeerState::Leading { has_quorum: false } => write!(f, "round {round}, leads"),
+        let history = self.facts.history;
+        write!(f, ", has {}/{}", history.current_epoch, history.last_zxid)?;
+        f.write_str(match self.fitness {
+            Fitness::Unable => ", cannot lead",
+            Fitness::Stalled => ", needs a stalled disk",
+            Fitness::Able => "",
+        })?;
+        if self.penalty > 0 {
+            write!(f, ", penalty {}", self.penalty)?;
         }
+        for peer in self.vetoes.iter() {
+            write!(f, ", vetoes {peer}")?;
+        }
+        if let Some((successor, _)) = self.successor {
+            write!(f, ", hands over to {successor}")?;
+        }
+        f.write_str(if self.is_successor {
+            ", takes over"
+        } else {
+            ""
+        })
     }
 }
 
 impl<P: Payload> Display for Role<P> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            // The round stays zero if elections are external.
-            Self::Looking(election) if election.round.count == 0 => f.write_str("LOOKING"),
-            Self::Looking(election) => {
-                let with = Vec::from_iter(election.supporters.iter().map(|id| id.to_string()));
-                let round = election.round;
-                let leader = election.vote.leader;
-                let with = with.join(" ");
-                write!(f, "LOOKING in round {round} for {leader} with {with}")
-            }
+            Self::Looking => f.write_str("LOOKING"),
             Self::Following(follower) => {
                 write!(f, "FOLLOWING {}", follower.leader)?;
                 if let Some(epoch) = follower.epoch {

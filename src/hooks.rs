@@ -11,13 +11,14 @@
 //!
 //! You do not need this module to understand the protocol.
 
-use crate::actor::Timer;
+use crate::actor::{Timer, Zab};
+use crate::election::Decision;
 use crate::history::{Difference, History, Payload, StateSummary, Storage, VoterConfig};
-use crate::message::Proposal;
+use crate::message::Message;
 use crate::outcome::StepOutcome;
 use crate::state::{Broadcast, State};
+use crate::status::{Fitness, Rank, Status};
 use crate::step::Step;
-use crate::vote::Vote;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use std::any::Any;
@@ -47,20 +48,20 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
 
     /// Runs before a server leaves its role.
     fn stepping_down(&self, step: &mut Step<'_, '_, P>);
-    /// May handle a notification in place of a LOOKING server.
-    fn intercept_notification(
-        &self,
-        step: &mut Step<'_, '_, P>,
-        peer: ServerId,
-    ) -> Option<StepOutcome>;
-    /// Decides whether a LOOKING server joins a leader from an earlier round.
-    fn joins_in_any_round(&self, real: bool) -> bool;
-    /// Decides whether a vote may influence its receiver, which may be a voter or not.
+    /// Decides whether a server, which may be a voter or not, accepts a peer as a voter.
     fn vote_is_valid(&self, real: bool, is_voter: bool) -> bool;
-    /// Runs when a server ignores a vote from or for a non-voter.
-    fn invalid_vote_received(&self, step: &mut Step<'_, '_, P>);
-    /// Decides whether `vote` beats `other`.
-    fn vote_is_better(&self, real: bool, vote: &Vote, other: &Vote) -> bool;
+    /// Decides which fitness a server reports.
+    fn fitness(&self, real: Fitness, state: &State<P>) -> Fitness;
+    /// Decides which rank a candidate has.
+    fn rank(&self, real: Rank) -> Rank;
+    /// Decides for which candidate the server `me` votes.
+    fn vote(&self, real: Option<ServerId>, me: ServerId, state: &State<P>) -> Option<ServerId>;
+    /// Decides which status a server sends.
+    fn status(&self, real: Status) -> Status;
+    /// May handle a status in place of its receiver.
+    fn skip_status(&self, zab: &Zab<P>, state: &State<P>) -> Option<StepOutcome>;
+    /// Decides how the server `me` changes its role.
+    fn decision(&self, real: Decision, zab: &Zab<P>, me: ServerId, state: &State<P>) -> Decision;
 
     // Discovery
 
@@ -116,12 +117,12 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
 
     /// Runs after the leader has proposed a transaction of the service.
     fn transaction_proposed(&self, step: &mut Step<'_, '_, P>);
-    /// May handle a proposal in place of its receiver.
+    /// May handle `message` in place of its receiver, if it is a proposal.
     fn intercept_proposal(
         &self,
         step: &mut Step<'_, '_, P>,
         peer: ServerId,
-        proposal: &Proposal<P>,
+        message: &Message<P>,
     ) -> Option<StepOutcome>;
     /// Decides whether a proposal directly follows the follower's last transaction.
     fn proposal_is_next(&self, real: bool) -> bool;
@@ -167,12 +168,6 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
         real: VoterConfig<'a>,
         configured: &'a Membership,
     ) -> VoterConfig<'a>;
-    /// Decides whether a server notices that it has no link to a candidate.
-    fn is_unreachable(&self, real: bool) -> bool;
-    /// Decides whether a server with a stalled disk leaves leadership to the others.
-    fn declines_for_disk(&self, real: bool) -> bool;
-    /// Decides whether a server declines leadership.
-    fn declines_leadership(&self, real: bool, state: &State<P>) -> bool;
 }
 
 /// The name and the text of each file of the core protocol. The playground shows its handlers.
@@ -184,5 +179,6 @@ pub static SOURCES: &[(&str, &str)] = &[
     ("dispatch.rs", include_str!("dispatch.rs")),
     ("retransmission.rs", include_str!("retransmission.rs")),
     ("progress.rs", include_str!("progress.rs")),
+    ("extensions/links.rs", include_str!("extensions/links.rs")),
     ("history/log.rs", include_str!("history/log.rs")),
 ];

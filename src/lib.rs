@@ -30,7 +30,7 @@
 //! ```text
 //!                     learner                               leader
 //!                        |                                     |
-//! 0 election             |<----------- Notification ---------->|  a quorum agrees on a vote
+//! 0 election             |<-------------- Status ------------->|  a quorum agrees on a vote
 //!                        |                                     |
 //! 1 discovery            |------------ FollowerInfo ---------->|  picks an epoch above those
 //!   saves accepted_epoch |<------------- NewEpoch -------------|  of a quorum
@@ -164,6 +164,7 @@
 pub mod broadcast;
 pub mod discovery;
 pub mod election;
+pub mod plan;
 pub mod synchronization;
 
 // Flow control and extensions.
@@ -174,6 +175,7 @@ pub mod progress;
 // The actor and the code that all phases share.
 mod actor;
 mod dispatch;
+mod handler;
 #[cfg(feature = "mutants")]
 pub mod hooks;
 mod retransmission;
@@ -187,30 +189,34 @@ mod inflow;
 mod message;
 mod outcome;
 mod state;
+mod status;
 mod validity;
-mod vote;
 
 #[cfg(test)]
 mod testing;
 
 pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, Feature, FlowControl, Settings};
+pub use election::Decision;
 pub use extensions::readiness::Readiness;
+pub use handler::{BroadcastHandler, Handler, LeaderHandler, Leads, LearnerHandler};
 pub use history::{
     Batch, Change, Corruption, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
-    EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload, Run,
-    Serializable, Snapshot, StateSummary, Storage, VoterConfig, lineage, retained,
+    Electorate, EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload,
+    Run, Serializable, Snapshot, StateSummary, Storage, VoterConfig, lineage, retained,
 };
 pub use inflow::{Early, Inflow};
 pub use keepright_types::mutant;
 pub use message::{
-    Ack, AckEpoch, Commit, Contact, DiskHealth, Fetch, FollowerInfo, Message, Msg, NewEpoch,
-    NewLeader, Notice, PeerSummary, Proposal, Rejection, RepairRequest, RepairResponse, SyncStep,
+    Ack, AckEpoch, Commit, Contact, DiskReplaced, Fetch, FollowerInfo, Message, Msg, NewEpoch,
+    NewLeader, Proposal, Rejection, RepairRequest, RepairResponse, SyncStep,
 };
 pub use outcome::{ElectionReason, Ignored, StepOutcome};
 pub use state::{
-    Broadcast, Consultation, Diverged, Follower, Leader, Progress, Repair, Report, Role, Search,
-    Stage, State,
+    Broadcast, Diverged, Follower, Leader, Progress, Repair, Report, Role, Search, Stage, State,
+};
+pub use status::{
+    DiskHealth, Election, Facts, Fitness, Handover, HandoverReason, PeerRole, Placement, Rank,
+    RoundTrips, Status,
 };
 pub use step::Step;
-pub use vote::{Election, Notification, PeerState, Penalty, Vote};

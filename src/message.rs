@@ -1,20 +1,21 @@
 //! The inputs of the actor: messages from other servers, and events from its own runtime.
 //!
 //! The network may lose, duplicate, delay and reorder messages. Each message therefore states a
-//! fact that its sender never retracts. All messages except FollowerInfo name the epoch, election
-//! round or history to which they belong, so that the receiver can recognize a stale message.
+//! fact that its sender never retracts, or has a number. All messages except FollowerInfo let the
+//! receiver recognize that they are stale.
 //!
 //! Spec: the "Messages" sections of `spec/protocol/election.md` to `spec/protocol/broadcast.md`.
 //! Departs from ZooKeeper: D01 in `spec/deviations.toml`.
 
 use crate::history::{
-    Batch, Difference, DiskId, DiskState, DiskTable, Divergence, EnsembleId, Gap, Lineage, Payload,
-    Snapshot, StateSummary,
+    Batch, Difference, DiskId, DiskState, DiskTable, Divergence, Gap, Lineage, Payload, Snapshot,
+    StateSummary,
 };
-use crate::vote::Notification;
+use crate::status::{DiskHealth, RoundTrips, Status};
 use keepright_types::quorum::ServerSet;
-use keepright_types::{Epoch, EpochId, Round, ServerId, Zxid};
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// An input of the actor.
 ///
@@ -47,23 +48,33 @@ pub enum Msg<P: Payload> {
     Disk(DiskHealth),
     /// Lists the peers with which a large message is making progress, in either direction.
     Transferring(ServerSet),
-    /// Starts (`true`) or ends a leadership transfer in which another server should be elected.
-    Yield(bool),
+    /// Asks the leader to [hand over](crate::extensions::handover) to this server, or to any.
+    HandOver(Option<ServerId>),
     /// Lists the peers to which the runtime is still sending a large amount of earlier data. The
     /// actor repeats no transactions and no histories to them.
     Congested(ServerSet),
-    /// Reports the latest summary of a connected peer, if the server
-    /// [needs](crate::State::needs_summary) it. The first one should precede the peer's link and
-    /// its messages.
-    Summary(ServerId, Box<PeerSummary>),
+    /// Reports new measurements of the network.
+    RoundTrips(RoundTrips),
+    /// Reports that the server is about to exit. It ranks last, and hands over if it leads.
+    Stopping,
+}
+
+impl<P: Payload> Msg<P> {
+    /// Returns whether this input belongs to the phases after the election.
+    pub(crate) fn is_replication(&self) -> bool {
+        match self {
+            Self::Peer(message) => !matches!(message, Message::Status(_)),
+            _ => matches!(self, Self::Propose(_) | Self::Saved(_)),
+        }
+    }
 }
 
 /// A message from one server to another. The declaration order defines the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "P: crate::Serializable")]
 pub enum Message<P: Payload> {
-    /// Election, between any two servers: the sender's vote or leader.
-    Notification(Notification),
+    /// Election, between any two servers: the sender's history, and its vote or role.
+    Status(Arc<Status>),
     /// Discovery, learner to leader: asks to join.
     FollowerInfo(FollowerInfo),
     /// Lineage extension, in either direction: the two histories have diverged.
@@ -86,8 +97,8 @@ pub enum Message<P: Payload> {
     Inform(Proposal<P>),
     /// Broadcast, learner to leader: requests missing transactions.
     Fetch(Fetch),
-    /// Between any two servers: shows the receiver that its role may be futile.
-    Notice(Notice),
+    /// Disk identity extension, leader to learner: another disk has replaced the learner's.
+    DiskReplaced(DiskReplaced),
     /// Repair extension, to any server: asks for the unreadable parts of the sender's history.
     RepairRequest(RepairRequest),
     /// Repair extension, to a repairing server: provides one such part, or states that there is
@@ -95,26 +106,16 @@ pub enum Message<P: Payload> {
     RepairResponse(Box<RepairResponse<P>>),
 }
 
-/// A server's statement about its own role. Except for [`Self::Replaced`], it affects only the
-/// receiver's timers and elections; see [`notices`](crate::extensions::notices).
+/// Notice that the leader has recorded another disk for the receiver. See
+/// [`disk_identity`](crate::extensions::disk_identity).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Notice {
-    /// The sender does not lead the receiver. The value is the epoch in which the receiver follows
-    /// it, or `None` if the receiver is still waiting for an epoch.
-    NotLeading(Option<Epoch>),
-    /// The sender is LEADING, and the receiver has not joined it.
-    Leading {
-        /// The election round that the sender won.
-        round: Round,
-        /// Whether a quorum has synchronized with the sender.
-        established: bool,
-    },
-    /// The sender has accepted a later epoch than this one, which the receiver leads.
-    Superseded(Epoch),
-    /// The sender leads this epoch, and has recorded another disk than this one for the receiver.
-    /// See [`disk_identity`](crate::extensions::disk_identity).
-    /// The zxid is the end of the leader's history, which lets the receiver detect a stale notice.
-    Replaced(Epoch, DiskId, Zxid),
+pub struct DiskReplaced {
+    /// The leader's epoch.
+    pub epoch: Epoch,
+    /// The disk that no longer counts.
+    pub disk_id: DiskId,
+    /// The end of the leader's history, which lets the receiver detect a stale notice.
+    pub last_zxid: Zxid,
 }
 
 /// A learner's request to join a leader: the paper's CEPOCH and ZooKeeper's FOLLOWERINFO.
@@ -345,13 +346,11 @@ impl<P: Payload> Message<P> {
     /// before an epoch is proposed.
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
-            Self::Notice(Notice::NotLeading(epoch)) => *epoch,
-            Self::Notification(_)
+            Self::Status(_)
             | Self::FollowerInfo(_)
             | Self::RepairRequest(_)
-            | Self::RepairResponse(_)
-            | Self::Notice(Notice::Leading { .. }) => None,
-            Self::Notice(Notice::Superseded(epoch) | Notice::Replaced(epoch, ..))
+            | Self::RepairResponse(_) => None,
+            Self::DiskReplaced(DiskReplaced { epoch, .. })
             | Self::NewEpoch(NewEpoch { epoch, .. })
             | Self::AckEpoch(AckEpoch { epoch, .. })
             | Self::Reject(Rejection { epoch, .. })
@@ -373,45 +372,4 @@ pub struct Contact {
     pub peer: ServerId,
     /// Whether that server [has data](crate::Storage::has_data).
     pub has_data: bool,
-}
-
-/// The facts about a server that its peers [consult](crate::extensions::consultation) in an
-/// election.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct PeerSummary {
-    /// The server's ensemble id, if it is binding.
-    pub ensemble: Option<EnsembleId>,
-    /// The server's current epoch and last zxid.
-    pub history: StateSummary,
-    /// The highest zxid that the server knows to be committed.
-    pub committed: Zxid,
-    /// The zxid of the last membership change after the server's snapshot, or zero.
-    pub last_change: Zxid,
-    /// The voters of the server's active membership and of any proposed one.
-    pub voters: ServerSet,
-    /// The peers for which the server does not vote, because it has found them to be outdated.
-    pub outdated: ServerSet,
-    /// Whether the server's disk holds all its promises.
-    pub disk_state: DiskState,
-    /// The identity of the server's disk.
-    pub disk_id: DiskId,
-    /// How quickly the server's disk completes saves.
-    pub disk_health: DiskHealth,
-    /// Whether the server casts no votes, because it is repairing its history.
-    pub is_corrupt: bool,
-    /// The established leader under which the server serves. Only the operator's log uses this.
-    pub leader: Option<ServerId>,
-}
-
-/// How quickly a server's disk completes saves, as its runtime has measured it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum DiskHealth {
-    /// No recent save took longer than [`Config::disk_timeout`](crate::Config::disk_timeout).
-    #[default]
-    Healthy,
-    /// The latest save took longer than that limit, but it completed.
-    Slow,
-    /// A save is pending for longer than that limit, and for much longer than the previous save
-    /// took. It may never complete.
-    Stalled,
 }

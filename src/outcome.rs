@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/verification/reports.md`.
 
+use crate::status::HandoverReason;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use std::fmt::{self, Display, Formatter};
@@ -18,7 +19,7 @@ pub enum StepOutcome {
     Handled,
     /// The server discarded the input. It may still have restarted a timer or repeated a response.
     Ignored(Ignored),
-    /// The server left its role and is LOOKING.
+    /// The server left its role. It may already have found the next leader.
     StartedElection(ElectionReason),
 }
 
@@ -31,30 +32,9 @@ pub enum Ignored {
     /// The timer or runtime event no longer applies to the server's state.
     #[error("the event no longer applies")]
     Obsolete,
-    /// The server holds no elections; see [`Elections::External`](crate::Elections::External).
-    #[error("elections are external")]
-    NoElection,
-    /// The sender and the receiver of a notification both have a leader already.
-    #[error("both servers have a leader")]
-    BothDecided,
-    /// The sender or its candidate is not a voter (ZOOKEEPER-3769), or a non-member sent AckEpoch
-    /// without a promise.
-    #[error("the sender or candidate is not a voter")]
+    /// A non-member sent AckEpoch without a promise.
+    #[error("the sender is not a voter")]
     NoVote,
-    /// The notification is from an earlier election round, or it asks for a leader that this server
-    /// does not know.
-    #[error("earlier election round")]
-    EarlierRound,
-    /// The notification names a candidate or leader to which this server has no link.
-    #[error("no link to the candidate")]
-    Unreachable,
-    /// The notification names a candidate or leader that is not known to have data, and this server
-    /// must not help to start an ensemble.
-    #[error("the candidate has no data, and an ensemble may exist")]
-    NoData,
-    /// The notification names an outdated candidate, or this server still consults its voters.
-    #[error("the candidate may have missed a change of the membership")]
-    MayBeOutdated,
     /// The message is from or for a server whose history has diverged.
     #[error("the peer's history has diverged")]
     Diverged,
@@ -96,13 +76,9 @@ pub enum Ignored {
 /// The reason why a server left its role and started an election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum ElectionReason {
-    /// Discovery and synchronization did not finish within initLimit.
-    #[error("the epoch was not established within initLimit")]
+    /// Discovery and synchronization did not finish in time.
+    #[error("the epoch was not established in time")]
     NotEstablished,
-    /// Discovery did not finish within initLimit, because these servers have empty disks and the
-    /// others are not a quorum.
-    #[error("the disks of servers {} were empty or have been replaced, and the others are not a quorum", list(.0))]
-    EmptyDisks(ServerSet),
     /// The server was helping to start an ensemble, and has found a server that has data.
     #[error("another server has data, so an ensemble exists")]
     EnsembleExists,
@@ -123,30 +99,29 @@ pub enum ElectionReason {
     /// [`Zab::decline_leadership`](crate::Zab::decline_leadership).
     #[error("the service declines leadership")]
     DeclinedLeadership,
-    /// The server has no links to a quorum.
-    #[error("no links to a quorum")]
-    Isolated,
     /// A reconfiguration has removed the server from the voters.
     #[error("this server is no longer a voter")]
     Removed,
-    /// The summary of a peer shows that the prospective leader is outdated or lacks a quorum.
-    #[error("the other servers have a different membership, or have lost their disks")]
+    /// The leader is outdated, or too few of its linked peers can support it.
+    #[error("the servers that can support this leader are not a quorum")]
     Unsupported,
     /// This server's leader has stepped down or restarted, or it follows another server.
     #[error("server {0} is no longer the leader")]
     LeaderSteppedDown(ServerId),
-    /// The leader has no working quorum, and has found a voter in a later round or a rival.
-    #[error("another voter cannot join this attempt to lead")]
-    GaveWay,
-    /// The leader's disk is stalled, and the other voters can continue without it.
-    #[error("the disk of this server is stalled")]
-    DiskStalled,
     /// The leader has committed nothing in time. These voters have not saved its oldest proposal.
     #[error("cannot commit: servers {} have not saved a proposal in time", list(.0))]
     CannotCommit(ServerSet),
-    /// An operator has asked for a different leader.
-    #[error("leadership is being transferred")]
-    LeadershipTransfer,
+    /// The leader has named this successor, which has confirmed it.
+    #[error("server {0} takes over, because {1}")]
+    Handover(ServerId, HandoverReason),
+}
+
+impl ElectionReason {
+    /// Returns whether a leader that steps down for this reason has
+    /// [failed](crate::extensions::backstop).
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Self::NotEstablished | Self::CannotCommit(_))
+    }
 }
 
 impl Display for StepOutcome {

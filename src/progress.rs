@@ -17,6 +17,7 @@
 
 use crate::actor::Zab;
 use crate::extensions::recovering::NOT_CAUGHT_UP;
+use crate::handler::BroadcastHandler;
 use crate::history::{History, Payload, Snapshot, retained};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Progress, Role, State};
@@ -58,7 +59,7 @@ impl<P: Payload> State<P> {
     /// may drop the messages that it has queued for any other server.
     pub fn partners(&self) -> ServerSet {
         match &self.role {
-            Role::Looking(_) => ServerSet::EMPTY,
+            Role::Looking => ServerSet::EMPTY,
             Role::Following(follower) => ServerSet::of(follower.leader),
             // A rejected peer still receives NewEpoch, because its history may have been replaced.
             Role::Leading(leader) => leader.active.union(&self.rejected_peers()),
@@ -111,13 +112,13 @@ impl<P: Payload> Zab<P> {
 }
 
 /// The leader's updates of the record. Without flow control the record stays empty.
-impl<P: Payload> Step<'_, '_, P> {
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Counts a learner as active. If the leader had dropped it, sends it what it missed.
     pub(crate) fn activate(&mut self, peer: ServerId) {
         if self.leader().active.contains(peer) {
             return;
         }
-        self.leader_mut().active.insert(peer);
+        self.active_mut().insert(peer);
         self.bring_up_to_date(peer);
     }
 
@@ -164,11 +165,11 @@ impl<P: Payload> Step<'_, '_, P> {
     /// stalled.
     pub(crate) fn detect_stalls(&mut self) {
         let config = &self.zab.config;
-        let (Some(flow), Some(broadcast)) = (config.flow_control, self.state.broadcast()) else {
+        let Some(flow) = config.flow_control else {
             return;
         };
-        let learners = broadcast.synchronized().intersection(&self.leader().active);
-        for peer in learners.iter() {
+        let synchronized = self.broadcast().synchronized();
+        for peer in synchronized.intersection(&self.leader().active).iter() {
             let is_behind = self.broadcast().acked[&peer] < self.last_for(peer);
             self.update_progress(peer, |progress| {
                 if !is_behind {
@@ -233,10 +234,10 @@ impl<P: Payload> Step<'_, '_, P> {
     /// A learner whose transactions exceed the limit gets none of them, because it needs a snapshot
     /// even if only the first one is missing.
     fn oldest_needed(&self, snapshot: &Snapshot<P::Snapshot>) -> Zxid {
-        let Some(broadcast) = self.state.broadcast() else {
+        let (Some(leader), Some(broadcast)) = (self.state.leading(), self.state.broadcast()) else {
             return snapshot.zxid;
         };
-        let active = self.leader().active.clone();
+        let active = &leader.active;
         let history = &self.state.storage.history;
         let acked = broadcast.acked.iter();
         let acked = acked.filter_map(|(peer, zxid)| active.contains(*peer).then_some(*zxid));

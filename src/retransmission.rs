@@ -9,11 +9,12 @@
 //! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
+use crate::handler::{BroadcastHandler, Handler, LeaderHandler, LearnerHandler};
 use crate::history::{Batch, Payload};
 use crate::message::{Fetch, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
-use crate::state::{Role, Stage};
+use crate::state::Stage;
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
@@ -44,41 +45,27 @@ impl<P: Payload> Step<'_, '_, P> {
         self.advance_search();
         self.advance_consultation();
         self.advance_repair();
-        self.detect_stalls();
-        match self.state.role {
-            Role::Looking(_) => self.notify_voters(),
-            Role::Following(_) => self.send_status(),
-            Role::Leading(_) => {
-                self.repeat_to_learners();
-                self.notify_rivals();
-            }
+        self.needs_status = self.zab.linked_peers(self.me, self.state);
+        if let Some(mut learner) = self.as_learner() {
+            learner.report_progress();
+        } else if let Some(mut leader) = self.as_broadcaster() {
+            leader.detect_stalls();
+            leader.repeat_to_learners();
+        } else if let Some(mut leader) = self.as_leader() {
+            leader.repeat_new_epoch();
         }
         StepOutcome::Handled
     }
 
-    /// Starts or restarts the timer that reveals the loss of the broadcast message just sent.
-    pub(crate) fn schedule_probe(&mut self) {
-        if self.zab.config.flow_control.is_some() {
-            self.set_timer(Timer::Probe);
-        }
-    }
-
-    /// Repeats the status of the broadcast phase after a burst of messages, without waiting for the
+    /// Repeats the last Ack or the commit point after a burst of messages, without waiting for the
     /// next heartbeat.
     pub(crate) fn on_probe_timeout(&mut self) -> StepOutcome {
-        if let Some(follower) = self.state.follower()
-            && follower.epoch == Some(self.state.storage.current_epoch)
+        if let Some(mut leader) = self.as_broadcaster() {
+            leader.probe_learners();
+        } else if let Some(mut learner) = self.as_learner()
+            && learner.follower().epoch == Some(learner.state.storage.current_epoch)
         {
-            self.send_status();
-        }
-        for peer in self.state.streaming().iter() {
-            // One transaction is enough to reveal a gap. Probes are frequent, so whole windows
-            // could fill a narrow link with duplicates.
-            let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
-            if !is_in_transit && self.broadcast().acked[&peer] < self.last_for(peer) {
-                self.announce_last_proposal(peer);
-            }
-            self.repeat_commit(peer);
+            learner.report_progress();
         }
         StepOutcome::Handled
     }
@@ -88,13 +75,21 @@ impl<P: Payload> Step<'_, '_, P> {
         self.state.to_mut().congested = peers;
         StepOutcome::Handled
     }
+}
 
-    /// Learner: sends the leader the message that matches this learner's progress, which is
+impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
+    /// Starts or restarts the timer that reveals the loss of the broadcast message just sent.
+    pub(crate) fn schedule_probe(&mut self) {
+        if self.zab.config.flow_control.is_some() {
+            self.set_timer(Timer::Probe);
+        }
+    }
+}
+
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
+    /// Sends the leader the message that matches this learner's progress, which is
     /// FollowerInfo, AckEpoch or Ack.
-    ///
-    /// # Panics
-    /// Panics if this server is not FOLLOWING.
-    pub fn send_status(&mut self) {
+    pub fn report_progress(&mut self) {
         let storage = &self.state.storage;
         match self.follower().epoch {
             Some(epoch) if storage.current_epoch < epoch => self.ack_epoch(epoch),
@@ -106,13 +101,23 @@ impl<P: Payload> Step<'_, '_, P> {
             Some(_) | None => self.send_follower_info(),
         }
     }
+}
 
-    /// Leader: sends each active learner what it may lack according to its last status.
+impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
+    /// Sends NewEpoch to the learners that have not responded to it yet.
+    pub(crate) fn repeat_new_epoch(&mut self) {
+        let leader = self.leader();
+        if let Stage::NewEpoch { reports, .. } = &leader.stage {
+            let responded: ServerSet = reports.keys().copied().collect();
+            self.announce_epoch(leader.active.difference(&responded));
+        }
+    }
+}
+
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
+    /// Sends each active learner what it may lack according to its last report.
     fn repeat_to_learners(&mut self) {
-        let Some(broadcast) = self.state.broadcast() else {
-            return self.repeat_new_epoch();
-        };
-        let synchronized = broadcast.synchronized();
+        let synchronized = self.broadcast().synchronized();
         for peer in self.leader().active.iter() {
             if synchronized.contains(peer) {
                 self.repeat_to(peer);
@@ -123,7 +128,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: sends a synchronized learner the commit point, and the next transactions unless they
+    /// Sends a synchronized learner the commit point, and the next transactions unless they
     /// are probably in transit.
     fn repeat_to(&mut self, peer: ServerId) {
         let config = &self.zab.config;
@@ -149,22 +154,26 @@ impl<P: Payload> Step<'_, '_, P> {
         self.repeat_commit(peer);
     }
 
+    /// Sends each streaming learner enough to notice that it has missed a message.
+    fn probe_learners(&mut self) {
+        for peer in self.state.streaming().iter() {
+            // One transaction is enough to reveal a gap. Probes are frequent, so whole windows
+            // could fill a narrow link with duplicates.
+            let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
+            if !is_in_transit && self.broadcast().acked[&peer] < self.last_for(peer) {
+                self.announce_last_proposal(peer);
+            }
+            self.repeat_commit(peer);
+        }
+    }
+
     fn repeat_commit(&mut self, peer: ServerId) {
         if self.broadcast().established {
             self.send_commit(peer, self.state.committed);
         }
     }
 
-    /// Leader: sends NewEpoch to the learners that have not responded to it yet.
-    pub(crate) fn repeat_new_epoch(&mut self) {
-        let leader = self.leader();
-        if let Stage::NewEpoch { reports, .. } = &leader.stage {
-            let responded: ServerSet = reports.keys().copied().collect();
-            self.announce_epoch(leader.active.difference(&responded));
-        }
-    }
-
-    /// Leader: handles an Ack that reports no progress. It is a heartbeat or a delayed message, or
+    /// Handles an Ack that reports no progress. It is a heartbeat or a delayed message, or
     /// the learner's disk was replaced. The learner may be stuck at a gap, so the leader resends
     /// the next transaction, unless the learner is stalled or congested.
     pub(crate) fn on_duplicate_ack(&mut self, peer: ServerId, zxid: Zxid) {
@@ -177,11 +186,11 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: sends a learner the range that it requests, or the snapshot if that range has been
+    /// Sends a learner the range that it requests, or the snapshot if that range has been
     /// compacted.
     pub(crate) fn on_fetch(&mut self, peer: ServerId, fetch: Fetch) -> StepOutcome {
-        let broadcast = self.state.broadcast().filter(|it| it.epoch == fetch.epoch);
-        if !broadcast.is_some_and(|it| it.acked.contains_key(&peer)) {
+        let broadcast = self.broadcast();
+        if fetch.epoch != broadcast.epoch || !broadcast.acked.contains_key(&peer) {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         // The request may precede the learner's last Ack. That does not make it obsolete, because
@@ -207,7 +216,7 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Leader: sends a learner the transactions after its last Ack. With flow control it sends one
+    /// Sends a learner the transactions after its last Ack. With flow control it sends one
     /// window, and the learner fetches the rest.
     pub(crate) fn send_missed_proposals(&mut self, peer: ServerId) {
         mutant!(self.hooks, return skip_missed_proposals());
@@ -226,7 +235,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: sends a follower the last proposal, so that it notices if it lacks any. This is not
+    /// Sends a follower the last proposal, so that it notices if it lacks any. This is not
     /// needed once that proposal is committed, because the commit point then reveals the gap.
     fn announce_last_proposal(&mut self, peer: ServerId) {
         let history = &self.state.storage.history;
@@ -238,7 +247,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: returns the last zxid that a learner should have. An observer receives only
+    /// Returns the last zxid that a learner should have. An observer receives only
     /// committed transactions.
     pub(crate) fn last_for(&self, peer: ServerId) -> Zxid {
         if self.voter_config().observers().contains(peer) {
@@ -248,7 +257,7 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: sends a synchronized learner the transactions after `from` that fit in `window`. A
+    /// Sends a synchronized learner the transactions after `from` that fit in `window`. A
     /// follower gets them as Propose, and an observer as Inform. Returns the last zxid sent, or
     /// `from` if there is none.
     pub(crate) fn send_entries(&mut self, peer: ServerId, from: Zxid, window: Window) -> Zxid {
@@ -269,27 +278,29 @@ impl<P: Payload> Step<'_, '_, P> {
         };
         let mut after = from;
         let mut bytes = 0;
-        let entries = self.state.storage.history.after(from).take(window.count);
+        let max_bytes = self.zab.config.max_batch_bytes;
+        let (state, out) = self.state_and_out();
+        let entries = state.storage.history.after(from).take(window.count);
         let entries = entries.take_while(|entry| {
             let fits = entry.zxid <= through && bytes < window.bytes;
             bytes += P::weight(&entry.txn);
             fits
         });
-        for batch in Batch::split::<P>(entries.cloned(), self.zab.config.max_batch_bytes) {
+        for batch in Batch::split::<P>(entries.cloned(), max_bytes) {
             let zxid = batch.last_zxid();
             let proposal = Proposal {
                 epoch,
                 after,
                 batch,
-                disks: self.state.disks_to_send(after),
+                disks: state.disks_to_send(after),
             };
-            self.out.send(peer.into(), Msg::Peer(kind(proposal)));
+            out.send(peer.into(), Msg::Peer(kind(proposal)));
             after = zxid;
         }
         after
     }
 
-    /// Leader: sends its snapshot to a synchronized learner, and keeps the later transactions for
+    /// Sends its snapshot to a synchronized learner, and keeps the later transactions for
     /// it.
     fn send_snapshot(&mut self, peer: ServerId) {
         mutant!(self.hooks, return skip_snapshot());

@@ -11,11 +11,11 @@ use crate::history::{
     Difference, DiskId, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
 };
 use crate::inflow::Inflow;
-use crate::message::{AckEpoch, DiskHealth, PeerSummary};
-use crate::vote::Election;
+use crate::message::AckEpoch;
+use crate::status::{DiskHealth, Election};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
-use keepright_types::{Epoch, Round, ServerId, Zxid};
+use keepright_types::{Epoch, ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -39,21 +39,22 @@ pub struct State<P: Payload> {
     pub role: Role<P>,
     /// The search for an existing ensemble, until this server has joined one.
     pub search: Option<Box<Search>>,
-    /// The summaries of other servers, while this server does not serve.
-    pub consultation: Consultation,
+    /// The statuses of the peers, and this server's own part in the election.
+    pub election: Election,
     /// The peers that are rejected because their histories have diverged from this server's.
     pub diverged: VecMap<ServerId, Diverged>,
     /// Whether the service forbids this server to lead. See
     /// [`Zab::decline_leadership`](crate::Zab::decline_leadership).
     pub service_declines: bool,
+    /// Whether this server may start an epoch only with its own history. See
+    /// [`Zab::forbid_adoption`](crate::Zab::forbid_adoption).
+    pub forbids_adoption: bool,
     /// The peers with a working link in both directions, or `None` before the first report.
     pub links: Option<ServerSet>,
     /// The latest measurement of this server's disk.
     pub disk_health: DiskHealth,
     /// The peers with which a large message is making progress.
     pub transferring: ServerSet,
-    /// Whether this server should lose the next election, because of a leadership transfer.
-    pub yields: bool,
     /// The peers to which the runtime is still sending a large amount of earlier data.
     pub congested: ServerSet,
     /// The transactions in flight from the leader to this server's disk.
@@ -67,7 +68,7 @@ pub struct State<P: Payload> {
 #[serde(bound = "P: crate::Serializable")]
 pub enum Role<P: Payload> {
     /// LOOKING: the server takes part in an election.
-    Looking(Election),
+    Looking,
     /// FOLLOWING, or OBSERVING if the server is an observer.
     Following(Follower),
     /// LEADING: the server is a prospective or established leader.
@@ -79,8 +80,6 @@ pub enum Role<P: Payload> {
 pub struct Follower {
     /// The server that this learner follows.
     pub leader: ServerId,
-    /// The election round in which this learner found the leader.
-    pub round: Round,
     /// The leader's epoch, once this learner has accepted it.
     pub epoch: Option<Epoch>,
     /// Whether this learner has promised that epoch to this leader.
@@ -95,8 +94,8 @@ pub struct Follower {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "P: crate::Serializable")]
 pub struct Leader<P: Payload> {
-    /// The election round that this server won.
-    pub round: Round,
+    /// This server's accepted epoch when it won the election, or zero if an oracle chose it.
+    pub after: Epoch,
     /// The learners that have contacted this leader and have not timed out since.
     pub active: ServerSet,
     /// Whether this leader has been established. It stays true while the leader starts a new epoch
@@ -106,8 +105,6 @@ pub struct Leader<P: Payload> {
     pub own_summary: StateSummary,
     /// The lineage of the leader's own history when it proposed its epoch.
     pub own_lineage: Lineage,
-    /// Whether the leader has had enough time to become established under normal conditions.
-    pub is_overdue: bool,
     /// The leader's progress through the phases.
     pub stage: Stage<P>,
 }
@@ -204,11 +201,11 @@ pub struct Report<P: Payload> {
 pub struct Diverged {
     /// Where and why the histories diverge.
     pub divergence: Divergence,
-    /// The summary of the peer's history. The peer is readmitted if it votes for itself with a
+    /// The summary of the peer's history. The peer is readmitted if it is LOOKING with a
     /// different one.
     pub summary: StateSummary,
-    /// The election round in which the divergence was detected.
-    pub round: Round,
+    /// The epoch in which the divergence was detected.
+    pub epoch: Epoch,
 }
 
 /// The progress of a server's [search](crate::extensions::bootstrap) for an existing ensemble.
@@ -225,15 +222,6 @@ pub enum Search {
     Found(ServerSet),
     /// The search has ended without evidence, so the server may help to start an ensemble.
     NothingFound,
-}
-
-/// The state of a server's [consultation](crate::extensions::consultation) of its peers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Consultation {
-    /// The time for which the server still waits for missing summaries before its first vote.
-    pub wait_left: Duration,
-    /// The latest summary of each peer.
-    pub summaries: VecMap<ServerId, PeerSummary>,
 }
 
 /// The progress of a server's [repair](crate::extensions::repair) of its history.
@@ -264,13 +252,13 @@ impl<P: Payload> State<P> {
             committed: storage.history.snapshot().zxid,
             role,
             search: None,
-            consultation: Consultation::default(),
+            election: Election::default(),
             diverged: VecMap::new(),
             service_declines: false,
+            forbids_adoption: false,
             links: None,
             disk_health: DiskHealth::Healthy,
             transferring: ServerSet::EMPTY,
-            yields: false,
             congested: ServerSet::EMPTY,
             inflow: Inflow::default(),
             repair: None,
@@ -317,7 +305,7 @@ impl<P: Payload> State<P> {
     /// Returns whether this server is an established leader or a synchronized learner of one.
     pub fn serving(&self) -> bool {
         match &self.role {
-            Role::Looking(_) => false,
+            Role::Looking => false,
             Role::Following(follower) => follower.serving,
             Role::Leading(leader) => leader.serving,
         }
@@ -345,7 +333,7 @@ impl<P: Payload> State<P> {
     pub fn follower(&self) -> Option<&Follower> {
         match &self.role {
             Role::Following(follower) => Some(follower),
-            Role::Looking(_) | Role::Leading(_) => None,
+            Role::Looking | Role::Leading(_) => None,
         }
     }
 
@@ -353,7 +341,7 @@ impl<P: Payload> State<P> {
     pub fn leading(&self) -> Option<&Leader<P>> {
         match &self.role {
             Role::Leading(leader) => Some(leader),
-            Role::Looking(_) | Role::Following(_) => None,
+            Role::Looking | Role::Following(_) => None,
         }
     }
 
@@ -394,7 +382,7 @@ impl<P: Payload> State<P> {
     /// Returns the epoch that this server takes part in, once that epoch is known.
     pub fn epoch(&self) -> Option<Epoch> {
         match &self.role {
-            Role::Looking(_) => None,
+            Role::Looking => None,
             Role::Following(follower) => follower.epoch,
             Role::Leading(leader) => leader.epoch(),
         }
@@ -403,17 +391,6 @@ impl<P: Payload> State<P> {
     /// Returns the current epoch and last zxid, which decide whose history is the most recent.
     pub fn summary(&self) -> StateSummary {
         self.storage.summary()
-    }
-}
-
-impl<P: Payload> Role<P> {
-    /// Returns the election round that the server is in, or in which it got this role.
-    pub fn round(&self) -> Round {
-        match self {
-            Self::Looking(election) => election.round,
-            Self::Following(follower) => follower.round,
-            Self::Leading(leader) => leader.round,
-        }
     }
 }
 

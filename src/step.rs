@@ -8,13 +8,13 @@ use crate::history::{DurableMark, Payload, Storage};
 use crate::hooks::Hooks;
 use crate::message::{Message, Msg};
 use crate::mutant;
-use crate::state::{Broadcast, Follower, Leader, Role, State};
-use crate::vote::Election;
+use crate::state::State;
 use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
 use std::borrow::Cow;
-use std::time::Duration;
 
-/// One server while it handles one input. All protocol handlers are methods of this type.
+/// One server while it handles one input. Its methods apply in every role. The others belong to the
+/// [`Handler`](crate::Handler) of one role.
 ///
 /// Only the actor creates a step. The type is public so that the hooks of mutants can act on it.
 pub struct Step<'a, 's, P: Payload> {
@@ -27,6 +27,8 @@ pub struct Step<'a, 's, P: Payload> {
     pub state: &'a mut Cow<'s, State<P>>,
     /// The commands that this step has given so far.
     pub out: &'a mut Out<P>,
+    /// The peers that receive this server's status at the end of the step, even if it is unchanged.
+    pub(crate) needs_status: ServerSet,
     #[cfg(feature = "mutants")]
     pub(crate) hooks: Option<&'static dyn Hooks<P>>,
 }
@@ -43,6 +45,7 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
             me,
             state,
             out,
+            needs_status: ServerSet::EMPTY,
             #[cfg(feature = "mutants")]
             hooks: zab.hooks,
         }
@@ -70,12 +73,16 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
         let flow = || config.flow_control.expect("the timer needs flow control");
         let duration = match timer {
             Timer::Heartbeat => config.heartbeat,
-            Timer::Finalize => self.finalize_wait(),
+            Timer::Finalize => config.finalize_wait,
             Timer::Establish => config.establish_timeout,
             Timer::Peer(_) => config.peer_timeout,
-            Timer::Abandon => Duration::ZERO,
-            Timer::Overdue => config.finalize_wait,
-            Timer::Disk => config.disk_timeout,
+            Timer::Candidate if self.state.candidate() == Some(self.me) => {
+                self.with_backoff(config.discovery_timeout)
+            }
+            Timer::Candidate => config.candidate_timeout,
+            Timer::Discovery => self.with_backoff(config.discovery_timeout),
+            Timer::Penalty => self.with_backoff(config.penalty),
+            Timer::Handover => self.handover_wait(),
             Timer::Commit => config.commit_timeout,
             Timer::Probe => flow().probe_delay,
             Timer::Fetch => flow().fetch_tick,
@@ -87,57 +94,5 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
     /// Returns the storage for modification. The caller must [`save`](Self::save) it.
     pub(crate) fn storage_mut(&mut self) -> &mut Storage<P> {
         &mut self.state.to_mut().storage
-    }
-}
-
-/// Access to the current role.
-///
-/// A message handler first checks that the server has the role for which the message is meant, and
-/// ignores the message otherwise. The code behind that check uses these accessors. They panic if
-/// the role is different, which is a bug in this crate and cannot be caused by a message.
-impl<P: Payload> Step<'_, '_, P> {
-    pub(crate) fn election(&self) -> &Election {
-        match &self.state.role {
-            Role::Looking(election) => election,
-            _ => panic!("the server must be LOOKING"),
-        }
-    }
-
-    pub(crate) fn election_mut(&mut self) -> &mut Election {
-        match &mut self.state.to_mut().role {
-            Role::Looking(election) => election,
-            _ => panic!("the server must be LOOKING"),
-        }
-    }
-
-    pub(crate) fn follower(&self) -> &Follower {
-        self.state.follower().expect("the server must be FOLLOWING")
-    }
-
-    pub(crate) fn follower_mut(&mut self) -> &mut Follower {
-        match &mut self.state.to_mut().role {
-            Role::Following(follower) => follower,
-            _ => panic!("the server must be FOLLOWING"),
-        }
-    }
-
-    pub(crate) fn leader(&self) -> &Leader<P> {
-        self.state.leading().expect("the server must be LEADING")
-    }
-
-    pub(crate) fn leader_mut(&mut self) -> &mut Leader<P> {
-        match &mut self.state.to_mut().role {
-            Role::Leading(leader) => leader,
-            _ => panic!("the server must be LEADING"),
-        }
-    }
-
-    pub(crate) fn broadcast(&self) -> &Broadcast {
-        self.state.broadcast().expect("discovery must be complete")
-    }
-
-    pub(crate) fn broadcast_mut(&mut self) -> &mut Broadcast {
-        let broadcast = self.state.to_mut().broadcast_mut();
-        broadcast.expect("discovery must be complete")
     }
 }

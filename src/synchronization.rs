@@ -1,14 +1,14 @@
 //! Phase 2, synchronization: the leader brings each learner to the initial history of the epoch.
 //!
-//! | paper | action | handler |
+//! | paper | action | function |
 //! | --- | --- | --- |
 //! | l.2.1 | The leader sends the initial history and NEWLEADER. | `synchronize` |
-//! | f.2.1 | The learner adopts the history and the epoch. | `on_sync`, `on_new_leader` |
-//! | l.2.2 | The leader commits when a quorum has acknowledged. | `on_ack` |
-//! | f.2.2 | The learner delivers the initial history. | `on_commit` |
+//! | f.2.1 | The learner adopts the history and the epoch. | `adopt_history`, `adopt_epoch` |
+//! | l.2.2 | The leader commits when a quorum has acknowledged. | `advance_commit` |
+//! | f.2.2 | The learner delivers the initial history. | `deliver` |
 //!
 //! The last two steps use the same cumulative Ack and Commit as [broadcast](crate::broadcast), so
-//! their handlers are in that module.
+//! their functions are in that module.
 //!
 //! The paper sends the whole history, and the learner adopts history and epoch atomically. Like
 //! ZooKeeper, we send only a [`Difference`], and the learner saves twice. **It must save the
@@ -19,18 +19,19 @@
 
 use crate::actor::{Timer, Zab};
 use crate::extensions::recovering::NOT_CAUGHT_UP;
-use crate::history::{Difference, DiskState, EpochRecord, History, Payload};
+use crate::handler::{BroadcastHandler, Handler, LeaderHandler, LearnerHandler};
+use crate::history::{Difference, DiskState, EpochRecord, History, Lineage, Payload};
 use crate::message::{Message, NewLeader, SyncStep};
 use crate::mutant;
-use crate::outcome::{Ignored, StepOutcome};
-use crate::state::{Broadcast, Stage};
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::{Broadcast, Report, Stage};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
 
-/// The leader's side of synchronization.
-impl<P: Payload> Step<'_, '_, P> {
+/// The start of synchronization.
+impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
     /// Makes the leader's history the initial history of `epoch`, and adopts the epoch.
     pub(crate) fn begin_synchronization(
         &mut self,
@@ -74,7 +75,10 @@ impl<P: Payload> Step<'_, '_, P> {
         storage.current_epoch = epoch;
         self.save();
     }
+}
 
+/// The leader's side of synchronization.
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Step l.2.1: sends the next step toward the initial history, followed by NewLeader, to a
     /// learner whose history ends at `last`.
     ///
@@ -83,10 +87,25 @@ impl<P: Payload> Step<'_, '_, P> {
     ///
     /// Departs from ZooKeeper: D07, D08 in `spec/deviations.toml`.
     pub(crate) fn synchronize(&mut self, peer: ServerId, last: Zxid) {
-        mutant!(self.hooks, return skip_synchronization(self, peer));
+        mutant!(
+            self.hooks,
+            return skip_synchronization(self.for_hook(), peer)
+        );
+        let last_zxid = self.send_difference(peer, last);
+        let new_leader = NewLeader {
+            epoch: self.broadcast().epoch,
+            last_zxid,
+            lineage: self.state.storage.lineage.clone(),
+            counts: self.state.counts_toward_quorum(peer),
+        };
+        self.send(peer, Message::NewLeader(new_leader));
+    }
+
+    /// Sends a DIFF, TRUNC or SNAP if a history that ends at `last` needs one. Returns the zxid at
+    /// which that history must end before the learner adopts the epoch.
+    fn send_difference(&mut self, peer: ServerId, last: Zxid) -> Zxid {
         let Broadcast { epoch, initial, .. } = *self.broadcast();
         let history = &self.state.storage.history;
-        let lineage = self.state.storage.lineage.clone();
 
         // A snapshot from this epoch may already have taken the learner past the initial history.
         let is_prefix = history.contains(last);
@@ -108,7 +127,7 @@ impl<P: Payload> Step<'_, '_, P> {
             let sync = SyncStep {
                 epoch,
                 step,
-                lineage: lineage.clone(),
+                lineage: self.state.storage.lineage.clone(),
             };
             if !is_congested {
                 self.send(peer, Message::Sync(sync));
@@ -117,22 +136,34 @@ impl<P: Payload> Step<'_, '_, P> {
         if !is_congested {
             self.record_sync(peer, last_zxid);
         }
-        let new_leader = NewLeader {
-            epoch,
-            last_zxid,
-            lineage,
-            counts: self.state.counts_toward_quorum(peer),
-        };
-        self.send(peer, Message::NewLeader(new_leader));
+        last_zxid
+    }
+
+    /// Step l.3.3: synchronizes a learner that reports its history after discovery.
+    pub(crate) fn on_late_report(mut self, peer: ServerId, report: &Report<P>) -> StepOutcome {
+        if let Err(outcome) = self.admit_disk(peer, report) {
+            return outcome;
+        }
+        self.activate(peer);
+        if !self.state.counts_toward_quorum(peer) && self.has_lost_quorum() {
+            // No commit could readmit this voter, but the next discovery may count it.
+            return self.step_down(ElectionReason::QuorumLost(peer));
+        }
+        mutant!(
+            self.hooks,
+            late_report_received(self.for_hook(), peer, report.last_zxid)
+        );
+        self.synchronize(peer, report.last_zxid);
+        StepOutcome::Handled
     }
 }
 
 /// The learner's side of synchronization.
-impl<P: Payload> Step<'_, '_, P> {
-    /// Step f.2.1, first half: applies a DIFF, TRUNC or SNAP to the history.
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
+    /// Applies a DIFF, TRUNC or SNAP to the history, if that is safe.
     ///
     /// Departs from ZooKeeper: D09 in `spec/deviations.toml`.
-    pub(crate) fn on_sync(&mut self, peer: ServerId, sync: SyncStep<P>) -> StepOutcome {
+    pub(crate) fn on_sync(mut self, peer: ServerId, sync: SyncStep<P>) -> StepOutcome {
         let epoch = sync.epoch;
         let step = sync.step;
         let lineage = sync.lineage;
@@ -168,7 +199,14 @@ impl<P: Payload> Step<'_, '_, P> {
             // Two histories with the same last zxid are equal.
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
+        self.adopt_history(epoch, history, lineage);
+        StepOutcome::Handled
+    }
 
+    /// Step f.2.1, first half: saves the leader's history. The learner reports it when it is
+    /// durable.
+    fn adopt_history(&mut self, epoch: Epoch, history: History<P>, lineage: Lineage) {
+        let current_epoch = self.state.storage.current_epoch;
         // The lineage includes the record of this epoch only after the epoch is adopted.
         self.storage_mut().lineage = if current_epoch == epoch {
             lineage
@@ -183,20 +221,18 @@ impl<P: Payload> Step<'_, '_, P> {
         if current_epoch == epoch {
             self.on_snapshot_received();
         }
-        self.send_status();
-        StepOutcome::Handled
+        self.report_progress();
     }
 
-    /// Step f.2.1, second half: adopts the epoch if the history is complete. The learner sends Ack
-    /// when the new current epoch is durable.
-    pub(crate) fn on_new_leader(&mut self, peer: ServerId, new_leader: NewLeader) -> StepOutcome {
+    /// Adopts the epoch if the history is complete.
+    pub(crate) fn on_new_leader(mut self, peer: ServerId, new_leader: NewLeader) -> StepOutcome {
         let NewLeader {
             epoch,
             last_zxid,
             lineage,
             counts,
         } = new_leader;
-        if self.state.following() == Some(peer)
+        if peer == self.follower().leader
             && let Some(record) = lineage.last()
             && let Err(divergence) = self.check_epoch_id(epoch, record.id, last_zxid)
         {
@@ -230,24 +266,23 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Err(divergence) = self.check_truncation(&lineage) {
             return self.reject_leader(peer, epoch, divergence);
         }
-
-        let has_promised = self.follower().promised;
-        let storage = self.storage_mut();
-        storage.current_epoch = epoch;
-        storage.lineage = lineage;
-        if !counts {
-            storage.disk_state = DiskState::Wiped;
-        } else if has_promised && storage.disk_state == DiskState::Wiped {
-            // The leader has counted this disk's promise, so the epoch may depend on it. If the
-            // disk stayed wiped and the leader failed now, no later epoch could start.
-            storage.disk_state = DiskState::New;
-        }
-        self.save_synchronized();
-        mutant!(self.hooks, epoch_adopted(self, peer, last_zxid));
-        self.send_status();
+        self.update_disk_state(counts);
+        self.adopt_epoch(epoch, lineage);
+        mutant!(self.hooks, epoch_adopted(self.for_hook(), peer, last_zxid));
+        self.report_progress();
         StepOutcome::Handled
     }
 
+    /// Step f.2.1, second half: saves the current epoch. The learner sends Ack when it is durable.
+    fn adopt_epoch(&mut self, epoch: Epoch, lineage: Lineage) {
+        let storage = self.storage_mut();
+        storage.current_epoch = epoch;
+        storage.lineage = lineage;
+        self.save_synchronized();
+    }
+}
+
+impl<P: Payload> Step<'_, '_, P> {
     /// Returns whether this server follows `leader` in `epoch`.
     fn follows_in(&self, leader: ServerId, epoch: Epoch) -> bool {
         let follower = self.state.follower();
@@ -258,7 +293,9 @@ impl<P: Payload> Step<'_, '_, P> {
     pub fn is_synchronized(&self, leader: ServerId, epoch: Epoch) -> bool {
         self.follows_in(leader, epoch) && self.state.storage.current_epoch == epoch
     }
+}
 
+impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
     /// Replaces and saves the history. A leader also uses this to adopt a learner's history.
     ///
     /// # Panics
@@ -274,10 +311,9 @@ impl<P: Payload> Step<'_, '_, P> {
             "a history that ends at {last} would lose the committed transaction {committed}"
         );
 
-        let state = self.state.to_mut();
-        state.committed = committed.max(self.zab.committed_by_snapshot(&history));
-        let old = std::mem::replace(&mut state.storage.history, history);
-        mutant!(self.hooks, history_replaced(self, old, epoch));
+        self.set_committed(committed.max(self.zab.committed_by_snapshot(&history)));
+        let old = std::mem::replace(&mut self.storage_mut().history, history);
+        mutant!(self.hooks, history_replaced(self.for_hook(), old, epoch));
         self.save_synchronized();
     }
 
@@ -308,8 +344,11 @@ mod tests {
     #[should_panic(expected = "would lose the committed transaction")]
     fn replacing_a_committed_transaction_panics() {
         let mut server = TestServer::new();
-        server.step().replace_history(Epoch(1), History::default());
-        server.state.to_mut().committed = at(1);
-        server.step().replace_history(Epoch(1), History::default());
+        let mut step = server.step();
+        step.follow(ServerId(2));
+        let mut learner = step.as_learner().unwrap();
+        learner.replace_history(Epoch(1), History::default());
+        learner.set_committed(at(1));
+        learner.replace_history(Epoch(1), History::default());
     }
 }

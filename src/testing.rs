@@ -1,6 +1,7 @@
 //! Fixtures for the unit tests of this crate.
 
 use crate::{Change, Config, EpochRecord, History, Message, Msg, Out, Payload, State, Step, Zab};
+use crate::{Fitness, PeerRole, StateSummary, Status, StepOutcome};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use stateright::actor::{Actor, Command};
@@ -16,6 +17,11 @@ pub const PROPOSE_123: u8 = 100;
 pub const PROPOSE_9: u8 = 101;
 /// The transaction that activates the proposed membership.
 pub const ACTIVATE: u8 = 102;
+
+/// The role of a peer without a vote.
+pub const LOOKING: PeerRole = PeerRole::Looking(None);
+/// The role of a peer that has won its first election.
+pub const LEADING: PeerRole = PeerRole::Leading { after: Epoch(0) };
 
 impl Payload for Numbers {
     type Txn = u8;
@@ -58,6 +64,33 @@ impl TestServer {
     pub fn step(&mut self) -> Step<'_, 'static, Numbers> {
         self.out = Out::new();
         Step::new(&self.zab, ServerId(1), &mut self.state, &mut self.out)
+    }
+
+    /// Runs a complete step with an input from `source`, including the rules of the election.
+    pub fn handle(&mut self, source: u64, msg: Msg<Numbers>) -> StepOutcome {
+        self.out = Out::new();
+        let [me, source] = [1, source].map(|id| ServerId(id).into());
+        self.zab
+            .handle(me, &mut self.state, source, msg, &mut self.out)
+    }
+
+    /// Delivers the status of a peer that is able to lead.
+    pub fn receive_status(
+        &mut self,
+        peer: u64,
+        role: PeerRole,
+        is_serving: bool,
+        history: StateSummary,
+    ) {
+        let mut status = Status {
+            facts: self.zab.facts(&Self::new().state),
+            fitness: Fitness::Able,
+            role,
+            is_serving,
+            ..Status::default()
+        };
+        status.facts.history = history;
+        let _ = self.handle(peer, Msg::Peer(Message::Status(status.into())));
     }
 
     /// Returns the messages that the latest step sent.

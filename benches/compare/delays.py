@@ -5,12 +5,12 @@ Many kernels lack netem and dm-delay, so a TUN device and flushes.c add the dela
 
 import contextlib
 import fcntl
+import heapq
 import multiprocessing
 import os
 import select
 import struct
 import time
-from collections import deque
 from pathlib import Path
 
 from benches.common import build_library
@@ -33,8 +33,7 @@ class Delays:
         library = build_library(Path(__file__).with_name("flushes.c"), directory)
         self.wrapper = ["env", f"LD_PRELOAD={library}", f"FLUSH_DELAY_FILE={self.file}"]
 
-        device = os.open("/dev/net/tun", os.O_RDWR)
-        fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"delay", IFF_TUN))
+        device = open_device("delay")
         sh("""ip link set delay up mtu 65535 txqueuelen 10000
             cd /proc/sys/net/ipv4/conf
             echo 1 | tee delay/accept_local delay/route_localnet
@@ -42,7 +41,8 @@ class Delays:
             ip route add default dev delay src 127.0.0.1 table 100
             ip rule add priority 100 lookup local
             ip rule delete priority 0""")
-        multiprocessing.get_context("fork").Process(target=relay, args=[device]).start()
+        arguments = [[device], lambda _: (device, LINK_MS / 1000)]
+        multiprocessing.get_context("fork").Process(target=relay, args=arguments).start()
 
     @contextlib.contextmanager
     def enabled(self):
@@ -57,12 +57,26 @@ class Delays:
             file.write(struct.pack("q", flush_ms * 1_000_000))
 
 
-def relay(device):
-    """Return each packet to the kernel after the delay. The namespace ends this process."""
-    queue = deque()
+def open_device(name):
+    """Create a TUN device, and return its file descriptor."""
+    device = os.open("/dev/net/tun", os.O_RDWR)
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN))
+    return device
+
+
+def relay(devices, route):
+    """Return each packet to the kernel after a delay. The namespace ends this process.
+
+    `route` returns the device and the delay in seconds for a packet, or None to drop it.
+    """
+    queue = []
     while True:
         timeout = queue[0][0] - time.monotonic() if queue else None
         if queue and timeout <= 0:
-            os.write(device, queue.popleft()[1])
-        elif select.select([device], [], [], timeout)[0]:
-            queue.append((time.monotonic() + LINK_MS / 1000, os.read(device, 70_000)))
+            os.write(*heapq.heappop(queue)[1:])
+            continue
+        for source in select.select(devices, [], [], timeout)[0]:
+            packet = os.read(source, 70_000)
+            if found := route(packet):
+                device, delay = found
+                heapq.heappush(queue, (time.monotonic() + delay, device, packet))

@@ -5,8 +5,8 @@ import json
 import re
 from pathlib import Path
 
-from benches.common import UsageError
-from harness.process import locate, output
+from benches.common import UsageError, find_program
+from harness.process import output
 
 from .servers import KINDS
 
@@ -21,7 +21,7 @@ NAMED = {
 
 def load(words, checker):
     """Return the plans by name. `checker` is the program check-server, or None to build it."""
-    find_checker = functools.cache(lambda: checker or locate("check-server"))
+    find_checker = functools.cache(lambda: find_program(checker, "check-server"))
     plans = {}
     for word in words:
         if seeds := re.fullmatch(r"(\d+)(?:-(\d+))?", word):

@@ -4,7 +4,7 @@ use super::*;
 use crate::testing::{
     ACTIVATE, Numbers, PROPOSE_9, PROPOSE_123, TestServer, at, history, record, set,
 };
-use crate::{DiskState, DurableMark, EpochRecord, Snapshot, SyncStep};
+use crate::{DiskState, DurableMark, EpochRecord, Role, Snapshot, SyncStep};
 use keepright_types::EpochId;
 use keepright_types::quorum::Membership;
 
@@ -23,8 +23,12 @@ fn new_epoch(epoch: u32, current: u32) -> NewEpoch {
 
 /// Makes the server follow [`LEADER`] and delivers the proposal.
 fn join(server: &mut TestServer, proposal: NewEpoch) -> StepOutcome {
-    server.step().follow(LEADER, Round::default());
-    server.step().on_new_epoch(LEADER, proposal)
+    server.step().follow(LEADER);
+    server
+        .step()
+        .as_learner()
+        .unwrap()
+        .on_new_epoch(LEADER, proposal)
 }
 
 fn with_epochs(accepted: u32, current: u32) -> TestServer {
@@ -36,12 +40,24 @@ fn with_epochs(accepted: u32, current: u32) -> TestServer {
 }
 
 #[test]
+fn new_leader_starts_above_the_epochs_in_the_statuses() {
+    let mut server = with_epochs(1, 1);
+    let mut status = crate::Status::default();
+    status.facts.accepted_epoch = Epoch(4);
+    let statuses = &mut server.state.to_mut().election.statuses;
+    statuses.insert(ServerId(3), status.into());
+    server.step().lead();
+    let stage = &server.state.leading().unwrap().stage;
+    assert_eq!(*stage, Stage::Discovery { highest: Epoch(4) });
+}
+
+#[test]
 fn epoch_is_promised_only_once() {
     let promises = |epoch, accepted| {
         let mut server = with_epochs(accepted, 1);
         assert_eq!(join(&mut server, new_epoch(epoch, 1)), StepOutcome::Handled);
         assert_eq!(server.state.storage.accepted_epoch, Epoch(epoch));
-        server.step().follower().promised
+        server.step().as_learner().unwrap().follower().promised
     };
     assert!(promises(3, 2));
     // The server may have promised this epoch to another leader before a restart.
@@ -97,12 +113,11 @@ fn initial_length(size: u64, reports: &[(u64, Report<Numbers>)], durable: bool) 
     }
     let reports = reports.iter().cloned();
     state.role = Role::Leading(Leader {
-        round: Round::default(),
+        after: Epoch(0),
         active: voters,
         serving: false,
         own_summary: own.summary(),
         own_lineage: own.lineage,
-        is_overdue: false,
         stage: Stage::NewEpoch {
             epoch: Epoch(2),
             reports: reports
@@ -110,7 +125,7 @@ fn initial_length(size: u64, reports: &[(u64, Report<Numbers>)], durable: bool) 
                 .collect(),
         },
     });
-    server.step().conclude_discovery();
+    server.step().as_leader().unwrap().conclude_discovery();
     server.state.broadcast()?;
     Some(server.state.storage.history.entries().len())
 }
@@ -140,35 +155,27 @@ fn leader_adopts_the_most_recent_history_that_is_compatible_with_a_quorum() {
 }
 
 #[test]
-fn leader_waits_for_the_voters_of_the_most_recent_history() {
-    let reconfigured = report(&[1, PROPOSE_9], 7, at(1));
-    let reports = [(2, reconfigured), (3, report(&[1], 7, at(1)))];
-    assert_eq!(
-        initial_length(3, &reports, true),
-        None,
-        "server 9 is needed"
-    );
+fn leader_waits_for_the_voters_of_the_most_recent_history_once_they_are_active() {
+    let reports = |txns| [(2, report(txns, 7, at(1))), (3, report(&[1], 7, at(1)))];
+    let activated = reports(&[1, PROPOSE_9, ACTIVATE]);
+    assert_eq!(initial_length(3, &activated, true), None);
+    // Only a quorum without the proposal shows that it is not committed.
+    let proposed = reports(&[1, PROPOSE_9]);
+    assert_eq!(initial_length(3, &proposed, true), Some(1));
+    assert_eq!(initial_length(3, &proposed[..1], true), None);
 }
 
 #[test]
 fn history_of_a_non_voter_is_adopted_only_if_it_makes_that_server_a_voter() {
-    let may_adopt = |peer, txns: &[u8]| {
-        let report = report(txns, 7, Zxid::ZERO);
-        TestServer::new().step().may_adopt(ServerId(peer), &report)
+    let is_adopted = |peer, txns: &[u8]| {
+        let mut reports = VecMap::from([2, 9].map(|id| (id, report(&[1], 7, at(1)))));
+        reports.insert(peer, report(txns, 7, at(1)));
+        initial_length(3, &Vec::from_iter(reports), true) >= Some(txns.len())
     };
-    assert!(may_adopt(3, &[1]) && !may_adopt(9, &[1]));
-    assert!(may_adopt(9, &[PROPOSE_9]) && !may_adopt(8, &[PROPOSE_123]));
+    assert!(is_adopted(3, &[1, 2]) && !is_adopted(9, &[1, 2]));
+    assert!(is_adopted(9, &[1, PROPOSE_9]) && !is_adopted(8, &[1, PROPOSE_123]));
     // This history removes server 3, but it is still a voter in the leader's membership.
-    assert!(may_adopt(3, &[PROPOSE_9, ACTIVATE]));
-}
-
-#[test]
-fn leader_source_has_the_leaders_summary() {
-    let summary = StateSummary {
-        current_epoch: Epoch(3),
-        last_zxid: at(4),
-    };
-    assert_eq!(Source::<Numbers>::Leader(summary).summary(), summary);
+    assert!(is_adopted(3, &[1, PROPOSE_9, ACTIVATE]));
 }
 
 #[test]
@@ -199,7 +206,7 @@ fn receive_snapshot(server: &mut TestServer, records: &[EpochRecord]) {
     let epoch = Epoch(1);
     let entries = Vec::new();
     let step = Difference::Snap { snapshot, entries };
-    let outcome = server.step().on_sync(
+    let outcome = server.step().as_learner().unwrap().on_sync(
         LEADER,
         SyncStep {
             epoch,
@@ -266,38 +273,18 @@ fn observer_forces_a_later_epoch_only_if_it_considers_itself_a_voter() {
     let proposed = |is_voter| {
         let mut server = TestServer::new();
         server.zab.config.membership = Membership::majority(set(&[1])).with_observers(set(&[3]));
-        server.step().lead(Round::default());
+        server.step().lead();
         let info = FollowerInfo {
             is_voter,
             ..FollowerInfo::new(Epoch(5))
         };
-        let _ = server.step().on_follower_info(ServerId(3), info);
+        let _ = server
+            .step()
+            .as_leader()
+            .unwrap()
+            .on_follower_info(ServerId(3), info);
         server.state.epoch()
     };
     assert_eq!(proposed(false), Some(Epoch(1)));
     assert_eq!(proposed(true), Some(Epoch(6)));
-}
-
-#[test]
-fn leader_notifies_a_voter_that_only_a_reported_history_lists() {
-    let mut server = TestServer::new();
-    server.step().lead(Round::default());
-    let info = FollowerInfo::new(Epoch(1));
-    let _ = server.step().on_follower_info(ServerId(2), info);
-    let _ = server.step().on_saved(1);
-    let newer = history(&[PROPOSE_9, ACTIVATE]);
-    let report = AckEpoch {
-        epoch: Epoch(2),
-        current_epoch: Epoch(1),
-        last_zxid: newer.last_zxid(),
-        promise: true,
-        lineage: Lineage::default(),
-        disk_state: DiskState::Intact,
-        incarnation: 0,
-        newer: Some(Box::new(newer.whole())),
-        disk_id: crate::history::DiskId::NONE,
-    };
-    let _ = server.step().on_ack_epoch(ServerId(2), report);
-    server.step().notify_rivals();
-    assert_eq!(server.sent().count(), 2, "the servers 3 and 9");
 }

@@ -26,8 +26,8 @@ use crate::history::{DiskState, Payload};
 use crate::message::Contact;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Role, Search, State};
+use crate::status::Status;
 use crate::step::Step;
-use crate::vote::PeerState;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use std::time::Duration;
@@ -58,11 +58,6 @@ impl<P: Payload> State<P> {
         self.search.as_deref().cloned()
     }
 
-    /// Returns whether `contact` can have an effect. The runtime need not report it otherwise.
-    pub fn is_relevant(&self, contact: Contact) -> bool {
-        self.search.is_some() || self.is_reset(contact)
-    }
-
     /// Returns the servers that this server's search has found to have data.
     pub(crate) fn servers_with_data(&self) -> ServerSet {
         self.search()
@@ -76,6 +71,11 @@ impl<P: Payload> Zab<P> {
         state
             .search()
             .is_some_and(|search| search != Search::NothingFound)
+    }
+
+    /// Returns whether the bootstrap rule allows a server to vote for or follow `leader`.
+    pub(crate) fn may_support(&self, state: &State<P>, leader: ServerId) -> bool {
+        !self.must_not_bootstrap(state) || state.servers_with_data().contains(leader)
     }
 }
 
@@ -120,10 +120,6 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Records whether a peer has data.
     pub(crate) fn on_contact(&mut self, contact: Contact) -> StepOutcome {
         let Contact { peer, has_data } = contact;
-        if self.state.is_reset(contact) {
-            self.readmit(peer);
-            return StepOutcome::Handled;
-        }
         let Some(search) = self.state.search() else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
@@ -140,64 +136,31 @@ impl<P: Payload> Step<'_, '_, P> {
         self.update_search(next)
     }
 
-    /// Records the evidence in a notification: an established leader, or a candidate with data.
-    pub(crate) fn record_evidence(
-        &mut self,
-        sender: ServerId,
-        peer_state: PeerState,
-    ) -> StepOutcome {
-        let peer = match peer_state {
-            PeerState::Leading { has_quorum: true } => sender,
-            PeerState::Looking(vote) if vote.last_zxid > Zxid::ZERO => vote.leader,
-            _ => return StepOutcome::Handled,
-        };
-        let has_data = true;
+    /// Records the evidence in a status: its sender is an established leader or has transactions.
+    pub(crate) fn record_evidence(&mut self, peer: ServerId, status: &Status) -> StepOutcome {
+        let is_established = status.is_leading() && status.is_serving;
+        let has_data = is_established || status.facts.history.last_zxid > Zxid::ZERO;
+        if !has_data || self.state.search.is_none() {
+            return StepOutcome::Handled;
+        }
         self.on_contact(Contact { peer, has_data })
     }
 
-    /// Returns whether the bootstrap rule allows this server to vote for or follow `leader`.
-    pub(crate) fn may_support(&self, leader: ServerId) -> bool {
-        !self.zab.must_not_bootstrap(self.state) || self.state.servers_with_data().contains(leader)
-    }
-
-    /// Stores the progress of the search, and withdraws or offers this server's support for a new
-    /// ensemble if the result has changed.
+    /// Stores the progress of the search. Abandons an attempt to start an ensemble if evidence has
+    /// arrived after the search.
     fn update_search(&mut self, search: Search) -> StepOutcome {
         if self.state.search() == Some(search.clone()) {
             return StepOutcome::Handled;
         }
-        let was_forbidden = self.zab.must_not_bootstrap(self.state);
+        let was_allowed = !self.zab.must_not_bootstrap(self.state);
         self.state.to_mut().search = Some(Box::new(search));
-        match (was_forbidden, self.zab.must_not_bootstrap(self.state)) {
-            (true, false) => self.become_candidate(),
-            (false, true) => return self.withdraw_support(),
-            (false, false) | (true, true) => {}
-        }
-        StepOutcome::Handled
-    }
-
-    /// Joins the election after a search without evidence.
-    fn become_candidate(&mut self) {
-        let Role::Looking(election) = &self.state.role else {
-            return;
+        let must_leave = match &self.state.role {
+            Role::Looking => false,
+            Role::Following(it) => !it.serving && !self.zab.may_support(self.state, it.leader),
+            Role::Leading(_) => self.zab.must_not_bootstrap(self.state),
         };
-        if election.vote == self.own_vote() {
-            // This server has cast no vote in this round, so it needs no new one.
-            self.notify_voters();
-            self.check_support();
-        } else {
-            self.look_for_leader(election.round);
-        }
-    }
-
-    /// Abandons an attempt to start an ensemble, because evidence has arrived after the search.
-    fn withdraw_support(&mut self) -> StepOutcome {
-        match &self.state.role {
-            Role::Looking(election) => self.look_for_leader(election.round),
-            Role::Following(follower) if follower.serving || self.may_support(follower.leader) => {}
-            Role::Following(_) | Role::Leading(_) => {
-                return self.step_down(ElectionReason::EnsembleExists);
-            }
+        if was_allowed && must_leave {
+            return self.step_down(ElectionReason::EnsembleExists);
         }
         StepOutcome::Handled
     }

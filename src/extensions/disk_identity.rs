@@ -15,15 +15,19 @@
 //!
 //! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
+use crate::handler::{BroadcastHandler, Handler, Leads, LearnerHandler};
 use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
-use crate::message::{Message, Notice};
+use crate::message::{DiskReplaced, Message};
 use crate::outcome::{Ignored, StepOutcome};
+use crate::plan::Plan;
 use crate::state::{Report, State};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
+use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
 
 /// The disk of a server that could take part in a discovery.
+#[derive(Clone, Copy)]
 pub(crate) struct Disk {
     pub(crate) server: ServerId,
     pub(crate) id: DiskId,
@@ -67,58 +71,6 @@ impl<P: Payload> State<P> {
     }
 }
 
-/// The leader's side.
-impl<P: Payload> Step<'_, '_, P> {
-    /// Returns whether this server's table has another disk than `disk` for `server`.
-    pub(crate) fn is_replaced(&self, server: ServerId, disk: DiskId) -> bool {
-        self.state.storage.lineage.disks().is_replaced(server, disk)
-    }
-
-    /// Records the disk of a server. The next proposal saves the change, and nothing relies on it
-    /// before that.
-    ///
-    /// A replaced disk must be durably marked as wiped first. Otherwise it would count again after
-    /// a crash, without having recovered.
-    pub(crate) fn record_disk(&mut self, server: ServerId, disk: DiskId) {
-        let disks = self.state.storage.lineage.disks();
-        if disk == DiskId::NONE || disks.get(server) == Some(disk) {
-            return;
-        }
-        let disks = disks.iter().chain([(server, disk)]).collect();
-        self.adopt_disks(Some(disks));
-        let last = self.state.storage.history.last_zxid();
-        if let Some(broadcast) = self.state.to_mut().broadcast_mut() {
-            broadcast.disks_changed_after = Some(last);
-        }
-    }
-
-    /// Records the disk of a learner that reports in a running epoch.
-    ///
-    /// # Errors
-    /// Rejects a replaced disk that is not marked as wiped, and returns the outcome.
-    pub(crate) fn admit_disk(
-        &mut self,
-        peer: ServerId,
-        report: &Report<P>,
-    ) -> Result<(), StepOutcome> {
-        if report.has_all_promises() && self.is_replaced(peer, report.disk_id) {
-            return Err(self.reject_disk(peer, report.disk_id));
-        }
-        self.record_disk(peer, report.disk_id);
-        self.check_for_lost_disk(peer, report);
-        Ok(())
-    }
-
-    /// Responds to a report or an acknowledgement from a replaced disk.
-    pub(crate) fn reject_disk(&mut self, peer: ServerId, disk: DiskId) -> StepOutcome {
-        let last = self.state.storage.history.last_zxid();
-        let notice = Notice::Replaced(self.broadcast().epoch, disk, last);
-        self.send(peer, Message::Notice(notice));
-        StepOutcome::Ignored(Ignored::ReplacedDisk)
-    }
-}
-
-/// The learner's side.
 impl<P: Payload> Step<'_, '_, P> {
     /// Changes the id of this disk at startup if its own table records it for another server. The
     /// next save stores the id, and a promise or the mark as wiped needs such a save.
@@ -147,6 +99,118 @@ impl<P: Payload> Step<'_, '_, P> {
             _ => id.for_copy(storage.incarnation),
         };
     }
+}
+
+/// The leader's side.
+impl<P: Payload, R: Leads> Handler<'_, '_, '_, P, R> {
+    /// Records the disk of a server, and returns whether the table has changed. The next proposal
+    /// saves the change, and nothing relies on it before that.
+    ///
+    /// A replaced disk must be durably marked as wiped first. Otherwise it would count again after
+    /// a crash, without having recovered.
+    pub(crate) fn record_disk(&mut self, server: ServerId, disk: DiskId) -> bool {
+        let disks = self.state.storage.lineage.disks();
+        if disk == DiskId::NONE || disks.get(server) == Some(disk) {
+            return false;
+        }
+        let disks = disks.iter().chain([(server, disk)]).collect();
+        self.adopt_disks(Some(disks));
+        true
+    }
+
+    /// Records the disks with which an epoch starts, and returns the recovering voters.
+    pub(crate) fn record_disks(
+        &mut self,
+        start: Plan,
+        reports: &VecMap<ServerId, Report<P>>,
+    ) -> ServerSet {
+        self.record_disk(self.me, self.state.storage.disk_id);
+        let mut recovering = start.recovering;
+        for (&peer, report) in reports {
+            if start.counted.contains(peer) {
+                self.record_disk(peer, report.disk_id);
+            } else if !report.has_all_promises() && self.is_voter(peer) {
+                // The plan covers only the servers that have promised the epoch.
+                recovering.insert(peer);
+            }
+        }
+        recovering
+    }
+}
+
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
+    /// Records the disk of a learner that reports in a running epoch.
+    ///
+    /// # Errors
+    /// Rejects a replaced disk that is not marked as wiped, and returns the outcome.
+    pub(crate) fn admit_disk(
+        &mut self,
+        peer: ServerId,
+        report: &Report<P>,
+    ) -> Result<(), StepOutcome> {
+        if report.has_all_promises() && self.is_replaced(peer, report.disk_id) {
+            return Err(self.reject_disk(peer, report.disk_id));
+        }
+        if self.record_disk(peer, report.disk_id) {
+            self.broadcast_mut().disks_changed_after = Some(self.state.storage.history.last_zxid());
+        }
+        self.check_for_lost_disk(peer, report);
+        Ok(())
+    }
+
+    /// Responds to a report or an acknowledgement from a replaced disk.
+    pub(crate) fn reject_disk(&mut self, peer: ServerId, disk: DiskId) -> StepOutcome {
+        let notice = DiskReplaced {
+            epoch: self.broadcast().epoch,
+            disk_id: disk,
+            last_zxid: self.state.storage.history.last_zxid(),
+        };
+        self.send(peer, Message::DiskReplaced(notice));
+        StepOutcome::Ignored(Ignored::ReplacedDisk)
+    }
+
+    /// Drops the Acks of `peer` if it returns with another disk. The Acks of the recorded disk must
+    /// not let that disk serve.
+    pub(crate) fn forget_replaced_acks(&mut self, peer: ServerId, disk: DiskId) {
+        if self.is_replaced(peer, disk) {
+            self.broadcast_mut().acked.remove(&peer);
+        }
+    }
+}
+
+/// The learner's side.
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
+    /// Returns whether the leader of `epoch` had this disk in its table when it proposed a
+    /// transaction after `zxid`. A notice from before that proposal must not undo the recovery.
+    fn is_recorded_after(&self, epoch: Epoch, zxid: Zxid) -> bool {
+        let storage = &self.state.storage;
+        storage.current_epoch == epoch
+            && storage.history.last_zxid() > zxid
+            && !self.is_replaced(self.me, storage.disk_id)
+    }
+
+    /// Marks this disk as wiped, and reports that to the leader. The leader repeats its notice
+    /// until it has the report.
+    pub(crate) fn on_disk_replaced(&mut self, peer: ServerId, notice: DiskReplaced) -> StepOutcome {
+        let applies = self.state.following() == Some(peer)
+            && self.state.epoch() == Some(notice.epoch)
+            && notice.disk_id == self.state.storage.disk_id
+            && !self.is_recorded_after(notice.epoch, notice.last_zxid);
+        if !applies {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        self.mark_disk_wiped();
+        self.report_wiped_disk(notice.epoch);
+        StepOutcome::Handled
+    }
+}
+
+/// The operations of both sides.
+impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
+    /// Returns whether this server's table has another disk than `disk` for `server`.
+    pub(crate) fn is_replaced(&self, server: ServerId, disk: DiskId) -> bool {
+        self.state.storage.lineage.disks().is_replaced(server, disk)
+    }
 
     /// Replaces the table, if there is a new one. The caller must save it.
     pub(crate) fn adopt_disks(&mut self, disks: Option<DiskTable>) {
@@ -154,22 +218,6 @@ impl<P: Payload> Step<'_, '_, P> {
             let storage = self.storage_mut();
             storage.lineage = storage.lineage.with_disks(disks);
         }
-    }
-
-    /// Returns whether the leader of `epoch` had this disk in its table when it proposed a
-    /// transaction after `zxid`. A notice from before that proposal must not undo the recovery.
-    pub(crate) fn is_recorded_after(&self, epoch: Epoch, zxid: Zxid) -> bool {
-        let storage = &self.state.storage;
-        storage.current_epoch == epoch
-            && storage.history.last_zxid() > zxid
-            && !self.is_replaced(self.me, storage.disk_id)
-    }
-
-    /// Marks this disk as wiped, and reports that to the leader of `epoch`. The leader repeats its
-    /// notice until it has the report.
-    pub(crate) fn on_disk_replaced(&mut self, epoch: Epoch) {
-        self.mark_disk_wiped();
-        self.report_wiped_disk(epoch);
     }
 
     /// Records that this disk may lack promises of its server.

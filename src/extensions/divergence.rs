@@ -6,21 +6,22 @@
 //! divergence so that an operator can decide which data to keep. A rejected peer is readmitted when
 //! its history changes.
 //!
-//! A third server may not know of the rejection, and may vote for either of the two. A server
-//! therefore declines leadership if the voters that it has not rejected are not a quorum.
+//! A server lists the rejected peers among its [vetoes](super::consultation), so neither of the two
+//! is a candidate if it needs the other.
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
 use crate::config::Elections;
+use crate::handler::{LeaderHandler, LearnerHandler};
 use crate::history::lineage::{HistoryId, Reason};
 use crate::history::{Divergence, Lineage, Payload, StateSummary};
-use crate::message::{Contact, Message, NewEpoch, Rejection};
+use crate::message::{Message, NewEpoch, Rejection};
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Diverged, Role, Stage, State};
+use crate::status::{PeerRole, Status};
 use crate::step::Step;
-use crate::vote::Vote;
 use keepright_types::quorum::ServerSet;
-use keepright_types::{Epoch, EpochId, Round, ServerId, Zxid};
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 
 /// Detection. Each check returns the [`Divergence`] as its error.
 impl<P: Payload> Step<'_, '_, P> {
@@ -36,21 +37,6 @@ impl<P: Payload> Step<'_, '_, P> {
             return Ok(());
         }
         self.check_compatible(proposal.summary(), &proposal.lineage)
-    }
-
-    /// Learner: responds to the proposal of an epoch whose number it has adopted from another
-    /// leader. It cannot join, so it only reports that it makes no promise.
-    ///
-    /// This is no divergence yet, because several leaders may propose the same number. If this
-    /// leader does start the epoch, it responds with NewLeader, which the learner then rejects.
-    pub(crate) fn decline_epoch(&mut self, leader: ServerId, epoch: Epoch) -> StepOutcome {
-        if self.state.pending.is_empty() {
-            self.send(
-                leader,
-                Message::AckEpoch(self.report_without_promise(epoch)),
-            );
-        }
-        StepOutcome::Ignored(Ignored::StaleEpoch)
     }
 
     /// Checks that a leader's epoch has the same id as this server's current epoch, if both have
@@ -128,13 +114,6 @@ impl<P: Payload> State<P> {
     pub(crate) fn rejected_peers(&self) -> ServerSet {
         self.diverged.keys().copied().collect()
     }
-
-    /// Returns whether `contact` shows that a rejected peer no longer has its transactions. Such a
-    /// peer is not a candidate, so no vote can show the change.
-    pub(crate) fn is_reset(&self, contact: Contact) -> bool {
-        let rejected = self.diverged.get(&contact.peer);
-        !contact.has_data && rejected.is_some_and(|it| it.summary.last_zxid > Zxid::ZERO)
-    }
 }
 
 /// Rejection and readmission.
@@ -148,16 +127,7 @@ impl<P: Payload> Step<'_, '_, P> {
         divergence: Divergence,
     ) -> StepOutcome {
         self.send_rejection(peer, epoch, divergence.clone());
-        self.exclude(peer, summary, divergence)
-    }
-
-    /// Ignores a vote for a rejected `candidate`. If the candidate itself has sent the vote,
-    /// repeats the rejection, which the candidate may have missed or lost in a restart.
-    pub(crate) fn on_vote_for_rejected(&mut self, peer: ServerId, candidate: ServerId) {
-        if peer == candidate {
-            let divergence = self.state.diverged[&peer].divergence.clone();
-            self.send_rejection(peer, self.state.storage.accepted_epoch, divergence);
-        }
+        self.exclude(peer, epoch, summary, divergence)
     }
 
     fn send_rejection(&mut self, peer: ServerId, epoch: Epoch, divergence: Divergence) {
@@ -171,25 +141,11 @@ impl<P: Payload> Step<'_, '_, P> {
         self.send(peer, Message::Reject(rejection));
     }
 
-    /// Learner: rejects the leader during synchronization.
-    pub(crate) fn reject_leader(
-        &mut self,
-        leader: ServerId,
-        epoch: Epoch,
-        divergence: Divergence,
-    ) -> StepOutcome {
-        let summary = StateSummary {
-            current_epoch: epoch,
-            last_zxid: divergence.other,
-        };
-        self.reject(leader, epoch, summary, divergence)
-    }
-
     /// Handles a peer's notice that the two histories have diverged.
     pub(crate) fn on_rejection(&mut self, peer: ServerId, rejection: Rejection) -> StepOutcome {
         let is_current = match &self.state.role {
             // A delayed rejection may concern a history that this server no longer has.
-            Role::Looking(_) => {
+            Role::Looking => {
                 let Divergence { last, other, .. } = rejection.divergence;
                 self.zab.config.elections == Elections::Held
                     && [last, other].contains(&self.state.summary().last_zxid)
@@ -207,33 +163,26 @@ impl<P: Payload> Step<'_, '_, P> {
             current_epoch: rejection.current_epoch,
             last_zxid: rejection.last_zxid,
         };
-        self.exclude(peer, summary, rejection.divergence)
+        self.exclude(peer, rejection.epoch, summary, rejection.divergence)
     }
 
     /// Records that `peer` has diverged, and steps down if the current role depends on it.
     fn exclude(
         &mut self,
         peer: ServerId,
+        epoch: Epoch,
         summary: StateSummary,
         divergence: Divergence,
     ) -> StepOutcome {
-        let before = self.candidacy();
         let state = self.state.to_mut();
         let diverged = Diverged {
             divergence,
             summary,
-            round: state.role.round(),
+            epoch,
         };
         state.diverged.insert(peer, diverged);
         let needs_peer = match &mut state.role {
-            Role::Looking(election) => {
-                let round = election.round;
-                let candidate = election.vote.leader;
-                if candidate == peer || self.candidacy() != before {
-                    self.look_for_leader(round);
-                }
-                false
-            }
+            Role::Looking => false,
             Role::Following(follower) => follower.leader == peer,
             Role::Leading(leader) => {
                 let was_active = leader.active.remove(peer);
@@ -247,7 +196,8 @@ impl<P: Payload> Step<'_, '_, P> {
                     }
                 }
                 // The timeout of a rejected peer has no effect, so check the quorum here.
-                self.zab.is_isolated(self.me, self.state) || (was_active && self.has_lost_quorum())
+                let others = self.zab.possible_supporters(self.me, self.state);
+                !self.is_quorum_with_me(&others) || (was_active && self.has_lost_quorum())
             }
         };
         if needs_peer {
@@ -256,51 +206,65 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Readmits a rejected peer that votes for itself with a different history than before.
-    pub(crate) fn readmit_if_history_changed(&mut self, peer: ServerId, vote: &Vote) {
-        if let Some(diverged) = self.state.diverged.get(&peer)
-            && vote.leader == peer
-            && diverged.summary != StateSummary::from(*vote)
-        {
-            self.readmit(peer);
+    /// Readmits a rejected peer if its status shows that its history may have changed. Discovery
+    /// then compares the histories again. Otherwise repeats the rejection in an election, if the
+    /// peer has missed it or has restarted.
+    pub(crate) fn review_rejection(&mut self, peer: ServerId, status: &Status) {
+        let Some(diverged) = self.state.diverged.get(&peer) else {
+            return;
+        };
+        let history = status.facts.history;
+        let has_changed = match status.role {
+            PeerRole::Looking(_) => history != diverged.summary,
+            PeerRole::Following(_) => false,
+            PeerRole::Leading { .. } => status.is_serving && history.current_epoch > diverged.epoch,
+        };
+        let both_look = status.leader(peer).is_none() && matches!(self.state.role, Role::Looking);
+        if has_changed {
+            self.state.to_mut().diverged.remove(&peer);
+        } else if both_look && !status.vetoes.contains(self.me) {
+            self.send_rejection(peer, diverged.epoch, diverged.divergence.clone());
         }
     }
+}
 
-    /// Forgets the rejection of `peer`, which may make this server a candidate again.
-    pub(crate) fn readmit(&mut self, peer: ServerId) {
-        let before = self.candidacy();
-        self.state.to_mut().diverged.remove(&peer);
-        if let Role::Looking(election) = &self.state.role
-            && self.candidacy() != before
-        {
-            self.look_for_leader(election.round);
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
+    /// Responds to the proposal of an epoch whose number it has adopted from another
+    /// leader. It cannot join, so it only reports that it makes no promise.
+    ///
+    /// This is no divergence yet, because several leaders may propose the same number. If this
+    /// leader does start the epoch, it responds with NewLeader, which the learner then rejects.
+    pub(crate) fn decline_epoch(&mut self, leader: ServerId, epoch: Epoch) -> StepOutcome {
+        if self.state.pending.is_empty() {
+            self.send(
+                leader,
+                Message::AckEpoch(self.report_without_promise(epoch)),
+            );
         }
+        StepOutcome::Ignored(Ignored::StaleEpoch)
     }
 
-    /// Returns whether `leader` remains rejected. A leader that has a quorum in a later round is
-    /// readmitted, because its history may have changed. Discovery then compares the histories
-    /// again. Another leader could step down before that, and win this server's vote again.
-    pub(crate) fn still_rejects_leader(
-        &mut self,
+    /// Rejects the leader during synchronization.
+    pub(crate) fn reject_leader(
+        self,
         leader: ServerId,
-        round: Round,
-        has_quorum: bool,
-    ) -> bool {
-        match self.state.diverged.get(&leader) {
-            None => false,
-            Some(diverged) if has_quorum && diverged.round < round => {
-                self.state.to_mut().diverged.remove(&leader);
-                false
-            }
-            Some(_) => true,
-        }
+        epoch: Epoch,
+        divergence: Divergence,
+    ) -> StepOutcome {
+        let summary = StateSummary {
+            current_epoch: epoch,
+            last_zxid: divergence.other,
+        };
+        self.into_step().reject(leader, epoch, summary, divergence)
     }
+}
 
-    /// Leader: readmits `peer`, which has just reported a compatible history, if it was rejected.
+impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
+    /// Readmits `peer`, which has just reported a compatible history, if it was rejected.
     pub(crate) fn readmit_learner(&mut self, peer: ServerId) {
         if self.state.diverged.contains_key(&peer) {
-            self.state.to_mut().diverged.remove(&peer);
-            self.leader_mut().active.insert(peer);
+            self.diverged_mut().remove(&peer);
+            self.active_mut().insert(peer);
         }
     }
 }

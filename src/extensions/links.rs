@@ -1,45 +1,185 @@
-//! Link awareness: elections that take a partial network partition into account.
+//! Links, and the exchange of statuses over them.
 //!
-//! ZooKeeper's election may choose a candidate that cannot reach a quorum, again and again. Here
-//! the runtime reports each server's *links*, which are the peers with which it can communicate in
-//! both directions. A server without links to a quorum declines leadership, and no server votes for
-//! a candidate that it cannot reach.
+//! The runtime reports each server's *links*, which are the peers with which it can communicate in
+//! both directions. A server sends its [`Status`] on every link: when the link comes up, on each
+//! heartbeat, and after each change that an election may wait for. The receiver uses the newest
+//! status until the link goes down or the sender times out.
 //!
 //! The reports may be late or wrong. They affect only who is elected and how long a server waits,
 //! so safety does not depend on them.
 //!
-//! Spec: `spec/protocol/election.md`. Departs from ZooKeeper: D97 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/links.md`. Departs from ZooKeeper: D97 in `spec/deviations.toml`.
 
-use crate::actor::{Out, Zab};
+use crate::actor::{Timer, Zab};
+use crate::config::Elections;
 use crate::history::Payload;
+use crate::message::Message;
 use crate::mutant;
-use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Role, State};
+use crate::status::{DiskHealth, Facts, Handover, HandoverReason, PeerRole, Status};
 use crate::step::Step;
-use crate::vote::Penalty;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use std::borrow::Cow;
+use std::sync::Arc;
 use std::time::Duration;
 
-impl<P: Payload> Zab<P> {
-    /// Sets whether the service forbids this server to lead, because its data is wrong. A
-    /// server that declines leadership still votes, and the next leader can still adopt its
-    /// history.
-    pub fn decline_leadership(
+/// Queries of the table of statuses.
+impl<P: Payload> State<P> {
+    /// Returns the latest status of `peer`, unless it has expired or the peer has no link.
+    pub fn status_of(&self, peer: ServerId) -> Option<&Status> {
+        let is_linked = self.links.as_ref().is_none_or(|it| it.contains(peer));
+        let status = self.election.statuses.get(&peer)?;
+        (is_linked && !self.election.expired.contains(peer)).then_some(status)
+    }
+
+    /// Returns each peer for which [`Self::status_of`] has a status, with that status.
+    pub fn statuses(&self) -> impl Iterator<Item = (ServerId, &Status)> {
+        let peers = self.election.statuses.keys();
+        peers.filter_map(|peer| Some((*peer, self.status_of(*peer)?)))
+    }
+
+    /// Returns the peers whose statuses pass `filter`.
+    pub fn peers_with(&self, filter: impl Fn(ServerId, &Status) -> bool) -> ServerSet {
+        let matching = self.statuses().filter(|(peer, it)| filter(*peer, it));
+        matching.map(|(peer, _)| peer).collect()
+    }
+
+    /// Returns the LOOKING peers that vote for `candidate`.
+    pub fn supporters(&self, candidate: ServerId) -> ServerSet {
+        self.peers_with(|_, status| status.role == PeerRole::Looking(Some(candidate)))
+    }
+
+    /// Returns the candidate for which this server votes, if it is LOOKING.
+    pub fn candidate(&self) -> Option<ServerId> {
+        match self.election.sent.as_ref()?.role {
+            PeerRole::Looking(candidate) => candidate,
+            PeerRole::Following(_) | PeerRole::Leading { .. } => None,
+        }
+    }
+
+    /// Returns those of the server `me` and its peers whose disks are stalled.
+    pub fn stalled_servers(&self, me: ServerId) -> ServerSet {
+        self.servers_with_disk(me, |health| health == DiskHealth::Stalled)
+    }
+
+    /// Returns those of the server `me` and its peers whose disk health passes `filter`.
+    pub(crate) fn servers_with_disk(
         &self,
         me: ServerId,
-        state: &mut Cow<State<P>>,
-        declines: bool,
-        out: &mut Out<P>,
-    ) -> StepOutcome {
-        if state.service_declines == declines {
-            return StepOutcome::Handled;
+        filter: fn(DiskHealth) -> bool,
+    ) -> ServerSet {
+        let peers = self.peers_with(|_, status| filter(status.facts.disk_health));
+        let own = filter(self.disk_health).then_some(me);
+        peers.iter().chain(own).collect()
+    }
+
+    /// Returns the role for this server's status, without a vote.
+    fn peer_role(&self) -> PeerRole {
+        match &self.role {
+            Role::Looking => PeerRole::Looking(None),
+            Role::Following(follower) => PeerRole::Following(follower.leader),
+            Role::Leading(leader) => PeerRole::Leading {
+                after: leader.after,
+            },
         }
-        let mut step = Step::new(self, me, state, out);
-        let before = step.candidacy();
-        step.state.to_mut().service_declines = declines;
-        step.reconsider_candidacy(before, ElectionReason::DeclinedLeadership)
+    }
+
+    /// Returns the peer to which this server hands over its leadership, and the reason.
+    pub fn successor(&self) -> Option<(ServerId, HandoverReason)> {
+        match self.election.handover {
+            Handover::Offered(successor, reason) => Some((successor, reason)),
+            Handover::None | Handover::Considered(..) | Handover::CatchingUp(..) => None,
+        }
+    }
+
+    pub(crate) fn is_successor(&self, me: ServerId) -> bool {
+        let mut offers = self.statuses().filter_map(|(_, it)| it.successor);
+        offers.any(|(successor, _)| successor == me)
+    }
+
+    pub(crate) fn is_operators_choice(&self, me: ServerId) -> bool {
+        let offer = Some((me, HandoverReason::Requested));
+        self.statuses().any(|(_, it)| it.successor == offer)
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns the facts that a server in this state reports about its history and its disk.
+    pub fn facts(&self, state: &State<P>) -> Facts {
+        let storage = &state.storage;
+        Facts {
+            ensemble: storage.ensemble(),
+            accepted_epoch: storage.accepted_epoch,
+            history: storage.summary(),
+            committed: state.committed.max(state.evidently_committed()),
+            electorate: self.electorate(&storage.history, &storage.lineage),
+            disk_state: storage.disk_state,
+            disk_id: storage.disk_id,
+            disk_health: state.disk_health,
+            is_corrupt: state.repair.is_some(),
+            placement: self.placement(state),
+        }
+    }
+
+    /// Returns the present status of the server `me`, with the number of the last one that it sent.
+    pub fn status(&self, me: ServerId, state: &State<P>) -> Status {
+        let mut status = self.status_without_vote(me, state);
+        if let PeerRole::Looking(candidate) = &mut status.role {
+            *candidate = self.vote(me, state);
+        }
+        mutant!(self.hooks, status = status());
+        status
+    }
+
+    pub(crate) fn status_without_vote(&self, me: ServerId, state: &State<P>) -> Status {
+        let election = &state.election;
+        let is_numbered = self.config.numbers_statuses;
+        Status {
+            incarnation: if is_numbered {
+                state.storage.incarnation
+            } else {
+                0
+            },
+            sequence: election.sent.as_ref().map_or(0, |it| it.sequence),
+            facts: self.facts(state),
+            vetoes: self.vetoes(me, state),
+            fitness: self.fitness(me, state),
+            penalty: if election.is_stopping {
+                u8::MAX
+            } else if election.has_penalty && !state.is_operators_choice(me) {
+                election.failures
+            } else {
+                0
+            },
+            successor: state.successor(),
+            is_successor: state.is_successor(me),
+            role: state.peer_role(),
+            is_serving: state.serving(),
+        }
+    }
+
+    /// Returns the links of the server `me`. Until the runtime reports them, the server assumes
+    /// links to all servers that it knows.
+    pub fn linked_peers(&self, me: ServerId, state: &State<P>) -> ServerSet {
+        let mut peers = state.links().unwrap_or_else(|| {
+            let config = self.voter_config(state);
+            let members = config.voters().union(&config.observers());
+            let senders = state.peers_with(|_, _| true);
+            let leaders = state.statuses().filter_map(|(id, it)| it.leader(id));
+            let others = senders.union(&leaders.collect());
+            members.union(&others).union(&state.servers_with_data())
+        });
+        peers.remove(me);
+        peers
+    }
+
+    /// Returns the linked peers that may be voters. The server may have missed the addition of a
+    /// server or the promotion of an observer.
+    pub(crate) fn linked_voters(&self, me: ServerId, state: &State<P>) -> ServerSet {
+        let voting = state.peers_with(|id, it| it.facts.electorate.voter_config().votes(id));
+        let observers = self.voter_config(state).observers().difference(&voting);
+        self.linked_peers(me, state).difference(&observers)
     }
 
     /// Returns the longest time for which the server `me` delays a restart that is not urgent, such
@@ -57,40 +197,6 @@ impl<P: Payload> Zab<P> {
             Duration::ZERO
         }
     }
-
-    /// Returns whether a server declines to be a candidate.
-    pub(crate) fn declines_leadership(&self, me: ServerId, state: &State<P>) -> bool {
-        let declines = self.must_not_lead(me, state) || self.declines_for_disk(me, state);
-        mutant!(self.hooks, declines = declines_leadership(state));
-        declines
-    }
-
-    /// Returns the voters that a server can reach and has not rejected.
-    pub(crate) fn available_voters(&self, state: &State<P>) -> ServerSet {
-        let voters = self.voter_config(state).voters();
-        let reachable = voters.intersection(state.links.as_ref().unwrap_or(&voters));
-        reachable.difference(&state.rejected_peers())
-    }
-
-    /// Returns whether a server must not lead, because its service forbids it, because it is
-    /// repairing or cannot get a quorum, or because it could start a second ensemble.
-    fn must_not_lead(&self, me: ServerId, state: &State<P>) -> bool {
-        state.service_declines
-            || state.repair.is_some()
-            || self.is_isolated(me, state)
-            || self.must_not_bootstrap(state)
-            || state.is_consulting()
-            || self.outdated_by(me, state).is_some()
-    }
-
-    /// Returns whether the voters that could support a server are too few for a quorum.
-    pub(crate) fn is_isolated(&self, me: ServerId, state: &State<P>) -> bool {
-        if state.links.is_none() && state.diverged.is_empty() {
-            return false;
-        }
-        let promises = self.expected_promises(me, state);
-        !self.is_quorum(self.voter_config(state), &promises)
-    }
 }
 
 impl<P: Payload> Step<'_, '_, P> {
@@ -99,67 +205,128 @@ impl<P: Payload> Step<'_, '_, P> {
         if self.state.links.as_ref() == Some(&links) {
             return StepOutcome::Ignored(Ignored::Duplicate);
         }
-        let before = self.candidacy();
-        self.state.to_mut().links = Some(links.clone());
-        let peers = match &self.state.role {
-            Role::Looking(_) => ServerSet::EMPTY,
-            Role::Following(follower) => ServerSet::of(follower.leader),
-            Role::Leading(leader) => leader.active.clone(),
-        };
-        for lost in peers.difference(&links).iter() {
+        let before = self.state.to_mut().links.replace(links.clone());
+        let before = before.unwrap_or_default();
+        self.expire_statuses(&before.difference(&links));
+        self.needs_status = links.difference(&before);
+        for lost in self.state.partners().difference(&links).iter() {
             if let outcome @ StepOutcome::StartedElection(_) = self.on_peer_timeout(lost) {
                 return outcome;
             }
         }
-        self.reconsider_candidacy(before, ElectionReason::Isolated)
+        StepOutcome::Handled
     }
 
-    /// Returns the penalty with which this server is a candidate, or `None` if it declines
-    /// leadership.
-    pub(crate) fn candidacy(&self) -> Option<Penalty> {
-        (!self.zab.declines_leadership(self.me, self.state)).then(|| self.penalty())
+    /// Handles a new measurement of this server's disk.
+    pub(crate) fn on_disk(&mut self, health: DiskHealth) -> StepOutcome {
+        if self.state.disk_health == health {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        self.state.to_mut().disk_health = health;
+        StepOutcome::Handled
     }
 
-    /// Reacts to a change of this server's links or of its [candidacy](Self::candidacy).
-    pub(crate) fn reconsider_candidacy(
-        &mut self,
-        before: Option<Penalty>,
-        reason: ElectionReason,
-    ) -> StepOutcome {
-        match &self.state.role {
-            Role::Leading(_) if self.zab.must_not_lead(self.me, self.state) => {
-                return self.step_down(reason);
-            }
-            Role::Leading(_) => return self.check_own_disk(),
-            // The votes of this round are outdated: this server's candidacy has changed, or it
-            // can no longer support its candidate.
-            Role::Looking(election) if self.candidacy() != before || self.has_lost_candidate() => {
-                self.look_for_leader(election.round);
-            }
-            // The last voter that this server was waiting for may have become unreachable.
-            Role::Looking(_) => self.check_support(),
-            Role::Following(_) => {}
+    /// Stores the status of a peer, unless a later one has overtaken it.
+    pub(crate) fn on_status(&mut self, peer: ServerId, status: Arc<Status>) -> StepOutcome {
+        mutant!(self.hooks, return skip_status(self.zab, self.state));
+        let election = &self.state.election;
+        let previous = election.statuses.get(&peer);
+        let previous = previous.filter(|it| it.incarnation == status.incarnation);
+        if previous.is_some_and(|it| it.sequence > status.sequence) {
+            return StepOutcome::Ignored(Ignored::Duplicate);
+        }
+        // A peer that has just started, or that lacks a leader, must not wait for a heartbeat.
+        if previous.is_none() || (self.state.is_leading() && status.leader(peer).is_none()) {
+            self.needs_status.insert(peer);
+        }
+        let is_new_vote = status.role == PeerRole::Looking(Some(self.me))
+            && !self.state.supporters(self.me).contains(peer);
+        if previous != Some(&status) || election.expired.contains(peer) {
+            let election = &mut self.state.to_mut().election;
+            election.statuses.insert(peer, status.clone());
+            election.expired.remove(peer);
+        }
+        let candidate = self.state.candidate();
+        if candidate == Some(peer) || (candidate == Some(self.me) && is_new_vote) {
+            self.set_timer(Timer::Candidate);
+        } else if self.state.following() == Some(peer) && !self.state.serving() {
+            self.set_timer(Timer::Peer(peer));
+        }
+        if status.facts.disk_health == DiskHealth::Stalled
+            && let Some(mut leader) = self.as_leader()
+        {
+            leader.retry_epoch_if_needed();
+        }
+        self.end_consultation_if_complete();
+        self.review_rejection(peer, &status);
+        self.record_evidence(peer, &status)
+    }
+
+    /// Withdraws the vote for a candidate that has a link, but no longer sends its status.
+    pub(crate) fn on_candidate_timeout(&mut self) -> StepOutcome {
+        match self.state.candidate() {
+            None => return StepOutcome::Ignored(Ignored::Obsolete),
+            Some(candidate) if candidate == self.me => return self.on_own_candidacy_timeout(),
+            Some(peer) => self.expire_statuses(&ServerSet::of(peer)),
         }
         StepOutcome::Handled
     }
 
-    /// Returns whether this server is LOOKING, and votes for a peer that it can no longer support.
-    pub(crate) fn has_lost_candidate(&self) -> bool {
-        let Role::Looking(election) = &self.state.role else {
-            return false;
-        };
-        let candidate = election.vote.leader;
-        candidate != self.me
-            && (self.is_unreachable(candidate) || self.state.withholds_vote_from(candidate))
+    /// Stops using the statuses of `peers` until they send new ones.
+    pub(crate) fn expire_statuses(&mut self, peers: &ServerSet) {
+        for peer in peers.iter() {
+            if self.state.election.statuses.contains_key(&peer) {
+                self.state.to_mut().election.expired.insert(peer);
+            }
+        }
     }
 
-    /// Returns whether the runtime has reported that there is no link to `server`.
-    pub(crate) fn is_unreachable(&self, server: ServerId) -> bool {
-        let links = self.state.links.clone();
-        let is_unreachable =
-            server != self.me && links.is_some_and(|links| !links.contains(server));
-        mutant!(self.hooks, is_unreachable = is_unreachable());
-        is_unreachable
+    /// Sends the status to all linked peers if it has changed, and otherwise to those that need it.
+    pub(crate) fn announce_changes(&mut self) {
+        let mut recipients = std::mem::take(&mut self.needs_status);
+        let is_urgent = || self.has_urgent_change();
+        if self.zab.config.elections == Elections::External
+            || (recipients.is_empty() && !is_urgent())
+        {
+            return;
+        }
+        let mut status = self.zab.status(self.me, self.state);
+        let status = match &self.state.election.sent {
+            Some(sent) if **sent == status => sent.clone(),
+            Some(_) | None => {
+                if is_urgent() {
+                    recipients = recipients.union(&self.zab.linked_peers(self.me, self.state));
+                }
+                status.sequence += u64::from(status.incarnation != 0);
+                let before = self.state.candidate();
+                let status = Arc::new(status);
+                self.state.to_mut().election.sent = Some(status.clone());
+                let candidate = self.state.candidate();
+                if candidate != before && candidate.is_some() {
+                    self.set_timer(Timer::Candidate);
+                }
+                status
+            }
+        };
+        recipients.remove(self.me);
+        for peer in recipients.iter() {
+            self.send(peer, Message::Status(status.clone()));
+        }
+    }
+
+    /// Returns false if any change of the status can wait for the next heartbeat. A server that has
+    /// a leader does not announce each new zxid.
+    fn has_urgent_change(&self) -> bool {
+        let state = &**self.state;
+        state.election.sent.as_ref().is_none_or(|sent| {
+            matches!(state.role, Role::Looking)
+                || sent.role != state.peer_role()
+                || (state.is_leading() && sent.is_serving != state.serving())
+                || sent.facts.disk_health != state.disk_health
+                || (state.election.is_stopping && sent.penalty != u8::MAX)
+                || sent.successor != state.successor()
+                || sent.is_successor != state.is_successor(self.me)
+        })
     }
 }
 

@@ -13,23 +13,19 @@
 //! | Empty servers could start a second ensemble. | [`bootstrap`] |
 //! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
 //! | A server has missed a change of the membership. | [`consultation`] |
-//! | The best candidate cannot reach a quorum, or must not lead. | [`links`] |
-//! | A disk is slow or hangs. | [`disk_health`] |
-//! | An operator wants a different leader. | [`leadership_transfer`] |
-//! | A leader has stepped down, or cannot get a quorum. | [`notices`] |
+//! | Only some servers can reach each other. | [`links`] |
+//! | Another server would be a better leader. | [`handover`] |
+//! | A leader fails for an unknown reason. | [`backstop`] |
 //! | Synchronization takes longer than initLimit. | [`state_transfer`] |
-//! | An election waits for a heartbeat. | [`early_repair`] |
 //! | A read must see every committed transaction. | [`read_index`] |
 
+pub mod backstop;
 pub mod bootstrap;
 pub mod consultation;
-pub mod disk_health;
 pub mod disk_identity;
 pub mod divergence;
-pub mod early_repair;
-pub mod leadership_transfer;
+pub mod handover;
 pub mod links;
-pub mod notices;
 pub mod read_index;
 pub mod readiness;
 pub mod reconfiguration;

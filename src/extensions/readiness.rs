@@ -15,9 +15,9 @@
 //! ZooKeeper: D125 in `spec/deviations.toml`.
 
 use crate::actor::Zab;
+use crate::handler::BroadcastHandler;
 use crate::history::Payload;
 use crate::state::State;
-use crate::step::Step;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{ServerId, Zxid};
 
@@ -86,8 +86,8 @@ impl<P: Payload> State<P> {
     }
 }
 
-impl<P: Payload> Step<'_, '_, P> {
-    /// Leader: returns whether it may propose the membership `next` now. A proposal that changes
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
+    /// Returns whether it may propose the membership `next` now. A proposal that changes
     /// only addresses need not wait, because it cannot make the ensemble weaker.
     pub(crate) fn is_ready_for(&self, next: &Membership) -> bool {
         let up_to_date = self.zab.up_to_date_servers(self.state, self.me);
@@ -97,7 +97,7 @@ impl<P: Payload> Step<'_, '_, P> {
             || Readiness::of(next, self.me, up_to_date, catching_up) == Readiness::Ready
     }
 
-    /// Leader: records whether a learner that has acknowledged `zxid` is still recovering. Call
+    /// Records whether a learner that has acknowledged `zxid` is still recovering. Call
     /// this before the Ack itself is recorded.
     pub(crate) fn record_recovery(&mut self, peer: ServerId, zxid: Zxid, is_recovering: bool) {
         let broadcast = self.broadcast();

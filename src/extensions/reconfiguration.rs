@@ -17,6 +17,7 @@
 //! `spec/deviations.toml`.
 
 use crate::actor::{Out, Zab};
+use crate::handler::BroadcastHandler;
 use crate::history::{Change, ExternalConfig, History, Payload, VoterConfig};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
@@ -52,22 +53,30 @@ impl<P: Payload> Zab<P> {
         history.set_external_config(Some(Arc::new(external)));
         let after = self.voter_config(state);
         let is_known = after.memberships().all(|it| before.contains(it));
-        let is_same = is_known
-            && before
-                .iter()
-                .all(|old| after.memberships().any(|it| it == old));
         let mut step = Step::new(self, me, state, out);
-        if step.state.is_leading() && !step.is_voter(me) {
-            return step.step_down(ElectionReason::Removed);
-        }
-        if step.state.is_leading() && !is_known {
+        let outcome = if step.state.is_leading() && !step.is_voter(me) {
+            step.step_down(ElectionReason::Removed)
+        } else if step.state.is_leading() && !is_known {
             // No quorum of the new membership has promised this epoch.
-            return step.step_down(ElectionReason::Unsupported);
-        }
-        if step.state.leader(me).is_none() && !is_same {
-            step.look_for_leader(step.state.role.round());
-        }
-        StepOutcome::Handled
+            step.step_down(ElectionReason::Unsupported)
+        } else {
+            StepOutcome::Handled
+        };
+        step.run_election(outcome)
+    }
+
+    /// Sets whether this server may start an epoch only with its own history. That is necessary if
+    /// another protocol can change the membership, because a leader then does not know whose
+    /// promises a more recent history needs. The runtime must repeat this after each start.
+    pub fn forbid_adoption(
+        &self,
+        me: ServerId,
+        state: &mut Cow<State<P>>,
+        forbids: bool,
+        out: &mut Out<P>,
+    ) -> StepOutcome {
+        state.to_mut().forbids_adoption = forbids;
+        Step::new(self, me, state, out).run_election(StepOutcome::Handled)
     }
 
     /// Returns the last zxid that the service may apply and acknowledge. This is the commit point,
@@ -94,7 +103,9 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn is_voter(&self, server: ServerId) -> bool {
         self.voter_config().votes(server)
     }
+}
 
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Returns the reason if the service must not submit `txn` now. Only one reconfiguration may be
     /// in flight, and only the leader itself activates it.
     pub(crate) fn check_membership_change(&self, txn: &P::Txn) -> Result<(), Ignored> {
@@ -109,24 +120,27 @@ impl<P: Payload> Step<'_, '_, P> {
         }
     }
 
-    /// Leader: continues a reconfiguration after a commit. It activates a committed membership, and
-    /// steps down once a membership in which it has no vote is active and committed.
-    pub(crate) fn advance_reconfiguration(&mut self) -> StepOutcome {
+    /// Activates a proposed membership if it is committed. Returns the handler if the epoch
+    /// continues.
+    pub(crate) fn activate_membership(self) -> Option<Self> {
+        let history = &self.state.storage.history;
+        let committed = self.state.committed;
+        if let Some((proposed, _)) = history.voter_config(&self.zab.config.membership).next
+            && proposed <= committed
+            && let Some(activation) = P::activation()
+        {
+            return self.propose(activation);
+        }
+        Some(self)
+    }
+
+    /// Returns whether a membership in which this leader has no vote is active and committed.
+    pub(crate) fn is_removed(&self) -> bool {
         let history = &self.state.storage.history;
         let committed = self.state.committed;
         let voters = history.voter_config(&self.zab.config.membership);
-        if let Some((proposed, _)) = voters.next {
-            let is_committed = proposed <= committed;
-            if is_committed && let Some(activation) = P::activation() {
-                self.propose(activation);
-            }
-            return StepOutcome::Handled;
-        }
         let is_committed = history.changes().iter().all(|(zxid, _)| *zxid <= committed);
-        if is_committed && !voters.now.voters.contains(self.me) {
-            return self.step_down(ElectionReason::Removed);
-        }
-        StepOutcome::Handled
+        voters.next.is_none() && is_committed && !voters.now.voters.contains(self.me)
     }
 }
 

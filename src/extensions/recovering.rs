@@ -16,11 +16,11 @@
 
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};
-use crate::history::{DiskState, DiskTable, History, Lineage, Payload};
+use crate::handler::{BroadcastHandler, Handler, LearnerHandler};
+use crate::history::{DiskState, DiskTable, Electorate, Payload};
 use crate::message::{AckEpoch, Message};
 use crate::mutant;
-use crate::state::{Report, Stage, State};
-use crate::step::Step;
+use crate::state::{Report, State};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 
@@ -77,35 +77,26 @@ impl DiskGroups {
 
 impl<P: Payload> Zab<P> {
     /// Returns the servers in `disks` whose promises count for an epoch that starts with this
-    /// history. The epoch starts only if they are a quorum. The others are recovering voters.
-    pub(crate) fn counted_disks(
-        &self,
-        history: &History<P>,
-        lineage: &Lineage,
-        disks: DiskGroups,
-    ) -> ServerSet {
-        let voter_config = self.voter_config_of(history);
+    /// electorate. The epoch starts only if they are a quorum. The others are recovering voters.
+    pub(crate) fn counted_disks(&self, electorate: &Electorate, disks: DiskGroups) -> ServerSet {
+        let voter_config = electorate.voter_config();
         let voters = voter_config.voters();
         let trusted = disks.intact.union(&disks.bootstrapping);
         let all = trusted.union(&disks.empty());
 
         // When an ensemble starts for the first time, all disks are new, so they must count.
-        let is_bootstrap = history.last_zxid() == Zxid::ZERO && disks.intact.is_empty();
+        let is_bootstrap = !electorate.has_transactions && disks.intact.is_empty();
         // If all voters take part in the first start, no other quorum can exist, and even wiped
         // disks may count. At least one disk must not be wiped: with `db.autocreate=false`, the
         // operator has to declare a server as new.
         let is_complete = voters.difference(&all).is_empty() && all != disks.wiped;
         // New disks also count if the configured voters have changed and a majority of the previous
         // voters takes part with their data. This lets a single server grow into an ensemble.
-        let previous = lineage.epoch_of(history.last_zxid());
-        let previous =
-            previous.filter(|record| record.voters != voters && !history.has_membership());
-        let resized = previous.filter(|record| trusted.is_majority_of(&record.voters));
+        let previous = electorate.last_voters.as_ref().filter(|it| **it != voters);
+        let resized = previous.filter(|previous| trusted.is_majority_of(previous));
         // An operator has just created this ensemble from the data of another one, and has reset
         // the other servers. They have made no promise to this ensemble.
-        let is_forced = resized.is_some_and(|record| {
-            record.epoch == lineage.ensemble().epoch && record.after > Zxid::ZERO
-        });
+        let is_forced = resized.is_some() && electorate.is_forced;
         let may_be_new = is_bootstrap || resized.is_some();
         let mut counted = if (may_be_new && is_complete) || is_forced {
             all.clone()
@@ -121,7 +112,7 @@ impl<P: Payload> Zab<P> {
         let others = |voters: &ServerSet| voters.difference(&trusted);
         let mut memberships = voter_config.memberships();
         let is_in_every_quorum = memberships.all(|one| !one.is_quorum(&others(&one.voters)))
-            && previous.is_none_or(|record| !others(&record.voters).is_majority_of(&record.voters));
+            && previous.is_none_or(|previous| !others(previous).is_majority_of(previous));
         if is_in_every_quorum && !self.is_quorum(voter_config, &counted) {
             counted = all.clone();
         }
@@ -159,42 +150,7 @@ impl<P: Payload> State<P> {
 }
 
 /// The leader's side of recovery.
-impl<P: Payload> Step<'_, '_, P> {
-    /// Groups this leader and the senders of `reports` by the state of their disks. A disk that
-    /// `lineage` shows as replaced is treated as wiped.
-    pub(crate) fn group_by_disk_state<'r>(
-        &self,
-        lineage: &Lineage,
-        reports: impl Iterator<Item = (&'r ServerId, &'r Report<P>)>,
-    ) -> DiskGroups {
-        let learners = reports.map(|(peer, report)| Disk {
-            server: *peer,
-            id: report.disk_id,
-            state: report.disk_state,
-            history: report.summary(),
-        });
-        let disks = Vec::from_iter(learners.chain([self.state.own_disk(self.me)]));
-        DiskGroups::of(&disks, lineage.disks(), &self.voter_config().voters())
-    }
-
-    /// Returns the servers with empty disks if discovery lacks a quorum only because they do not
-    /// count. The result explains the failed discovery to the operator.
-    pub(crate) fn blocking_empty_disks(&self) -> Option<ServerSet> {
-        let Stage::NewEpoch { reports, .. } = &self.state.leading()?.stage else {
-            return None;
-        };
-        let storage = &self.state.storage;
-        let newer = reports
-            .values()
-            .filter(|it| it.summary() > storage.summary());
-        let newest = newer.max_by_key(|it| it.summary());
-        let lineage = newest.map_or(&storage.lineage, |it| &it.lineage);
-        let disks = self.group_by_disk_state(lineage, reports.iter());
-        let trusted = disks.intact.union(&disks.bootstrapping);
-        let empty = disks.empty();
-        (!self.is_quorum(&trusted) && self.is_quorum(&trusted.union(&empty))).then_some(empty)
-    }
-
+impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Starts the recovery of a learner that joins a running epoch, if its disk was empty.
     pub(crate) fn check_for_lost_disk(&mut self, peer: ServerId, report: &Report<P>) {
         let has_all_promises = report.has_all_promises();
@@ -213,27 +169,28 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Handles a learner that has acknowledged everything that is committed. If it is a recovering
-    /// voter, it now waits for the commit of a later proposal.
-    pub(crate) fn on_caught_up(&mut self, peer: ServerId) {
+    /// voter, it now waits for the commit of a later proposal. Returns the handler if the epoch
+    /// continues.
+    pub(crate) fn on_caught_up(mut self, peer: ServerId) -> Option<Self> {
         if self.broadcast().recovering.get(&peer) == Some(&NOT_CAUGHT_UP) {
             let last = self.state.storage.history.last_zxid();
             self.broadcast_mut().recovering.insert(peer, last);
-            self.propose_noop_if_needed();
+            return self.propose_noop_if_needed();
         }
+        Some(self)
     }
 
     /// Proposes a no-op if a recovering voter is waiting for a commit and no later proposal is in
-    /// flight.
-    pub(crate) fn propose_noop_if_needed(&mut self) {
+    /// flight. Returns the handler if the epoch continues.
+    pub(crate) fn propose_noop_if_needed(self) -> Option<Self> {
         let last = self.state.storage.history.last_zxid();
         let is_waiting = |zxid: &Zxid| *zxid != NOT_CAUGHT_UP && *zxid >= last;
-        // The preceding commit may have ended the epoch or the role.
-        if let Some(broadcast) = self.state.broadcast()
-            && broadcast.recovering.values().any(is_waiting)
+        if self.broadcast().recovering.values().any(is_waiting)
             && let Some(noop) = P::noop()
         {
-            self.propose(noop);
+            return self.propose(noop);
         }
+        Some(self)
     }
 
     /// After a commit, lets those recovering voters count again that had caught up before the
@@ -255,7 +212,7 @@ impl<P: Payload> Step<'_, '_, P> {
 }
 
 /// The learner's side of recovery.
-impl<P: Payload> Step<'_, '_, P> {
+impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
     /// Handles a Commit that states that this learner counts toward a quorum. A new disk becomes
     /// intact.
     ///
@@ -267,6 +224,20 @@ impl<P: Payload> Step<'_, '_, P> {
             DiskState::Intact => {}
             DiskState::New => self.mark_disk_intact(),
             DiskState::Wiped => self.report_wiped_disk(epoch),
+        }
+    }
+
+    /// Records whether the leader `counts` this disk in the epoch that the learner is about to
+    /// adopt. The caller must save the storage.
+    pub(crate) fn update_disk_state(&mut self, counts: bool) {
+        let has_promised = self.follower().promised;
+        let storage = self.storage_mut();
+        if !counts {
+            storage.disk_state = DiskState::Wiped;
+        } else if has_promised && storage.disk_state == DiskState::Wiped {
+            // The leader has counted this disk's promise, so the epoch may depend on it. If the
+            // disk stayed wiped and the leader failed now, no later epoch could start.
+            storage.disk_state = DiskState::New;
         }
     }
 
@@ -295,7 +266,9 @@ impl<P: Payload> Step<'_, '_, P> {
             newer: None,
         }
     }
+}
 
+impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
     /// Records that the disk holds every promise of this server that can still matter.
     pub(crate) fn mark_disk_intact(&mut self) {
         self.storage_mut().disk_state = DiskState::Intact;

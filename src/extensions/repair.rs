@@ -22,7 +22,9 @@
 
 use crate::actor::Zab;
 use crate::history::lineage::HistoryId;
-use crate::history::{Difference, Entry, EpochRecord, Gap, Payload, Run, StateSummary, Storage};
+use crate::history::{
+    Difference, DiskId, Entry, EpochRecord, Gap, Payload, Run, StateSummary, Storage,
+};
 use crate::message::{Message, RepairRequest, RepairResponse};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Repair, State};
@@ -37,11 +39,9 @@ impl<P: Payload> State<P> {
         self.repair.as_deref()
     }
 
-    /// Returns the peers whose latest summaries report a corrupt history.
+    /// Returns the peers whose statuses report a corrupt history.
     pub fn corrupt_peers(&self) -> ServerSet {
-        let summaries = self.consultation.summaries.iter();
-        let corrupt = summaries.filter(|(_, summary)| summary.is_corrupt);
-        corrupt.map(|(peer, _)| *peer).collect()
+        self.peers_with(|_, status| status.facts.is_corrupt)
     }
 }
 
@@ -195,12 +195,10 @@ impl<P: Payload> Step<'_, '_, P> {
         response: &RepairResponse<P>,
         own: &Storage<P>,
     ) -> bool {
-        let disk = self
-            .state
-            .consultation
-            .summaries
-            .get(&peer)
-            .map(|it| it.disk_id);
+        let disk = self.state.status_of(peer).map(|it| it.facts.disk_id);
+        if disk.is_none() && own.disk_id != DiskId::NONE {
+            return false; // Only the peer's status shows from which disk it responds.
+        }
         let is_same_disk = own
             .lineage
             .disks()
@@ -292,7 +290,6 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_repair_saved(&mut self) -> StepOutcome {
         if self.unfinished_repair().is_none() && self.state.pending.is_empty() {
             self.state.to_mut().repair = None;
-            self.look_for_leader(self.election().round);
         }
         StepOutcome::Handled
     }

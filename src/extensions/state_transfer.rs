@@ -32,7 +32,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// finished.
     pub(crate) fn is_establishing(&self) -> bool {
         match &self.state.role {
-            Role::Looking(_) => false,
+            Role::Looking => false,
             Role::Following(follower) => !follower.serving,
             Role::Leading(leader) => !leader.established(),
         }
@@ -53,7 +53,7 @@ impl<P: Payload> Step<'_, '_, P> {
             Role::Leading(leader) if self.is_quorum_with_me(&leader.active) => {
                 leader.active.intersection(&self.voter_config().voters())
             }
-            Role::Looking(_) | Role::Leading(_) => ServerSet::EMPTY,
+            Role::Looking | Role::Leading(_) => ServerSet::EMPTY,
         };
         peers.intersection(&self.state.transferring)
     }

@@ -15,6 +15,7 @@
 mod batch;
 mod corruption;
 mod disks;
+mod electorate;
 mod entries;
 pub mod lineage;
 mod log;
@@ -24,6 +25,7 @@ mod storage;
 pub use batch::Batch;
 pub use corruption::{Corruption, Gap, Run};
 pub use disks::{DiskId, DiskTable};
+pub use electorate::Electorate;
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
 pub use membership::{Change, ExternalConfig, VoterConfig};

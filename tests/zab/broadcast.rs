@@ -59,7 +59,7 @@ fn counter_rollover_starts_a_new_epoch_without_an_outage() {
         for id in cluster.ids() {
             let state = cluster.state(id);
             assert!(state.serving(), "{id:?} {:?}", state.role());
-            assert!(!matches!(state.role(), Role::Looking(_)));
+            assert!(!matches!(state.role(), Role::Looking));
         }
         assert_eq!(cluster.leader(), Some(leader));
     }
@@ -245,11 +245,8 @@ fn messages_of_a_stale_epoch_are_ignored() {
     assert!(old.len() > 50);
     for envelope in old {
         let effects = cluster.deliver(&envelope);
-        // A former leader only reports that the epoch has ended.
-        let mut sent = effects.sent.iter();
-        let is_silent = sent.all(|sent| matches!(sent.message, Message::Notice(_)));
         assert!(
-            !effects.changed && is_silent && effects.timers.is_empty(),
+            !effects.changed && effects.sent.is_empty() && effects.timers.is_empty(),
             "{envelope:?} {effects:?}"
         );
     }

@@ -36,6 +36,8 @@ pub struct Cluster {
     pub nodes: VecMap<ServerId, Process>,
     pub record: Record<u8>,
     pub faults: Faults,
+    /// The priorities of the servers that do not have the default.
+    pub priorities: VecMap<ServerId, u16>,
     /// The source of all randomness in the environment.
     pub random: Random,
     /// Every message that was sent, with the time of sending.
@@ -102,15 +104,38 @@ pub struct Effects {
     pub saved: Vec<Storage<Writes>>,
 }
 
+impl Effects {
+    /// Returns the messages that the step has sent, except statuses.
+    pub fn without_statuses(mut self) -> Vec<Envelope> {
+        self.sent.retain(|it| !is_status(it));
+        self.sent
+    }
+
+    /// Returns the duration with which the step has set `timer`.
+    pub fn duration(&self, timer: Timer) -> Option<Duration> {
+        self.timers.iter().rfind(|(it, _)| *it == timer)?.1
+    }
+}
+
 /// Returns the transaction that proposes these servers as the voters. The ids must be 1 to 6.
 pub fn voters(ids: &[u64]) -> u8 {
     assert!(ids.iter().all(|id| (1..=6).contains(id)), "{ids:?}");
     transaction::proposing(ids.iter().copied().map(ServerId).collect())
 }
 
+/// Returns whether a message belongs to the election.
+pub fn is_status(envelope: &Envelope) -> bool {
+    matches!(envelope.message, Message::Status(_))
+}
+
 /// Returns the server id with this number.
 pub fn s(id: u64) -> ServerId {
     ServerId(id)
+}
+
+/// Returns the set of the servers with these numbers.
+pub fn set(ids: &[u64]) -> ServerSet {
+    ids.iter().copied().map(s).collect()
 }
 
 /// Returns the zxid with this epoch and counter.
@@ -128,6 +153,7 @@ pub fn config(voters: u64, observers: u64) -> Config {
         peer_timeout: Duration::from_millis(1000),
         establish_timeout: Duration::from_millis(2000),
         finalize_wait: Duration::from_millis(200),
+        candidate_timeout: Duration::from_millis(400),
         ..Config::new(Membership::majority(voters).with_observers(observers))
             .without(keepright_zab::Feature::ALL)
     }
@@ -152,6 +178,7 @@ impl Cluster {
             zab,
             record: Record::default(),
             faults: Faults::NONE,
+            priorities: VecMap::new(),
             random: Random(1),
             sent: Vec::new(),
             now: 0,
@@ -200,6 +227,8 @@ impl Cluster {
     /// effects of the instant saves that follow it.
     pub fn take(&mut self, event: &Event) -> Effects {
         let id = event.server();
+        let priority = self.priorities.get(&id).copied();
+        self.zab.config.priority = priority.unwrap_or(Config::DEFAULT_PRIORITY);
         let node = self.nodes.get_mut(&id).expect("the server exists");
         if let Event::Flush(_, count) | Event::Crash(_, count) = *event
             && let Some(last) = node.unsaved.drain(..count).next_back()
@@ -240,6 +269,17 @@ impl Cluster {
         }
     }
 
+    /// Crashes the servers that run, and starts all servers.
+    pub fn restart_all(&mut self) {
+        for id in self.ids() {
+            if self.up(id) {
+                self.crash(id, 0);
+            }
+        }
+        while self.intercept().is_some() {}
+        self.start_all();
+    }
+
     pub fn crash(&mut self, id: ServerId, kept: usize) {
         self.take(&Event::Crash(id, kept));
     }
@@ -252,6 +292,11 @@ impl Cluster {
         let src = s(from);
         let dst = s(to);
         self.take(&Event::Deliver(Envelope { src, dst, message }))
+    }
+
+    /// Delivers the latest status of server `from` to server `to`.
+    pub fn deliver_status(&mut self, from: u64, to: u64) -> Effects {
+        self.deliver_from(from, to, self.status(from))
     }
 
     pub fn fire(&mut self, id: ServerId, timer: Timer) -> Effects {
@@ -301,7 +346,6 @@ fn execute(
         zab,
         id,
         pending_saves: true,
-        separates_notices: false,
         checks_refinement: false,
         on_handled: &|_, _, _| {},
     };

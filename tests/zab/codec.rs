@@ -7,11 +7,12 @@ use crate::seeds::{Random, with_seeds};
 use crate::walk::Walk;
 use keepright_properties::runtime::Input;
 use keepright_properties::{Envelope, Writes};
-use keepright_types::{Epoch, EpochId, Round, ServerId, Zxid};
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::lineage::Reason;
 use keepright_zab::{
-    Difference, Elections, Entry, Message, Msg, Notification, Out, PeerState, Snapshot, State,
-    Timer, Vote,
+    Difference, DiskHealth, Elections, Electorate, Entry, Facts, Fitness, Message, Msg, Out,
+    PeerRole, Snapshot, State, Status, Timer,
 };
 use keepright_zab::{DiskState, Divergence, EpochRecord, Lineage};
 use proptest::prelude::*;
@@ -97,30 +98,57 @@ impl Forger<'_> {
         ServerId([1, 2, 3, 4, 0, 255][self.random.below(6)])
     }
 
-    fn notification(&mut self) -> Notification {
-        let peer_state = match self.random.below(4) {
-            0 => PeerState::Looking(Vote {
-                leader: self.sid(),
+    fn servers(&mut self) -> ServerSet {
+        (0..self.random.below(4)).map(|_| self.sid()).collect()
+    }
+
+    fn facts(&mut self) -> Facts {
+        let next = (self.zxid(), Membership::majority(self.servers()));
+        let healths = [DiskHealth::Healthy, DiskHealth::Slow, DiskHealth::Stalled];
+        Facts {
+            accepted_epoch: self.epoch(),
+            history: keepright_zab::StateSummary {
                 current_epoch: self.epoch(),
                 last_zxid: self.zxid(),
-                change: self.zxid(),
+            },
+            committed: self.zxid(),
+            electorate: Electorate {
+                now: Membership::majority(self.servers()),
+                next: self.random.chance(20).then_some(next),
                 has_membership: self.random.chance(50),
-                penalty: keepright_zab::Penalty::NONE,
-            }),
-            1 => PeerState::Asking,
-            2 => PeerState::Following(self.sid()),
-            _ => PeerState::Leading {
-                has_quorum: self.random.chance(50),
+                has_transactions: self.random.chance(50),
+                last_voters: self.random.chance(50).then(|| self.servers()),
+                is_forced: self.random.chance(20),
+                ..Electorate::default()
             },
-        };
-        let round = Round {
-            epoch: self.epoch(),
-            count: match self.random.below(10) {
-                0 => [0, u32::MAX, u32::MAX - 1][self.random.below(3)],
-                n => n as u32,
+            disk_state: self.disk_state(),
+            disk_health: healths[self.random.below(3)],
+            ..Facts::default()
+        }
+    }
+
+    fn status(&mut self) -> Status {
+        Status {
+            incarnation: self.random.below(3) as u64,
+            sequence: self.zxid().0,
+            facts: self.facts(),
+            vetoes: self.servers(),
+            fitness: [Fitness::Unable, Fitness::Stalled, Fitness::Able][self.random.below(3)],
+            penalty: [0, 0, 1, u8::MAX][self.random.below(4)],
+            successor: self
+                .random
+                .chance(20)
+                .then(|| (self.sid(), keepright_zab::HandoverReason::Requested)),
+            is_successor: self.random.chance(20),
+            role: match self.random.below(3) {
+                0 => PeerRole::Looking(self.random.chance(80).then(|| self.sid())),
+                1 => PeerRole::Following(self.sid()),
+                _ => PeerRole::Leading {
+                    after: self.epoch(),
+                },
             },
-        };
-        Notification { round, peer_state }
+            is_serving: self.random.chance(50),
+        }
     }
 
     fn name(&mut self) -> EpochId {
@@ -136,7 +164,7 @@ impl Forger<'_> {
             epoch: self.epoch(),
             id: self.name(),
             after: self.zxid(),
-            voters: (0..self.random.below(3)).map(|_| self.sid()).collect(),
+            voters: self.servers(),
         });
         Lineage::of(terms.collect())
     }
@@ -160,7 +188,7 @@ impl Forger<'_> {
 
     fn message(&mut self) -> Message<Writes> {
         match self.random.below(11) {
-            0 => Message::Notification(self.notification()),
+            0 => Message::Status(self.status().into()),
             1 => Message::FollowerInfo(keepright_zab::FollowerInfo::new(self.epoch())),
             2 => Message::NewEpoch(keepright_zab::NewEpoch {
                 epoch: self.epoch(),
@@ -265,8 +293,13 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
                     Timer::Finalize,
                     Timer::Establish,
                     Timer::Peer(src),
+                    Timer::Candidate,
+                    Timer::Discovery,
+                    Timer::Penalty,
+                    Timer::Handover,
+                    Timer::Commit,
                 ];
-                Input::Timeout(timers[random.below(4)])
+                Input::Timeout(timers[random.below(timers.len())])
             }
             _ => {
                 let zxids = zxids(&state);

@@ -3,8 +3,7 @@
 //! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, config, s, voters};
-use keepright_types::quorum::ServerSet;
-use keepright_zab::{Config, DiskHealth, DiskState, Msg, PeerSummary, Storage};
+use keepright_zab::{Config, DiskHealth, DiskState, Msg, Storage};
 use std::time::Duration;
 
 /// Returns a serving ensemble of `count` voters that has committed one write.
@@ -29,32 +28,10 @@ fn start(cluster: &mut Cluster, ids: &[u64]) {
     ids.iter().for_each(|id| _ = cluster.start(s(*id)));
 }
 
-fn summary(cluster: &Cluster, id: u64) -> Box<PeerSummary> {
-    Box::new(cluster.zab.summarize(s(id), cluster.state(s(id))))
-}
-
-/// Runs with only these links, and reports the links and the summaries as a runtime does.
+/// Runs with only these links.
 fn run_with(cluster: &mut Cluster, links: &[[u64; 2]], milliseconds: u64) {
-    let directed = Vec::from_iter(links.iter().flat_map(|&[a, b]| [[a, b], [b, a]]));
-    cluster.heal();
-    for _ in 0..milliseconds / 50 {
-        for &[id, peer] in &directed {
-            cluster.input(s(id), Msg::Summary(s(peer), summary(cluster, peer)));
-        }
-        for id in cluster.ids() {
-            let own = directed.iter().filter(|link| s(link[0]) == id);
-            let peers: ServerSet = own.map(|link| s(link[1])).collect();
-            for other in cluster.ids() {
-                if !peers.contains(other) {
-                    cluster.cut(id, other);
-                }
-            }
-            if cluster.up(id) {
-                cluster.input(id, Msg::Links(peers));
-            }
-        }
-        cluster.run_ms(50);
-    }
+    cluster.connect(links);
+    cluster.run_ms(milliseconds);
 }
 
 const TRIANGLE: &[[u64; 2]] = &[[1, 2], [1, 3], [2, 3]];
@@ -70,12 +47,9 @@ fn after_a_missed_removal() -> Cluster {
 }
 
 #[test]
-fn voter_joins_the_round_of_a_vote_for_a_removed_server() {
+fn voter_that_has_voted_for_a_removed_server_joins_its_quorum() {
     let mut cluster = after_a_missed_removal();
     cluster.isolate(s(1));
-    for declines in [true, false] {
-        cluster.decline_leadership(s(3), declines); // Each change starts a round.
-    }
     cluster.run_ms(500);
     cluster.heal();
     cluster.until("server 1 leads", |cluster| cluster.leader() == Some(s(1)));
@@ -87,27 +61,6 @@ fn removed_server_with_the_best_vote_does_not_block_a_quorum() {
     cluster.input(s(1), Msg::Disk(DiskHealth::Slow));
     run_with(&mut cluster, TRIANGLE, 1000);
     assert_eq!(cluster.leader(), Some(s(1)));
-}
-
-#[test]
-fn candidate_does_not_count_on_a_peer_that_would_ignore_its_vote() {
-    let changes: [fn(&mut PeerSummary); 2] = [
-        |it| _ = it.voters.remove(s(1)),
-        |it| it.outdated = ServerSet::of(s(1)),
-    ];
-    for change in changes {
-        let mut cluster = serving(3);
-        crash(&mut cluster, &[1]);
-        start(&mut cluster, &[1]);
-        cluster.input(s(1), Msg::Links(ServerSet::of(s(2))));
-        let mut peer = summary(&cluster, 2);
-        for may_lead in [true, false] {
-            cluster.input(s(1), Msg::Summary(s(2), peer.clone()));
-            let state = cluster.state(s(1));
-            assert_eq!(cluster.zab.may_lead(s(1), state), may_lead);
-            change(&mut peer);
-        }
-    }
 }
 
 /// Server 4 has the best vote, but reaches only 3 and 5.
@@ -124,8 +77,7 @@ fn candidate_that_needs_an_empty_or_stalled_disk_does_not_block_a_quorum() {
         }
         start(&mut cluster, &[1, 2, 3, 4, 5]);
         if !is_empty {
-            cluster.hang_disk(s(5));
-            cluster.input(s(5), Msg::Disk(DiskHealth::Stalled));
+            cluster.stall_disk(s(5));
         }
         run_with(&mut cluster, &[TRIANGLE, &[[3, 4], [4, 5]]].concat(), 5000);
         assert_eq!(cluster.leader(), Some(s(3)), "is_empty: {is_empty}");
@@ -138,8 +90,7 @@ fn leader_counts_an_observer_that_the_adopted_history_promotes() {
     cluster.isolate(s(2));
     assert!(cluster.write(voters(&[2, 3])));
     cluster.run_ms(10);
-    crash(&mut cluster, &[1, 2, 3]);
-    start(&mut cluster, &[1, 2, 3]);
+    cluster.restart_all();
     cluster.decline_leadership(s(2), true);
     run_with(&mut cluster, TRIANGLE, 5000);
     assert!(cluster.all_serve());
@@ -152,8 +103,7 @@ fn healthy_candidate_that_lacks_a_proposed_membership_does_not_block_a_quorum() 
     cluster.isolate(s(3));
     assert!(cluster.write(voters(&[2, 3])));
     cluster.run_ms(10);
-    crash(&mut cluster, &[1, 2, 3]);
-    start(&mut cluster, &[1, 2, 3]);
+    cluster.restart_all();
     for id in [2, 3] {
         cluster.input(s(id), Msg::Disk(DiskHealth::Slow));
     }
@@ -183,6 +133,7 @@ fn with_an_old_copy(restarts: bool) -> Cluster {
     // The invariants assume that no disk is rolled back.
     cluster.ignore_invariants();
     *cluster.disk_mut(s(2)) = copy;
+    while cluster.intercept().is_some() {}
     start(&mut cluster, &[2, 3]);
     cluster
 }
@@ -192,7 +143,7 @@ fn one_late_and_brief_contact_prevents_a_second_ensemble() {
     for (informed, restarts) in [(2, false), (3, false), (2, true), (3, true)] {
         let mut cluster = with_an_old_copy(restarts);
         run_with(&mut cluster, &[[2, 3]], 800);
-        cluster.input(s(informed), Msg::Summary(s(1), summary(&cluster, 1)));
+        cluster.deliver_status(1, informed);
         run_with(&mut cluster, &[[2, 3]], 5000);
         assert_eq!(cluster.leader(), None, "{informed} {restarts}");
     }

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, Faults, config, s};
 use crate::seeds::with_seeds;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::ServerId;
-use keepright_zab::{DiskState, Message, Notice, Storage};
+use keepright_zab::{DiskReplaced, DiskState, Message, Storage};
 
 fn empty_disk() -> Storage<Writes> {
     Storage {
@@ -145,12 +145,16 @@ fn delayed_notice_does_not_undo_the_recovery_of_an_old_disk() {
     let follower = s(leader.0 % 3 + 1);
     let old = swap(&mut cluster, follower, empty_disk());
     let last = cluster.state(leader).storage().history.last_zxid();
-    let notice = Notice::Replaced(old.current_epoch, old.disk_id, last);
+    let notice = DiskReplaced {
+        epoch: old.current_epoch,
+        disk_id: old.disk_id,
+        last_zxid: last,
+    };
     swap(&mut cluster, follower, old);
     cluster.deliver(&Envelope {
         src: leader,
         dst: follower,
-        message: Message::Notice(notice),
+        message: Message::DiskReplaced(notice),
     });
     let storage = cluster.state(follower).storage();
     assert_eq!(storage.disk_state, DiskState::Intact);

@@ -1,11 +1,10 @@
 //! Tests of the election. Spec: `spec/protocol/election.md`.
 
-use crate::cluster::{Cluster, Effects, config, s, z};
-use keepright_properties::{Envelope, Writes};
-use keepright_types::{Epoch, Round, ServerId, Zxid};
+use crate::cluster::{Cluster, config, s, z};
+use keepright_properties::Writes;
+use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{
-    Config, Elections, Entry, Ignored, Message, Msg, Notification, PeerState, Role, StepOutcome,
-    Timer, Vote, Zab,
+    Config, Elections, Entry, Ignored, Message, Msg, Role, StepOutcome, Timer, Zab,
 };
 use stateright::actor::{Actor, Id, Out};
 use std::borrow::Cow;
@@ -67,24 +66,12 @@ fn third_of_five_servers_to_start_becomes_the_leader() {
 }
 
 #[test]
-fn votes_are_ordered_by_current_epoch_then_zxid_then_server_id() {
-    let vote = |epoch, zxid, leader| Vote {
-        leader: s(leader),
-        current_epoch: Epoch(epoch),
-        last_zxid: zxid,
-        change: Zxid::ZERO,
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    };
-    let ascending = [
-        vote(1, z(1, 1), 1),
-        vote(1, z(1, 1), 3),
-        vote(1, z(1, 9), 1),
-        vote(1, z(2, 1), 1),
-        vote(2, z(1, 1), 1),
-        vote(2, z(1, 1), 2),
-    ];
-    assert!(ascending.is_sorted_by(|a, b| a.order(b).is_lt()));
+fn server_first_votes_for_itself() {
+    let cluster = Cluster::started(config(3, 0), 1);
+    for id in cluster.ids() {
+        assert_eq!(cluster.state(id).candidate(), Some(id));
+    }
+    assert_eq!(cluster.in_flight().count(), 6);
 }
 
 #[test]
@@ -160,8 +147,7 @@ fn restarted_old_leader_follows_the_new_one() {
 fn leader_and_followers_start_an_election_after_a_partition() {
     let mut cluster = Cluster::established(config(3, 0), 1);
     cluster.isolate(s(3));
-    let looks =
-        |id| move |cluster: &Cluster| matches!(cluster.state(s(id)).role(), Role::Looking(_));
+    let looks = |id| move |cluster: &Cluster| matches!(cluster.state(s(id)).role(), Role::Looking);
     cluster.until("the follower is LOOKING", looks(1));
     cluster.until("the leader is LOOKING", looks(3));
     assert!(!cluster.state(s(3)).serving());
@@ -197,17 +183,10 @@ fn declining_leadership_elects_another_leader_without_data_loss() {
 }
 
 #[test]
-fn observers_never_vote() {
+fn observers_do_not_count() {
     let mut cluster = Cluster::established(config(3, 2), 1);
     cluster.crash(s(3), 0);
     cluster.until("a new leader is established", Cluster::all_serve);
-    for (_, envelope) in &cluster.sent {
-        if let Message::Notification(n) = &envelope.message {
-            let observer = envelope.src > s(3);
-            assert!(!observer || !matches!(n.peer_state, PeerState::Looking(_)));
-            assert!(envelope.dst <= s(3) || !matches!(n.peer_state, PeerState::Looking(_)));
-        }
-    }
     cluster.crash(s(2), 0);
     cluster.run_ms(10_000);
     assert_eq!(
@@ -215,40 +194,6 @@ fn observers_never_vote() {
         None,
         "one voter of three and two observers"
     );
-}
-
-#[test]
-fn vote_for_a_non_member_without_a_newer_history_only_advances_the_round() {
-    let mut cluster = Cluster::new(config(3, 1));
-    cluster.start(s(1));
-    for outsider in [0, 4, 77] {
-        let vote = Vote {
-            leader: s(outsider),
-            current_epoch: Epoch(0),
-            last_zxid: Zxid::ZERO,
-            change: Zxid::ZERO,
-            has_membership: false,
-            penalty: keepright_zab::Penalty::NONE,
-        };
-        let effects = cluster.deliver(&Envelope {
-            src: s(2),
-            dst: s(1),
-            message: Message::Notification(Notification {
-                round: round(7),
-                peer_state: PeerState::Looking(vote),
-            }),
-        });
-        assert_eq!(
-            effects.changed,
-            outsider == 0,
-            "the first vote is from a later round"
-        );
-        let keepright_zab::Role::Looking(election) = cluster.state(s(1)).role() else {
-            panic!("the vote for {outsider} has ended the election");
-        };
-        assert_eq!((election.round, election.vote.leader), (round(7), s(1)));
-        assert_eq!(election.supporters.len(), 1);
-    }
 }
 
 #[test]
@@ -303,35 +248,6 @@ fn server_ignores_its_own_messages() {
     }
 }
 
-/// Returns a round of servers that have not accepted any epoch.
-fn round(count: u32) -> Round {
-    Round {
-        epoch: Epoch(0),
-        count,
-    }
-}
-
-/// Delivers a notification from `src` to `dst` in round `count`.
-fn notify(cluster: &mut Cluster, src: u64, dst: u64, count: u32, peer_state: PeerState) -> Effects {
-    let round = round(count);
-    cluster.deliver(&Envelope {
-        src: s(src),
-        dst: s(dst),
-        message: Message::Notification(Notification { round, peer_state }),
-    })
-}
-
-fn vote_for(leader: u64) -> PeerState {
-    PeerState::Looking(Vote {
-        leader: s(leader),
-        current_epoch: Epoch(0),
-        last_zxid: Zxid::ZERO,
-        change: Zxid::ZERO,
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    })
-}
-
 #[test]
 fn external_result_is_ignored_if_servers_hold_elections() {
     let mut cluster = Cluster::new(config(3, 0));
@@ -347,8 +263,6 @@ fn standalone_server_waits_for_an_external_election() {
     });
     cluster.start(s(1));
     assert!(!cluster.fire(s(1), Timer::Finalize).changed);
-    let vote = notify(&mut cluster, 2, 1, 1, vote_for(2));
-    assert_eq!(vote.outcome, StepOutcome::Ignored(Ignored::NoElection));
     assert!(!cluster.state(s(1)).is_leading());
     cluster.input(s(1), Msg::Elected(s(1)));
     assert!(cluster.state(s(1)).is_leading());
@@ -366,33 +280,14 @@ fn no_votes_are_sent_if_elections_are_external() {
 
 #[test]
 fn finalize_timeout_needs_a_quorum() {
-    let mut cluster = Cluster::new(config(5, 0));
-    cluster.start(s(1));
-    notify(&mut cluster, 5, 1, 1, vote_for(5));
-    assert!(!cluster.fire(s(1), Timer::Finalize).changed, "two of five");
-    notify(&mut cluster, 2, 1, 1, vote_for(5));
-    assert!(cluster.fire(s(1), Timer::Finalize).changed);
-    assert_eq!(cluster.state(s(1)).following(), Some(s(5)));
-}
-
-#[test]
-fn server_waits_if_the_candidate_has_a_different_membership() {
-    let follows_at_once = |change| {
-        let mut cluster = Cluster::new(config(3, 0));
-        cluster.start(s(1));
-        let vote = PeerState::Looking(Vote {
-            leader: s(3),
-            current_epoch: Epoch(0),
-            last_zxid: Zxid::ZERO,
-            change,
-            has_membership: false,
-            penalty: keepright_zab::Penalty::NONE,
-        });
-        notify(&mut cluster, 3, 1, 1, vote);
-        notify(&mut cluster, 2, 1, 1, vote);
-        cluster.state(s(1)).following().is_some()
-    };
-    assert!(follows_at_once(Zxid::ZERO) && !follows_at_once(z(1, 1)));
+    let mut cluster = Cluster::started(config(5, 0), 1);
+    for (voter, leads) in [(1, false), (2, true)] {
+        cluster.deliver_status(5, voter);
+        cluster.deliver_status(voter, 5);
+        assert!(!cluster.state(s(5)).is_leading());
+        cluster.fire(s(5), Timer::Finalize);
+        assert_eq!(cluster.state(s(5)).is_leading(), leads);
+    }
 }
 
 #[test]
@@ -401,6 +296,10 @@ fn obsolete_timers_change_nothing() {
     for (id, timer) in [
         (1, Timer::Establish),
         (3, Timer::Establish),
+        (1, Timer::Candidate),
+        (3, Timer::Discovery),
+        (3, Timer::Penalty),
+        (3, Timer::Handover),
         (1, Timer::Peer(s(2))),
         (3, Timer::Peer(s(9))),
     ] {
@@ -417,16 +316,6 @@ fn leader_keeps_its_quorum_after_losing_an_observer() {
         let effects = cluster.fire(s(3), Timer::Peer(s(lost)));
         assert_eq!(effects.outcome, StepOutcome::Handled, "{lost}");
     }
-}
-
-#[test]
-fn observer_does_not_lead_even_if_voters_follow_it() {
-    let mut cluster = Cluster::new(config(3, 1));
-    cluster.start(s(4));
-    for voter in 1..=3 {
-        notify(&mut cluster, voter, 4, 1, PeerState::Following(s(4)));
-    }
-    assert!(!cluster.state(s(4)).is_leading());
 }
 
 #[test]
@@ -448,139 +337,49 @@ fn external_result_applies_only_while_looking_and_only_voters_lead() {
 }
 
 #[test]
-fn observer_supports_a_candidate_that_considers_it_a_voter() {
+fn observer_does_not_lead_even_with_the_most_recent_history() {
     let mut cluster = Cluster::new(config(3, 1));
-    cluster.start(s(4));
-    let effects = notify(&mut cluster, 3, 4, 0, vote_for(3));
-    let response = |round, peer_state| Message::Notification(Notification { round, peer_state });
-    assert!(!effects.changed);
-    assert_eq!(
-        effects.sent[0].message,
-        response(round(1), PeerState::Asking)
-    );
-    let vote = PeerState::Looking(Vote {
-        leader: s(3),
-        current_epoch: Epoch(1),
-        last_zxid: z(1, 1),
-        change: Zxid::ZERO,
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    });
-    let effects = notify(&mut cluster, 3, 4, 2, vote);
-    assert!(effects.changed);
-    let to_3 = effects.sent.iter().find(|envelope| envelope.dst == s(3));
-    assert_eq!(
-        to_3.expect("a notification is sent").message,
-        response(round(2), vote)
-    );
+    for voter in 1..=3 {
+        write_disk(&mut cluster, voter, 1, &[]);
+    }
+    write_disk(&mut cluster, 4, 1, &[z(1, 1)]);
+    cluster.start_all();
+    cluster.until("a leader is established", |it| it.leader().is_some());
+    assert_eq!(cluster.leader(), Some(s(3)));
 }
 
 #[test]
-fn voter_joins_the_later_round_of_a_voter_that_is_not_a_candidate() {
-    let mut cluster = Cluster::new(config(3, 1));
-    cluster.start(s(1));
-    let observer = notify(&mut cluster, 4, 1, 5, PeerState::Asking);
-    assert!(!observer.changed, "an observer starts no round");
-    let effects = notify(&mut cluster, 2, 1, 5, PeerState::Asking);
-    let message = Message::Notification(Notification {
-        round: round(5),
-        peer_state: vote_for(1),
-    });
-    assert!(
-        effects
-            .sent
-            .iter()
-            .all(|envelope| envelope.message == message)
-    );
-    assert_eq!(effects.sent.len(), 2);
-    assert!(notify(&mut cluster, 3, 1, 5, vote_for(3)).changed);
-    let again = notify(&mut cluster, 2, 1, 5, PeerState::Asking);
-    let chosen = !again.changed && again.sent.is_empty();
-    assert!(chosen, "server 1 is already in that round and votes for 3");
-}
-
-#[test]
-fn declining_leadership_invalidates_earlier_votes() {
+fn delayed_statuses_change_nothing() {
     let mut cluster = Cluster::new(config(3, 0));
-    cluster.start(s(1));
+    for id in cluster.ids() {
+        cluster.disk_mut(id).incarnation = 7;
+    }
+    cluster.start_all();
+    cluster.run_ms(550);
+    assert!(cluster.all_serve());
+    for (_, envelope) in cluster.sent.clone() {
+        if let Message::Status(_) = envelope.message {
+            assert!(!cluster.deliver(&envelope).changed, "{envelope:?}");
+        }
+    }
+    // The numbers start again after a restart.
+    cluster.crash(s(3), 0);
+    cluster.disk_mut(s(3)).incarnation = 5;
     cluster.start(s(3));
-    notify(&mut cluster, 3, 1, 1, vote_for(3));
-    let effects = cluster.decline_leadership(s(3), true);
-    let notification_of = |peer_state| {
-        let round = round(2);
-        Message::Notification(Notification { round, peer_state })
-    };
-    let to_1 = effects.sent.iter().find(|envelope| envelope.dst == s(1));
-    assert_eq!(
-        to_1.expect("a notification is sent").message,
-        notification_of(PeerState::Asking)
-    );
-    let effects = notify(&mut cluster, 3, 1, 2, PeerState::Asking);
-    let mut votes = effects.sent.iter().map(|envelope| &envelope.message);
-    assert!(!effects.sent.is_empty() && votes.all(|vote| *vote == notification_of(vote_for(1))));
+    cluster.deliver_status(3, 1);
+    assert_eq!(cluster.state(s(1)).following(), None);
 }
 
 #[test]
-fn server_asks_an_unknown_leader_that_a_voter_follows() {
-    let asked = |src, dst, leader| -> Vec<u64> {
-        let mut cluster = Cluster::new(config(3, 1));
-        cluster.start(s(dst));
-        let effects = notify(&mut cluster, src, dst, 7, PeerState::Following(s(leader)));
-        assert!(!effects.changed, "{src} is in another round");
-        effects.sent.iter().map(|envelope| envelope.dst.0).collect()
-    };
-    assert_eq!(asked(2, 1, 9), [9]);
-    assert_eq!(asked(2, 1, 3), [0; 0], "server 3 is a known voter");
-    assert_eq!(asked(4, 1, 9), [0; 0], "the sender is an observer");
-    assert_eq!(
-        asked(2, 4, 4),
-        [2],
-        "the recipient reports that it does not lead"
-    );
-}
-
-#[test]
-fn follower_of_the_candidate_in_the_same_round_is_a_supporter() {
-    let mut cluster = Cluster::new(config(5, 0));
-    cluster.start(s(1));
-    assert!(notify(&mut cluster, 5, 1, 1, vote_for(5)).changed);
-    for (round, leader) in [(2, 5), (0, 5), (1, 4)] {
-        let effects = notify(&mut cluster, 2, 1, round, PeerState::Following(s(leader)));
-        assert!(
-            !effects.changed && effects.timers.is_empty(),
-            "{round} {leader}"
-        );
-    }
-    let effects = notify(&mut cluster, 2, 1, 1, PeerState::Following(s(5)));
-    let wait = cluster.zab.config.finalize_wait;
-    assert_eq!(effects.timers, [(Timer::Finalize, Some(wait))], "a quorum");
-}
-
-#[test]
-fn leader_is_joined_if_it_is_established_or_not_in_an_earlier_round() {
-    for (round, established, follows) in [
-        (4, false, false),
-        (5, false, true),
-        (6, false, true),
-        (4, true, true),
-        (6, true, true),
-    ] {
-        let mut cluster = Cluster::new(config(5, 0));
-        cluster.start(s(1));
-        assert!(notify(&mut cluster, 2, 1, 5, vote_for(2)).changed);
-        let effects = notify(
-            &mut cluster,
-            3,
-            1,
-            round,
-            PeerState::Leading {
-                has_quorum: established,
-            },
-        );
-        assert_eq!(effects.changed, follows, "{round} {established}");
-        let leader = cluster.state(s(1)).following();
-        assert_eq!(leader, follows.then_some(s(3)));
-    }
+fn learner_leaves_a_leader_whose_second_election_it_has_missed() {
+    let mut cluster = Cluster::established(config(3, 0), 1);
+    cluster.isolate(s(1));
+    cluster.crash(s(3), 0);
+    cluster.start(s(3));
+    cluster.until("3 is elected", |it| it.state(s(3)).is_leading());
+    assert!(cluster.state(s(1)).serving());
+    cluster.deliver_status(3, 1);
+    assert!(!cluster.state(s(1)).serving());
 }
 
 #[test]
@@ -589,27 +388,8 @@ fn restarted_supporter_does_not_violate_highest_vote_wins() {
     write_disk(&mut cluster, 2, 1, &[z(1, 1)]);
     cluster.start(s(2));
     cluster.start(s(3));
-    let vote = PeerState::Looking(Vote {
-        leader: s(2),
-        current_epoch: Epoch(1),
-        last_zxid: z(1, 1),
-        change: Zxid::ZERO,
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    });
-    for (src, dst) in [(2, 3), (3, 2)] {
-        let round = Round::first(Epoch(1));
-        let vote = Notification {
-            round,
-            peer_state: vote,
-        };
-        let effects = cluster.deliver(&Envelope {
-            src: s(src),
-            dst: s(dst),
-            message: Message::Notification(vote),
-        });
-        assert!(effects.changed);
-    }
+    cluster.deliver_status(2, 3);
+    cluster.deliver_status(3, 2);
     cluster.crash(s(3), 0);
     write_disk(&mut cluster, 3, 1, &[z(1, 1), z(1, 2)]);
     cluster.start(s(3));

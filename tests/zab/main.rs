@@ -14,6 +14,7 @@ mod codec;
 mod consultation;
 mod disk_identity;
 mod election;
+mod handover;
 mod health;
 mod history;
 mod invariants;

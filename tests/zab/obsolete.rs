@@ -7,17 +7,12 @@
 use crate::cluster::{Cluster, Event, config, z};
 use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
-use keepright_properties::Mutant;
 use keepright_properties::obsolete::{FaultModel, Peer, Sender};
 use keepright_properties::prelude::*;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::quorum::ServerSet;
-use keepright_types::small::VecSet;
-use keepright_types::{Epoch, Round, ServerId};
-use keepright_zab::{
-    Config, DurableMark, Elections, Leader, Message, Msg, Notification, PeerState, Role, State,
-    Storage,
-};
+use keepright_types::{Epoch, ServerId};
+use keepright_zab::{Config, Elections, Leader, Message, Msg, Role, State};
 use stateright::actor::Command;
 use std::borrow::Cow;
 
@@ -29,18 +24,11 @@ fn peer(walk: &Walk, id: ServerId) -> Peer<'_, Writes> {
     }
 }
 
-/// Returns whether a server is FOLLOWING.
-fn follows(cluster: &Cluster, id: ServerId) -> bool {
-    let state = cluster.nodes[&id].state.as_ref();
-    state.is_some_and(|state| state.following().is_some())
-}
-
 fn is_obsolete(walk: &Walk, envelope: &Envelope) -> bool {
     let Envelope { src, dst, message } = envelope;
     let sender = Sender {
         id: *src,
         durable: walk.cluster.mark(*src),
-        follows: follows(&walk.cluster, *src),
     };
     walk.cluster
         .zab
@@ -93,37 +81,6 @@ fn effect(walk: &Walk, envelope: &Envelope) -> Option<String> {
         }
     }
     None
-}
-
-/// Returns whether `envelope` has no effect on its recipient, or the same effect as `other`.
-fn adds_nothing(walk: &Walk, envelope: &Envelope, other: &Envelope) -> bool {
-    let outcome = |envelope: &Envelope| {
-        let (state, out) = walk.cluster.deliver_to_copy(envelope)?;
-        // Timers do not affect safety.
-        let is_effect = |command: &_| !matches!(command, Command::SetTimer(..));
-        let effects: Vec<_> = out.into_iter().filter(is_effect).collect();
-        Some((state.into_owned(), format!("{effects:?}")))
-    };
-    effect(walk, envelope).is_none() || outcome(envelope) == outcome(other)
-}
-
-/// Returns each superseded notification to a server, paired with one that supersedes it. The
-/// numbers are positions in [`Cluster::sent`].
-fn superseded(walk: &Walk, server: ServerId) -> Vec<(usize, usize)> {
-    let to_it = |(_, envelope): &(usize, &Envelope)| {
-        envelope.dst == server && matches!(envelope.message, Message::Notification(_))
-    };
-    let to_it: Vec<_> = walk.cluster.messages().enumerate().filter(to_it).collect();
-    let to = peer(walk, server);
-    let zab = &walk.cluster.zab;
-    let mut all = Vec::new();
-    for (index, one) in &to_it {
-        let others = to_it.iter().filter(|(_, other)| other.src == one.src);
-        let by = others
-            .filter(|(_, other)| zab.is_superseded(&to, &one.message, &other.message, walk.faults));
-        all.extend(by.map(|(other, _)| (*index, *other)));
-    }
-    all
 }
 
 /// Takes the step with this `number` of a walk whose crashes and timeouts end at the given steps.
@@ -196,59 +153,6 @@ fn check_all(start: fn(u64) -> Walk, seeds: u64) -> (usize, usize) {
 }
 
 #[test]
-fn superseded_message_stays_superseded_and_adds_no_effect() {
-    let mut seen = 0;
-    with_seeds("superseded", 150, |seed| {
-        let start = if seed % 3 == 0 {
-            Walk::with_flow_control
-        } else {
-            Walk::new
-        };
-        let mut walk = start(seed, Elections::Held);
-        let last_failure = [0, 100, 400][walk.random.below(3)];
-        let last_timeout = [0, 100, 400][walk.random.below(3)];
-        let mut known: VecSet<(usize, usize)> = VecSet::new();
-        let mut examined = ServerSet::EMPTY;
-        for number in 0..600 {
-            let step = advance(
-                &mut walk,
-                number,
-                [last_failure, last_timeout],
-                &mut examined,
-            );
-            let server = step.server();
-            if examined.contains(server) {
-                continue;
-            }
-            let now = superseded(&walk, server);
-            let message = |index: usize| &walk.cluster.sent[index].1;
-            for (one, other) in &now {
-                let one = message(*one);
-                let other = message(*other);
-                assert!(
-                    adds_nothing(&walk, one, other),
-                    "{one:?} is superseded by {other:?} after {step:?}, but has a different effect\n{}",
-                    walk.cluster.describe()
-                );
-            }
-            let mut of_server = known.iter().filter(|(one, _)| message(*one).dst == server);
-            assert!(
-                of_server.all(|pair| now.contains(pair)),
-                "a message is no longer superseded after {step:?}\n{}",
-                walk.cluster.describe()
-            );
-            known.extend(now);
-            examined.insert(server);
-        }
-        let mut superseded = Vec::from_iter(known.iter().map(|(one, _)| one));
-        superseded.dedup();
-        seen += superseded.len();
-    });
-    println!("{seen} messages were superseded");
-    assert!(few_seeds() || seen > 1_000, "the rule rarely applies");
-}
-
-#[test]
 fn obsolete_message_has_no_effect_with_external_elections() {
     let (obsolete, sent) = check_all(|seed| Walk::new(seed, Elections::External), 150);
     println!("{obsolete} of {sent} messages became obsolete");
@@ -292,7 +196,6 @@ fn messages_that_all_followers_have_made_durable_are_obsolete() {
             let sender = Sender {
                 id: *src,
                 durable: cluster.mark(*src),
-                follows: follows(&cluster, *src),
             };
             let obsolete =
                 cluster
@@ -317,45 +220,6 @@ fn server_is_alike_to_itself_but_not_to_itself_stopped() {
         let state = node.state.as_ref();
         assert!(cluster.zab.is_alike(&peer(state), &peer(state)), "{id:?}");
         assert!(!cluster.zab.is_alike(&peer(state), &peer(None)), "{id:?}");
-    }
-}
-
-#[test]
-fn later_leading_notification_supersedes_one_with_the_same_result() {
-    let first = Round::first(Epoch(0));
-    let round = |later: u32| Round {
-        count: first.count + later,
-        ..first
-    };
-    let notification_of = |round, has_quorum| {
-        Message::<Writes>::Notification(Notification {
-            round,
-            peer_state: PeerState::Leading { has_quorum },
-        })
-    };
-    let superseded = |mutant: Mutant, message, other| {
-        let zab = Writes::actor(mutant, config(3, 0));
-        let down = Peer {
-            id: ServerId(1),
-            durable: DurableMark::from(&Storage::<Writes>::default()),
-            state: None,
-        };
-        zab.is_superseded(&down, &message, &other, FaultModel::default())
-    };
-    let established = |later| notification_of(round(later), true);
-    for (message, other, expected) in [
-        (notification_of(round(2), false), established(2), true),
-        (established(2), notification_of(round(2), false), false),
-        // A server that joins by the earlier message continues in the earlier round.
-        (established(1), established(2), false),
-        // A message does not supersede itself.
-        (established(0), established(0), false),
-        (notification_of(round(0), false), established(0), true),
-    ] {
-        let found = superseded(Mutant::Unmodified, message.clone(), other.clone());
-        assert_eq!(found, expected, "{message:?} {other:?}");
-        let found = superseded(Mutant::JoinInsistsOnRound, message, other);
-        assert!(!found, "no rule applies to this mutant");
     }
 }
 
@@ -391,7 +255,6 @@ fn old_ack_is_not_obsolete_while_it_triggers_a_useful_snapshot() {
         let mut learner = Sender {
             id: ServerId(1),
             durable: cluster.mark(ServerId(1)),
-            follows: true,
         };
         learner.durable.last_zxid = durable;
         let ack = Message::Ack(keepright_zab::Ack {

@@ -5,10 +5,12 @@
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
+use crate::cluster::is_status;
 use crate::seeds::{few_seeds, with_seeds};
 use crate::walk::Walk;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
 use keepright_zab::{Elections, Message, Role, Timer};
 use stateright::actor::Command;
 
@@ -17,7 +19,7 @@ struct Outcome {
     changes: bool,
     saves: bool,
     /// The peers whose timers were restarted.
-    restarted_timers: Vec<ServerId>,
+    restarted_timers: ServerSet,
     keeps_role: bool,
 }
 
@@ -91,7 +93,12 @@ fn learner_accepts_only_its_leader_and_restarts_its_timer() {
                     assert!(!outcome.changes && !outcome.saves, "{}", context());
                     ignored += 1;
                 } else if outcome.changes && outcome.keeps_role {
-                    assert_eq!(outcome.restarted_timers, [leader], "{}", context());
+                    assert_eq!(
+                        outcome.restarted_timers,
+                        ServerSet::of(leader),
+                        "{}",
+                        context()
+                    );
                     taken += 1;
                 }
             }
@@ -111,12 +118,13 @@ fn leader_restarts_the_timer_of_each_learner_that_it_accepts() {
         if !state.is_some_and(|state| matches!(state.role(), Role::Leading(_))) {
             return;
         }
-        for envelope in recent(walk).filter(|e| e.dst == server) {
+        let from_learners = recent(walk).filter(|e| !is_status(e));
+        for envelope in from_learners.filter(|e| e.dst == server) {
             let outcome = outcome(walk, envelope).expect("the server is up");
             if outcome.changes && outcome.keeps_role {
                 let context = || format!("{envelope:?}\n{}", walk.cluster.describe());
                 assert!(
-                    outcome.restarted_timers.contains(&envelope.src),
+                    outcome.restarted_timers.contains(envelope.src),
                     "{}",
                     context()
                 );

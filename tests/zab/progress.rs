@@ -381,7 +381,8 @@ fn learner_does_not_repeat_its_history_on_a_congested_link() {
     (node.disk, node.state) = (state.storage.clone(), Some(state));
     for (congested, sent) in [(ServerSet::EMPTY, 1), (ServerSet::of(s(2)), 0)] {
         cluster.input(s(1), Msg::Congested(congested));
-        assert_eq!(cluster.fire(s(1), Timer::Heartbeat).sent.len(), sent);
+        let effects = cluster.fire(s(1), Timer::Heartbeat);
+        assert_eq!(effects.without_statuses().len(), sent);
     }
 }
 

@@ -16,10 +16,7 @@ use keepright_properties::{Envelope, Writes};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_zab::{
-    Entry, EpochRecord, Lineage, Message, Notification, PeerState, Role, Stage, State, Timer,
-    display,
-};
+use keepright_zab::{Entry, EpochRecord, Lineage, Message, Role, Stage, State, Timer, display};
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -95,7 +92,7 @@ fn outcome(cluster: &mut Cluster, from: u64, to: u64, message: Message<Writes>) 
     lines
 }
 
-/// Returns the details that a message's text form omits: its lineage, or the round of `Asking`.
+/// Returns the lineage of a message, which its text form omits.
 fn more(message: &Message<Writes>) -> String {
     match message {
         Message::NewEpoch(keepright_zab::NewEpoch {
@@ -107,10 +104,6 @@ fn more(message: &Message<Writes>) -> String {
                 lineage.records().len()
             )
         }
-        Message::Notification(Notification {
-            round,
-            peer_state: PeerState::Asking,
-        }) => format!(" [round {round}]"),
         Message::AckEpoch(keepright_zab::AckEpoch { lineage, .. })
         | Message::Sync(keepright_zab::SyncStep { lineage, .. })
         | Message::NewLeader(keepright_zab::NewLeader { lineage, .. }) => {
@@ -133,7 +126,7 @@ fn facts(state: &State<Writes>) -> Vec<String> {
         format!("{sid} with {}/{}", had.current_epoch, had.last_zxid)
     });
     let of_role = match state.role() {
-        Role::Looking(_) => "has no leader".to_owned(),
+        Role::Looking => "has no leader".to_owned(),
         Role::Following(follower) => {
             let has = follower.leader_summary;
             let epoch = has.current_epoch;

@@ -10,7 +10,6 @@ use keepright_properties::transaction::ACTIVATE;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::PeerState;
 use keepright_zab::{
     Change, Config, Difference, DiskState, Elections, Entry, Lineage, Message, Msg, Timer,
 };
@@ -222,48 +221,25 @@ fn new_voters_find_a_server_that_missed_the_reconfiguration() {
     assert_eq!(cluster.leader(), Some(s(4)));
 }
 
-/// Server 3 has missed its removal, and has won an election with votes that do not count anymore.
+/// Server 3 has missed its removal, and has won an election with a vote that does not count anymore.
 #[test]
-fn voter_leaves_a_removed_leader_for_the_rest_of_its_quorum() {
+fn removed_leader_does_not_keep_a_voter_from_its_quorum() {
     let mut cluster = serving(3, 3);
-    let stale = cluster.state(s(3)).clone();
-    cluster.crash(s(3), 0);
-    cluster.until("1 and 2 serve", Cluster::all_serve);
-    reconfigure(&mut cluster, &[1, 2]);
+    cluster.restart_all();
+    cluster.until("3 is elected", |it| it.state(s(3)).is_leading());
+    cluster.pause(s(3));
+    cluster.isolate(s(3));
+    cluster.until("2 leads", |it| it.leader() == Some(s(2)));
+    assert!(cluster.write(voters(&[1, 2])));
+    cluster.run_ms(100);
     cluster.crash(s(2), 0);
-    cluster.until("1 is looking", |cluster| {
-        matches!(cluster.state(s(1)).role, keepright_zab::Role::Looking(_))
-    });
-    let round = keepright_types::Round::first(Epoch(8));
-    cluster.input(s(1), Msg::Links([s(2), s(3)].into_iter().collect()));
-    let mut abandons = |from: u64, message| {
-        let src = s(from);
-        let dst = s(1);
-        let timers = cluster.deliver(&Envelope { src, dst, message }).timers;
-        (timers.iter()).any(|(timer, delay)| *timer == Timer::Abandon && delay.is_some())
-    };
-    let notification =
-        |peer_state| Message::Notification(keepright_zab::Notification { round, peer_state });
-    let leading = PeerState::Leading { has_quorum: false };
-    let asking = PeerState::Asking;
-    assert!(!abandons(3, notification(leading)));
-    assert!(
-        !abandons(2, notification(asking)),
-        "the leader's history is unknown"
-    );
-    let proposal = keepright_zab::NewEpoch {
-        epoch: Epoch(9),
-        id: stale.storage.epoch_id(s(3)),
-        current_epoch: stale.summary().current_epoch,
-        last_zxid: stale.summary().last_zxid,
-        lineage: stale.storage.known_lineage(),
-    };
-    assert!(!abandons(3, Message::NewEpoch(proposal)));
-    assert!(
-        !abandons(4, notification(asking)),
-        "server 4 is not a voter"
-    );
-    assert!(abandons(2, notification(asking)));
+    cluster.resume(s(3));
+    cluster.connect(&[[1, 3]]);
+    cluster.run_ms(50);
+    cluster.start(s(2));
+    cluster.connect(&[[1, 2], [1, 3]]);
+    cluster.run_ms(500);
+    assert_eq!(cluster.leader(), Some(s(2)));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use keepright_properties::prelude::*;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::ServerId;
 use keepright_types::small::VecMap;
-use keepright_zab::{Elections, Message, Msg, Out, State, Storage, Timer, Zab};
+use keepright_zab::{Elections, Msg, Out, State, Storage, Timer, Zab};
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
 
@@ -53,9 +53,10 @@ fn rename(timer: Timer, names: &dyn Fn(ServerId) -> ServerId) -> Timer {
         Timer::Heartbeat
         | Timer::Finalize
         | Timer::Establish
-        | Timer::Abandon
-        | Timer::Overdue
-        | Timer::Disk
+        | Timer::Candidate
+        | Timer::Discovery
+        | Timer::Penalty
+        | Timer::Handover
         | Timer::Commit
         | Timer::Probe
         | Timer::Fetch => timer,
@@ -67,13 +68,13 @@ fn rename_input(msg: &Msg<Writes>, names: &dyn Fn(ServerId) -> ServerId) -> Msg<
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
         Msg::Congested(peers) => Msg::Congested(peers.renamed(names)),
-        Msg::Summary(..) => unreachable!("models with symmetry have no summaries"),
-        Msg::Contact(_) => unreachable!("the bootstrap rule needs the real election"),
+        Msg::HandOver(to) => Msg::HandOver(to.map(names)),
+        Msg::Contact(_) | Msg::RoundTrips(_) | Msg::Stopping => {
+            unreachable!("this input needs the real election")
+        }
         Msg::Links(links) => Msg::Links(links.renamed(names)),
         Msg::Transferring(peers) => Msg::Transferring(peers.renamed(names)),
-        Msg::Disk(_) | Msg::Yield(_) | Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => {
-            msg.clone()
-        }
+        Msg::Disk(_) | Msg::Saved(_) | Msg::Propose(_) | Msg::Snapshot(_) => msg.clone(),
     }
 }
 
@@ -137,35 +138,6 @@ fn renaming_there_and_back_changes_nothing() {
                 }
             }
         });
-    }
-}
-
-#[test]
-fn server_ids_inside_a_message_are_renamed() {
-    use keepright_types::{Epoch, Round};
-    use keepright_zab::{Notification, PeerState, Vote};
-    let notification = |peer_state| -> Message<Writes> {
-        Message::Notification(Notification {
-            round: Round::first(Epoch(0)),
-            peer_state,
-        })
-    };
-    let vote = |leader| Vote {
-        leader,
-        current_epoch: Epoch(1),
-        last_zxid: crate::cluster::z(1, 1),
-        change: crate::cluster::z(0, 0),
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    };
-    let names = |id: ServerId| ServerId(id.0 + 1);
-    let a = ServerId(1);
-    let b = ServerId(2);
-    for (before, after) in [
-        (PeerState::Looking(vote(a)), PeerState::Looking(vote(b))),
-        (PeerState::Following(a), PeerState::Following(b)),
-    ] {
-        assert_eq!(notification(before).renamed(&names), notification(after));
     }
 }
 

@@ -290,7 +290,7 @@ fn leader_repeats_its_epoch_to_a_late_learner() {
     let leader = cluster.leader().expect("there is a leader");
     cluster.crash(s(1), 0);
     cluster.run_ms(3000);
-    let ticks = |cluster: &mut Cluster| cluster.fire(leader, Timer::Heartbeat).sent;
+    let ticks = |cluster: &mut Cluster| cluster.fire(leader, Timer::Heartbeat).without_statuses();
     let to_it = |sent: Vec<Envelope>| sent.into_iter().filter(|e| e.dst == s(1)).count();
     assert_eq!(
         to_it(ticks(&mut cluster)),

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, Effects, Event, config, s, voters};
 use keepright_properties::invariants;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::{ServerId, Zxid};
-use keepright_zab::{Config, Msg, State, StepOutcome, Timer, display};
+use keepright_zab::{Config, Message, Msg, State, StepOutcome, Timer, display};
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -35,11 +35,8 @@ impl Transcript {
             return ("down".to_owned(), Zxid::ZERO);
         };
         let role = state.role().to_string();
-        let role = role.split([' ', ',', '(']).next().map(|word| match word {
-            "LOOKING" => "LOOKING".to_owned(),
-            _ => role.split(" (").next().unwrap_or_default().to_owned(),
-        });
-        (role.unwrap_or_default(), state.committed())
+        let role = role.split(" (").next().unwrap_or_default();
+        (role.to_owned(), state.committed())
     }
 
     /// Runs a step of a server and writes down its result. Returns whether the step had an effect.
@@ -73,7 +70,10 @@ impl Transcript {
             return;
         }
         let at = self.lines.len();
-        if !self.step(*dst, &|cluster| cluster.deliver(envelope)) {
+        let known = self.cluster.state(*dst).status_of(*src).map(|it| it.role);
+        let repeats_role = matches!(message, Message::Status(it) if Some(it.role) == known);
+        let has_effect = self.step(*dst, &|cluster| cluster.deliver(envelope));
+        if !has_effect || (repeats_role && self.lines.len() == at) {
             return;
         }
         let head = format!("{src} -> ");

@@ -7,20 +7,23 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{
-    Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, voters, witnesses_except,
+    Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, is_status, voters,
+    witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
 use keepright_properties::Mutant;
 use keepright_properties::obsolete::FaultModel;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::ServerId;
-use keepright_zab::{Config, DiskHealth, Elections, FlowControl, Msg, Role, Timer};
+use keepright_zab::{Config, DiskHealth, Elections, FlowControl, Message, Msg, Role, Timer};
 
 /// A random choice of events for a cluster.
 pub struct Walk {
     pub cluster: Cluster,
     pub random: Random,
     written: u8,
+    /// A leader that takes no steps for a while, so that the others can replace it.
+    paused: Option<ServerId>,
     /// Whether the walk includes reconfigurations.
     reconfigures: bool,
     /// The faults that may still occur.
@@ -88,6 +91,7 @@ impl Walk {
         Self {
             cluster,
             written: 0,
+            paused: None,
             reconfigures,
             faults: FaultModel {
                 compacts: random.chance(50),
@@ -113,6 +117,10 @@ impl Walk {
         let ids = self.cluster.ids();
         loop {
             let id = self.random.pick(&ids).expect("the server exists");
+            if self.paused == Some(id) {
+                self.paused.take_if(|_| self.random.below(300) == 0);
+                continue;
+            }
             let Some(state) = &self.cluster.nodes[&id].state else {
                 if self.random.chance(20) {
                     return Event::Start(id);
@@ -147,7 +155,7 @@ impl Walk {
                 {
                     let disks = [DiskHealth::Healthy, DiskHealth::Slow, DiskHealth::Stalled];
                     let report = match self.random.below(5) {
-                        3 => Msg::Yield(!state.yields),
+                        3 => Msg::HandOver(None),
                         4 => Msg::Transferring(
                             ids.iter()
                                 .copied()
@@ -201,7 +209,7 @@ impl Walk {
     }
 
     fn election(&mut self, id: ServerId) -> Option<Event> {
-        if !matches!(self.cluster.state(id).role(), Role::Looking(_)) {
+        if !matches!(self.cluster.state(id).role(), Role::Looking) {
             return None;
         }
         match self.cluster.zab.config.elections {
@@ -227,26 +235,59 @@ impl Walk {
     }
 
     fn timeout(&mut self, id: ServerId) -> Option<Event> {
+        if self.paused.is_none() && self.random.chance(20) {
+            self.paused = self.cluster.leader();
+        }
         let timers: Vec<_> = match self.cluster.state(id).role() {
-            Role::Looking(_) => vec![],
+            Role::Looking => vec![Timer::Candidate, Timer::Penalty],
             Role::Following(follower) => vec![Timer::Peer(follower.leader), Timer::Establish],
             Role::Leading(leader) => {
                 let peers = leader.active.iter().filter(|_| self.faults.drops_learners);
-                peers.map(Timer::Peer).chain([Timer::Establish]).collect()
+                let others = [Timer::Discovery, Timer::Handover, Timer::Commit];
+                let other = self.random.pick(&others);
+                peers
+                    .map(Timer::Peer)
+                    .chain([Timer::Establish])
+                    .chain(other)
+                    .collect()
             }
         };
         Some(Event::Fire(id, self.random.pick(&timers)?))
     }
 
+    /// Picks a peer, and returns its latest status if the server `dst` lacks it.
+    fn missing_status(&mut self, dst: ServerId) -> Option<Envelope> {
+        let receiver = &self.cluster.state(dst).election;
+        receiver.sent.as_ref()?;
+        let src = self.random.pick(&self.cluster.ids())?;
+        if self.paused == Some(src) {
+            return None;
+        }
+        let status = self.cluster.nodes[&src]
+            .state
+            .as_ref()?
+            .election
+            .sent
+            .clone()?;
+        let is_missing =
+            receiver.statuses.get(&src) != Some(&status) || receiver.expired.contains(src);
+        let message = Message::Status(status);
+        Some(Envelope { src, dst, message }).filter(|it| is_missing && self.cluster.is_kept(it))
+    }
+
     /// Picks a message to a server, usually a recent one.
     fn datagram(&mut self, to: ServerId) -> Option<Envelope> {
-        let count = if self.random.chance(85) {
-            30
-        } else {
-            usize::MAX
-        };
-        let recent = self.cluster.recent_messages(count);
-        let to_it: Vec<_> = recent.filter(|e| e.dst == to).collect();
+        let is_recent = self.random.chance(85);
+        if is_recent && let Some(status) = self.missing_status(to) {
+            return Some(status);
+        }
+        // Old statuses end most attempts to lead, so they must be rare.
+        let allows_status = self.random.chance(2);
+        let sent = self.cluster.sent.iter().rev().map(|(_, it)| it);
+        let allowed = sent.filter(|it| allows_status || !is_status(it));
+        let recent = allowed.take(if is_recent { 30 } else { usize::MAX });
+        let mut to_it: Vec<_> = recent.filter(|e| e.dst == to).collect();
+        to_it.reverse();
         self.random.pick(&to_it).cloned()
     }
 }
@@ -303,12 +344,21 @@ const UNDETECTABLE: &[Mutant] = &[
     Mutant::SpoofedSenderTrusted,
     Mutant::VoterDiskWiped,
     Mutant::EmptyDisksVote,
-    Mutant::JoinInsistsOnRound,
     Mutant::AnyNotificationSupports,
     Mutant::MalformedVoteHaltsElection,
-    Mutant::VotesForUnreachable,
-    Mutant::StalledDiskLeads,
+    Mutant::UnfitServerStands,
+    Mutant::VotesCycle,
+    Mutant::LeaderNotPreferred,
+    Mutant::StartIgnoresOtherPeers,
+    Mutant::StartWaitsForAll,
     Mutant::OnlySuccessorStands,
+    Mutant::FollowsFormerLeader,
+    Mutant::LeaderNeverStops,
+    Mutant::VetoesNotReported,
+    Mutant::PenaltyIgnored,
+    Mutant::SuccessorNotPreferred,
+    Mutant::SuccessorNeverConfirms,
+    Mutant::StalledDiskLeads,
     Mutant::RemovedGivesNoSupport,
     Mutant::LaterPromiseIgnored,
     Mutant::LateJoinerNotCaughtUp,

@@ -7,7 +7,7 @@ use crate::peer::transport::Transport;
 use crate::state_log::list;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{DiskHealth, DiskState, Gap, Payload, PeerSummary, Search, State, Zab};
+use keepright_zab::{DiskHealth, DiskState, Fitness, Gap, Payload, Search, State, Status, Zab};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -25,10 +25,10 @@ const FORCE_NEW_CLUSTER: &str = "stop the remaining servers, list the new member
     in its dynamicConfigFile), and run `keepright force-new-cluster --config zoo.cfg` on the one \
     with the newest data";
 
-/// The summaries of the peers to which a server has a link.
-type Peers = BTreeMap<ServerId, PeerSummary>;
+/// The statuses of the peers to which a server has a link.
+type Peers = BTreeMap<ServerId, Status>;
 
-/// The transport's knowledge of the other servers.
+/// A server's knowledge of the other servers.
 pub struct Links {
     peers: Peers,
     /// The reason for each link that is down.
@@ -36,10 +36,10 @@ pub struct Links {
 }
 
 impl Links {
-    pub fn of(transport: &Transport) -> Self {
+    pub fn of<P: Payload>(transport: &Transport, state: &State<P>) -> Self {
         let down = transport.status().into_iter().filter(|(_, it)| !it.is_up);
         Self {
-            peers: transport.linked_summaries(),
+            peers: state.statuses().map(|(id, it)| (id, it.clone())).collect(),
             problems: down
                 .filter_map(|(id, it)| Some((id, it.problem?)))
                 .collect(),
@@ -81,12 +81,12 @@ impl Diagnosis {
         self.examined_at = Some(now);
         let links = links();
         let peers = &links.peers;
-        let own = zab.summarize(me, state);
-        if let Some(peer) = self.lasting_rival(&own, peers, zab.config.peer_timeout) {
+        let own = zab.status(me, state);
+        if let Some(peer) = self.lasting_rival(me, &own, peers, zab.config.peer_timeout) {
             tracing::error!(
                 %peer,
-                peer_voters = %list(&peers[&peer].voters),
-                voters = %list(&own.voters),
+                peer_voters = %list(&peers[&peer].facts.voters()),
+                voters = %list(&own.facts.voters()),
                 hint = "stop the servers whose voters are outdated, and run `keepright reset-data` \
                         on their data directories; this discards the writes that they have accepted",
                 "two ensembles are serving"
@@ -127,17 +127,19 @@ impl Diagnosis {
     /// replaced leader and its learners may each continue for one `peer_timeout`.
     fn lasting_rival(
         &mut self,
-        own: &PeerSummary,
+        me: ServerId,
+        own: &Status,
         peers: &Peers,
         peer_timeout: Duration,
     ) -> Option<ServerId> {
-        let rival = peers.iter().find(|(_, summary)| {
-            let leaders = own.leader.zip(summary.leader);
-            own.is_comparable_to(summary) && leaders.is_some_and(|(ours, theirs)| ours != theirs)
+        let rival = peers.iter().find(|(peer, status)| {
+            let leaders = serving_leader(me, own).zip(serving_leader(**peer, status));
+            status.facts.may_belong_to(own.facts.ensemble)
+                && leaders.is_some_and(|(ours, theirs)| ours != theirs)
         });
         let previous = self.rival.take();
-        let (&peer, summary) = rival?;
-        let epoch = summary.history.current_epoch;
+        let (&peer, status) = rival?;
+        let epoch = status.facts.history.current_epoch;
         let previous = previous.filter(|it| (it.0, it.1) == (peer, epoch));
         let count = previous.map_or(0, |it| it.2.saturating_add(1));
         self.rival = Some((peer, epoch, count));
@@ -247,10 +249,14 @@ impl Obstacle {
         state: &State<P>,
         links: &Links,
     ) -> Option<Self> {
-        let (peer, summary, leader) = links.peers.iter().find_map(|(peer, summary)| {
-            Some((peer, summary, summary.leader.filter(|id| *id != me)?))
+        let (peer, status, leader) = links.peers.iter().find_map(|(peer, status)| {
+            Some((
+                peer,
+                status,
+                serving_leader(*peer, status).filter(|id| *id != me)?,
+            ))
         })?;
-        let is_foreign = !zab.summarize(me, state).is_comparable_to(summary);
+        let is_foreign = !status.facts.may_belong_to(state.storage().ensemble());
         Some(if is_foreign || state.diverged().contains_key(&leader) {
             Self::diverged(&ServerSet::of(leader))
         } else if links.peers.contains_key(&leader) {
@@ -258,8 +264,8 @@ impl Obstacle {
                 format!("this server has not yet synchronized with the leader, server {leader}"),
                 "wait, or run `keepright status` to see the progress",
             )
-        } else if !summary.voters.contains(me) && zab.voter_config(state).votes(me) {
-            Self::not_a_voter(*peer, summary)
+        } else if !status.facts.voters().contains(me) && zab.voter_config(state).votes(me) {
+            Self::not_a_voter(*peer, status)
         } else if let Some(rejection) = Self::of_rejection(&ServerSet::of(leader), links) {
             rejection
         } else {
@@ -272,20 +278,16 @@ impl Obstacle {
     }
 
     fn of_membership<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>) -> Option<Self> {
-        let summaries = &state.consultation.summaries;
-        let reporter = summaries
-            .keys()
-            .find(|id| summaries[id].outdated.contains(me));
-        let peer = zab.outdated_by(me, state).or(reporter.copied())?;
-        let summary = &summaries[&peer];
-        if !summary.voters.contains(me) {
-            return Some(Self::not_a_voter(peer, summary));
+        let peer = zab.outdated_by(state)?;
+        let status = state.election.statuses.get(&peer)?;
+        if !status.facts.voters().contains(me) {
+            return Some(Self::not_a_voter(peer, status));
         }
         Some(Self::new(
             format!(
                 "the data of this server is outdated: server {peer} knows of later commits, and \
                  its voters are {}",
-                list(&summary.voters)
+                list(&status.facts.voters())
             ),
             format!("start a quorum of those voters; if they are lost, {FORCE_NEW_CLUSTER}"),
         ))
@@ -344,16 +346,15 @@ impl Obstacle {
                 "start all other servers; `keepright status` shows the missing transactions",
             ));
         }
-        let ignoring = zab.peers_that_ignore(me, state).intersection(&usable);
+        let ignoring =
+            state.peers_with(|_, it| it.vetoes.contains(me) && !it.facts.voters().contains(me));
         if config.votes(me) && !config.is_quorum(&usable.difference(&ignoring)) {
             let peer = ignoring.iter().next()?;
-            return Some(Self::not_a_voter(
-                peer,
-                &state.consultation.summaries[&peer],
-            ));
+            return Some(Self::not_a_voter(peer, state.status_of(peer)?));
         }
+        let has_promises = zab.can_start_epoch(me, state, &zab.possible_supporters(me, state));
         let replaced = zab.replaced_voters(me, state);
-        if !replaced.is_empty() && !config.is_quorum(&zab.expected_promises(me, state)) {
+        if !replaced.is_empty() && !has_promises {
             return Some(Self::new(
                 format!(
                     "servers {} run with other disks than the ensemble has recorded for them, and \
@@ -366,26 +367,26 @@ impl Obstacle {
                 ),
             ));
         }
-        let own = zab.summarize(me, state);
+        let own = zab.status(me, state);
         let all = links.peers.iter().chain([(&me, &own)]);
-        let empty = all.filter(|(_, it)| match it.disk_state {
+        let empty = all.filter(|(_, it)| match it.facts.disk_state {
             DiskState::New if is_first_start => false,
-            disk_state => !disk_state.has_all_promises(it.history.current_epoch),
+            disk_state => !disk_state.has_all_promises(it.facts.history.current_epoch),
         });
         let has_history = empty
             .clone()
-            .any(|(_, it)| it.history.last_zxid > keepright_types::Zxid::ZERO);
+            .any(|(_, it)| it.facts.history.last_zxid > keepright_types::Zxid::ZERO);
         let empty = empty.map(|(id, _)| *id).collect();
         // In some cases, empty disks count. Only a server with data knows that, or one that has
         // begun to receive the data.
         let empty_disks_count = if state.storage().has_data() {
-            config.is_quorum(&zab.expected_promises(me, state))
+            has_promises
         } else {
             !state.transferring.is_empty()
         };
         if empty_disks_count || config.is_quorum(&usable.difference(&empty)) {
-            let stalled = list(&state.stalled_peers());
-            return zab.depends_on_stalled_disk(me, state).then(|| {
+            let stalled = list(&state.stalled_servers(me));
+            return (zab.fitness(me, state) == Fitness::Stalled).then(|| {
                 Self::new(
                     format!("the disks of servers {stalled} are stalled"),
                     "check the devices of their dataDir and dataLogDir, or start the other voters",
@@ -446,11 +447,11 @@ impl Obstacle {
         )
     }
 
-    fn not_a_voter(peer: ServerId, summary: &PeerSummary) -> Self {
+    fn not_a_voter(peer: ServerId, status: &Status) -> Self {
         Self::new(
             format!(
                 "this server was removed or not yet added: the voters of server {peer} are {}",
-                list(&summary.voters)
+                list(&status.facts.voters())
             ),
             "stop this server if it was removed; to add it, run `keepright reset-data` on its \
              dataDir, list the current members in its zoo.cfg, and add it to their membership",
@@ -494,11 +495,18 @@ fn explain_rejection(problem: &Problem) -> Option<(&'static str, &'static str)> 
     })
 }
 
+/// Returns the established leader under which the server `sender` serves.
+fn serving_leader(sender: ServerId, status: &Status) -> Option<ServerId> {
+    status.leader(sender).filter(|_| status.is_serving)
+}
+
 /// Returns whether this server or any server that it knows of has data.
 fn knows_of_data<P: Payload>(state: &State<P>, peers: &Peers) -> bool {
     state.storage().has_data()
         || matches!(state.search(), Some(Search::Found(_)))
-        || peers.values().any(|it| it.history.last_zxid > Zxid::ZERO)
+        || peers
+            .values()
+            .any(|it| it.facts.history.last_zxid > Zxid::ZERO)
 }
 
 #[cfg(test)]
@@ -506,7 +514,7 @@ mod tests {
     use super::*;
     use keepright_service::ZooKeeper;
     use keepright_types::quorum::Membership;
-    use keepright_zab::{Bootstrap, Contact, EnsembleId, Msg, Out, Storage};
+    use keepright_zab::{Bootstrap, Contact, EnsembleId, Facts, Msg, Out, PeerRole, Storage};
     use stateright::actor::Actor;
     use std::borrow::Cow;
 
@@ -548,11 +556,14 @@ mod tests {
         /// Returns the reason and the hint while the link to server 3 has `problem`. Server 2 is
         /// linked and has the disk state `second`, or it is down.
         fn diagnose(&mut self, second: Option<DiskState>, problem: Problem) -> String {
-            let summary = |disk_state| PeerSummary {
-                disk_state,
-                ..PeerSummary::default()
+            let status = |disk_state| Status {
+                facts: Facts {
+                    disk_state,
+                    ..Facts::default()
+                },
+                ..Status::default()
             };
-            let peers = Peers::from_iter(second.map(|it| (ServerId(2), summary(it))));
+            let peers = Peers::from_iter(second.map(|it| (ServerId(2), status(it))));
             self.report(Msg::Links(peers.keys().copied().collect()));
             let problems = vec![(ServerId(3), problem)];
             let found = Obstacle::find(ME, &self.zab, &self.state, &Links { peers, problems });
@@ -613,9 +624,10 @@ mod tests {
 
     #[test]
     fn only_a_lasting_second_leader_is_reported() {
-        let under = |leader| PeerSummary {
-            leader,
-            ..PeerSummary::default()
+        let under = |leader: Option<ServerId>| Status {
+            role: leader.map_or(PeerRole::Looking(None), PeerRole::Following),
+            is_serving: leader.is_some(),
+            ..Status::default()
         };
         let own = under(Some(ServerId(1)));
         let mut diagnosis = Diagnosis::default();
@@ -623,7 +635,7 @@ mod tests {
             let peers = Peers::from([(ServerId(2), under(leader))]);
             let is_reported = |_: &u32| {
                 diagnosis
-                    .lasting_rival(&own, &peers, 5 * INTERVAL)
+                    .lasting_rival(ME, &own, &peers, 5 * INTERVAL)
                     .is_some()
             };
             Vec::from_iter((0..seconds).filter(is_reported))

@@ -18,8 +18,10 @@ pub struct StateLogger {
     /// The servers that were last logged as silent, and as having data.
     search: (ServerSet, ServerSet),
     role: Option<RoleSummary>,
-    /// The reason for the latest election, until it is logged.
+    /// The reason for the first election that has not been logged.
     election_reason: Option<ElectionReason>,
+    /// The reason why this server last lost a working leader.
+    pub(crate) last_election: Option<ElectionReason>,
     /// The peers whose histories have diverged from this server's.
     diverged: BTreeMap<ServerId, Divergence>,
     /// The digest mismatch between this server's tree and the ensemble's, if there is one.
@@ -45,7 +47,10 @@ impl RoleSummary {
     fn new(me: ServerId, state: &State) -> Self {
         let zab = state.zab();
         let (vote, mut supporters) = match zab.role() {
-            Role::Looking(election) => (Some(election.vote.leader), election.supporters.clone()),
+            Role::Looking => {
+                let vote = zab.candidate();
+                (vote, vote.map(|it| zab.supporters(it)).unwrap_or_default())
+            }
             Role::Following(_) => (None, ServerSet::EMPTY),
             Role::Leading(_) => (None, zab.learners()),
         };
@@ -81,7 +86,9 @@ impl StateLogger {
         match outcome {
             StepOutcome::Handled => {}
             StepOutcome::Ignored(reason) => tracing::debug!(%input, %reason, "ignored input"),
-            StepOutcome::StartedElection(reason) => self.election_reason = Some(reason),
+            StepOutcome::StartedElection(reason) => {
+                self.election_reason.get_or_insert(reason);
+            }
         }
     }
 
@@ -148,6 +155,9 @@ impl StateLogger {
             return;
         }
         let previous = self.role.replace(summary.clone());
+        if election_reason.is_some() && previous.as_ref().is_some_and(|it| it.serving) {
+            self.last_election.clone_from(&election_reason);
+        }
         let exhausted =
             previous.and_then(|previous| previous.exhausted_epoch(self.me, summary.clone()));
         let reason = election_reason

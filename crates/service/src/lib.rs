@@ -221,7 +221,6 @@ impl Service {
     fn begin_period(&mut self, env: &mut Env, epoch: Epoch) {
         self.suspend(env);
         self.epoch = epoch;
-        self.stop_yielding_before(epoch);
         self.stream.incarnation = env.config.incarnation;
         self.stream.period += 1;
     }
@@ -289,7 +288,6 @@ impl Service {
         if let Some(capacities) = &mut self.capacities {
             capacities.rejections += std::mem::take(&mut leading.rejections);
         }
-        self.announce_transfer(env, zxid);
         Some(txn)
     }
 
@@ -377,17 +375,10 @@ impl Service {
                 {
                     self.suspend(env);
                 }
-                PeerMsg::DeclineLeadership { epoch } => self.yielding = Some(epoch),
                 _ => {} // The message is for a leader, or about an earlier stream.
             },
-            // A learner that is still catching up would otherwise win against all that yield.
-            ServingRole::NotServing => {
-                if let PeerMsg::DeclineLeadership { epoch } = message {
-                    self.yielding = Some(epoch);
-                }
-            }
             // The sender will learn about the current leader through Zab.
-            ServingRole::Learner { .. } => {}
+            ServingRole::Learner { .. } | ServingRole::NotServing => {}
         }
     }
 

@@ -33,8 +33,8 @@ pub enum Msg {
     Clock(Time),
     /// From the runtime: whether a server that has contacted this one has data.
     Contact(keepright_zab::Contact),
-    /// From the runtime: the latest summary of a connected server.
-    Summary(keepright_types::ServerId, Box<keepright_zab::PeerSummary>),
+    /// From the runtime: new measurements of the network.
+    RoundTrips(keepright_zab::RoundTrips),
     /// From the runtime: the servers to which this server has a working link in both directions.
     Links(ServerSet),
     /// From the runtime: how quickly the disk completes saves.
@@ -54,6 +54,8 @@ pub enum Msg {
     Build(ServerId, Build),
     /// From the runtime: ZooKeeper's member lists, which replace the configured one.
     Members(Box<keepright_wire::members::ZooKeeperLists>),
+    /// From the runtime: whether a leader must not adopt the history of a learner.
+    ForbidAdoption(bool),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// From a client connection: inputs that arrived together. Their writes form one batch.
@@ -85,7 +87,7 @@ macro_rules! input_message {
             | $crate::Msg::Disk(_)
             | $crate::Msg::Transferring(_)
             | $crate::Msg::Congested(_)
-            | $crate::Msg::Summary(..)
+            | $crate::Msg::RoundTrips(_)
             | $crate::Msg::Resources(_)
             | $crate::Msg::Stopping
             | $crate::Msg::TakeSnapshot
@@ -93,6 +95,7 @@ macro_rules! input_message {
             | $crate::Msg::Restrict(_)
             | $crate::Msg::Build(..)
             | $crate::Msg::Members(_)
+            | $crate::Msg::ForbidAdoption(_)
             | $crate::Msg::Client(_)
             | $crate::Msg::Pipeline(_)
     };
@@ -141,12 +144,6 @@ pub enum PeerMsg {
     },
     /// To the leader: sessions with recent client activity, whose timeouts must restart.
     Touch(Touch),
-    /// From the leader: it is about to transfer leadership, and the recipient must yield to the
-    /// successor.
-    DeclineLeadership {
-        /// The epoch of the leader that steps down.
-        epoch: Epoch,
-    },
     /// To the leader: the sender reaches it at an address that the member list does not have.
     LeaderAddress {
         /// The leader's peer address in `/zookeeper/config`.
@@ -179,9 +176,6 @@ impl Display for PeerMsg {
             Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
             Self::ReadIndex(RoundId { origin, number, .. }, step) => {
                 write!(f, "ReadIndex(round {number} of server {origin}, {step})")
-            }
-            Self::DeclineLeadership { epoch } => {
-                write!(f, "DeclineLeadership(after epoch {epoch})")
             }
         }
     }

@@ -25,6 +25,8 @@ pub struct QuorumStatus {
     pub ensemble: Option<EnsembleId>,
     /// The role of this server.
     pub role: ServerRole,
+    /// The reason why this server last lost a working leader. The runtime fills it in.
+    pub last_election: Option<keepright_zab::ElectionReason>,
     /// The latest epoch that this server has accepted from a prospective leader.
     pub accepted_epoch: Epoch,
     /// The epoch of the last leader whose history this server has adopted.
@@ -91,8 +93,8 @@ pub enum Migration {
 pub enum ServerRole {
     /// The server takes part in leader election.
     Looking {
-        /// The server that it votes for.
-        candidate: ServerId,
+        /// The server that it votes for, or `None` if no candidate could succeed.
+        candidate: Option<ServerId>,
         /// The servers known to vote for that candidate, including this one.
         supporters: ServerSet,
     },
@@ -129,10 +131,14 @@ impl Replica {
         let zab = state.zab();
         let voter_config = self.zab().voter_config(zab);
         let role = match zab.role() {
-            Role::Looking(election) => ServerRole::Looking {
-                candidate: election.vote.leader,
-                supporters: election.supporters.clone(),
-            },
+            Role::Looking => {
+                let candidate = zab.candidate();
+                let others = candidate.map(|it| zab.supporters(it)).unwrap_or_default();
+                ServerRole::Looking {
+                    candidate,
+                    supporters: others.union(&ServerSet::of(self.config().sid)),
+                }
+            }
             Role::Following(follower) => ServerRole::Following {
                 leader: follower.leader,
                 serving: state.serving(),
@@ -159,6 +165,7 @@ impl Replica {
             sid: self.config().sid,
             ensemble: zab.storage().ensemble(),
             role,
+            last_election: None,
             accepted_epoch: zab.storage().accepted_epoch,
             current_epoch: zab.storage().current_epoch,
             last: zab.storage().history.last_zxid(),

@@ -3,7 +3,7 @@
 use crate::capacity::Capacities;
 use crate::clock::Clock;
 use crate::jobs::QuotaCount;
-use crate::leader::state::{LeaderState, Transfer};
+use crate::leader::state::LeaderState;
 use crate::message::ClientInput;
 use crate::requests::connection::Connection;
 use crate::requests::forward::{Outbox, StreamId};
@@ -77,10 +77,6 @@ pub struct Service {
     /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
     /// stays 0 if that mode is disabled.
     pub(crate) leaderless: u8,
-    /// The epoch of a leadership transfer in which this server yields to another one.
-    pub(crate) yielding: Option<Epoch>,
-    /// The transfer that this server has proposed as the leader, until its next serving period.
-    pub(crate) announced: Option<Transfer>,
 }
 
 /// The role in which a server serves clients. A *serving period* is an uninterrupted time in which

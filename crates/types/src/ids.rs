@@ -133,53 +133,6 @@ impl fmt::Debug for EpochId {
     }
 }
 
-/// An election round, which ZooKeeper calls the logical clock.
-///
-/// A server counts the elections that it has entered or learned about. The count restarts at 1 in
-/// the first election after the server has accepted a later epoch. The accepted epoch is durable,
-/// so a vote from before that epoch belongs to an earlier round even after a restart.
-///
-/// ```
-/// use keepright_types::{Epoch, Round};
-///
-/// let first = Round::default().next(Epoch(0));
-/// assert_eq!(first.to_string(), "0.1");
-/// assert_eq!(first.next(Epoch(0)).to_string(), "0.2");
-/// assert_eq!(first.next(Epoch(3)).to_string(), "3.1");
-/// ```
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Round {
-    /// The accepted epoch of the server that started the count.
-    pub epoch: Epoch,
-    /// The number of elections since that epoch was accepted, starting at 1.
-    pub count: u32,
-}
-
-impl Round {
-    /// Returns the first round of a server that has accepted `epoch`.
-    pub fn first(epoch: Epoch) -> Self {
-        Self { epoch, count: 1 }
-    }
-
-    /// Returns the next round of a server that has accepted `epoch`.
-    pub fn next(self, epoch: Epoch) -> Self {
-        let count = self.count.saturating_add(1);
-        Self { count, ..self }.max(Self::first(epoch))
-    }
-}
-
-impl fmt::Display for Round {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.epoch, self.count)
-    }
-}
-
-impl fmt::Debug for Round {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self}")
-    }
-}
-
 /// The id of a transaction. The high 32 bits are the epoch of the leader that proposed it, and the
 /// low 32 bits are a counter. The first transaction of each epoch has the counter 1.
 ///

@@ -22,4 +22,4 @@ pub mod version;
 
 mod ids;
 
-pub use ids::{Epoch, EpochId, ParseEpochIdError, Round, ServerId, Zxid};
+pub use ids::{Epoch, EpochId, ParseEpochIdError, ServerId, Zxid};

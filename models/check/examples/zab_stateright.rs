@@ -9,8 +9,8 @@ use keepright_check::plain;
 use keepright_check::plain::{Msg, Server, committed};
 use keepright_platform::{errln, outln};
 use keepright_types::quorum::Membership;
-use keepright_types::{Epoch, Round, ServerId};
-use keepright_zab::{Message, PeerState, Timer};
+use keepright_types::{Epoch, ServerId};
+use keepright_zab::{Message, PeerRole, Timer};
 use stateright::Expectation::{Always, Sometimes};
 use stateright::actor::{ActorModel, ActorModelState, Envelope, Id, Network};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -59,9 +59,9 @@ fn model(scenario: Scenario) -> ActorModel<Server, Scenario, bool> {
     let size = if scenario == Scenario::Restart { 2 } else { 3 };
     let mut server = Server::new(&Vec::from_iter((0..size).map(Id::from)));
     // Heartbeats would fill the network without limit. The highest id wins the first election, and
-    // only that server is ever suspected.
+    // only that server is ever suspected. If it restarts, its status shows that it no longer leads.
     server.has_timer = match size {
-        2 => |timer| matches!(timer, Timer::Peer(ServerId(1))),
+        2 => |_| false,
         _ => |timer| matches!(timer, Timer::Peer(ServerId(2)) | Timer::Finalize),
     };
     let mut servers = vec![server; size];
@@ -120,14 +120,15 @@ fn leaders(world: &World) -> impl Iterator<Item = &keepright_zab::State<plain::W
 }
 
 /// Limits the search. `ActorModel` by itself allows any number of crashes, restarts and timeouts.
-fn is_in_scenario(scenario: &Scenario, world: &World) -> bool {
+fn is_in_scenario(_: &Scenario, world: &World) -> bool {
     let (first_leader, others) = world.actor_states.split_last().expect("there are servers");
     let (&is_down, others_down) = world.crashed.split_last().expect("there are servers");
     let writes = first_leader.storage.history.entries().len();
-    let has_restarted = first_leader.role.round() > Round::first(Epoch(0));
-    let is_suspected = others
-        .iter()
-        .any(|it| it.role.round() > Round::first(Epoch(0)));
+    let is_first_term = first_leader
+        .leading()
+        .is_some_and(|it| it.after == Epoch(0));
+    let has_restarted = first_leader.storage.accepted_epoch > Epoch(0) && !is_first_term;
+    let is_suspected = others.iter().any(|it| !it.election.expired.is_empty());
     let mut servers = world.actor_states.iter();
     let messages = || {
         world
@@ -144,26 +145,32 @@ fn is_in_scenario(scenario: &Scenario, world: &World) -> bool {
     if others_down.contains(&true) || is_down && (writes == 0 || has_restarted) {
         return false;
     }
-    // No timeout precedes the crash.
-    if is_suspected && !is_down && !has_restarted {
+    // No timeout and no other leader precede the crash.
+    let has_rival = others.iter().any(|it| it.is_leading());
+    if (is_suspected || has_rival) && !is_down && !has_restarted {
         return false;
     }
-    if *scenario == Scenario::Restart {
-        // There are two elections and two epochs. A message to which a server would only respond
-        // with its role is lost.
-        let reports_role = |msg: &Msg| match msg {
-            Msg::Zab(Message::Notification(it)) => !matches!(it.peer_state, PeerState::Looking(_)),
-            _ => matches!(msg, Msg::Zab(Message::Notice(_))),
+    if let Network::UnorderedDuplicating(_, delivered) = &world.network {
+        // There are two epochs. A status is lost once its sender has sent another one.
+        let is_replaced = |envelope: &Envelope<Msg>| {
+            let latest = || {
+                world.actor_states[usize::from(envelope.src)]
+                    .election
+                    .sent
+                    .as_ref()
+            };
+            matches!(&envelope.msg, Msg::Zab(Message::Status(it)) if Some(it) != latest())
         };
-        return !messages().any(reports_role)
-            && servers.all(|it| {
-                it.role.round() <= Round::first(Epoch(1)) && it.storage.accepted_epoch <= Epoch(2)
-            });
+        return !delivered.as_ref().is_some_and(is_replaced)
+            && servers.all(|it| it.storage.accepted_epoch <= Epoch(2));
     }
-    // No vote of the first election waits at the head of a link when the first epoch begins.
-    let has_votes = messages().any(|msg| matches!(msg, Msg::Zab(Message::Notification(_))));
-    let has_epoch = servers.any(|it| it.storage.accepted_epoch > Epoch(0));
-    !has_restarted && (is_down || !has_epoch || !has_votes)
+    // No vote waits at the head of a link while the first leader leads, and no other status from its
+    // proposal until its crash.
+    let is_late = |msg: &Msg| match msg {
+        Msg::Zab(Message::Status(it)) => writes > 0 || matches!(it.role, PeerRole::Looking(_)),
+        _ => false,
+    };
+    !has_restarted && (is_down || !is_first_term || !messages().any(is_late))
 }
 
 /// Searches a scenario and prints the results. Returns whether all properties hold.

@@ -42,18 +42,23 @@ pub static CHECK: Program = Program {
     },
     default_searches: &[
         // The real election, flow control and batches, as in a server.
-        "production (3,1,0,1) batches por",
-        "production (2,1,1,1) link failures 1 batches pending por",
+        "production (3,1,0,1) por",
+        "production (3,1,0,0) link failures 1 batches por",
+        "production (2,1,1,0) link failures 1 batches pending por",
+        "production (2,1,0,1) link failures 1 batches pending por",
         "production (2,2,0,0) link failures 1 batches unreduced",
-        "fresh (2,1,1,1) link failures 1 batches",
+        "fresh (2,1,0,1) link failures 1 batches",
         // An oracle elects the leaders, which leaves time for more epochs and faults.
         "zab (3,2,1,1)",
         "zab (3,1,1,0) disk errors 1 pending por",
         "zab (3,2,1,0) snapshots 1",
         "zab (2,2,1,0) snapshots 1 reconfigure 2=1",
         "reconfig (3,1,1,0) observers 1 reconfigure 1=2,3,4",
-        "bootstrap (2,1,1,0) wipes 2",
-        "bootstrap (2,4,0,0) wipes 1 counter 2",
+        "bootstrap (2,1,0,0) wipes 2",
+        "bootstrap (2,6,0,0) wipes 1 counter 2",
+        // The election ends from arbitrary roles and votes.
+        "convergence (3) membership changes 1",
+        "convergence (3) faulty disks 1",
         // The teaching protocols.
         "primary_backup servers 3, writes 2, crashes 1",
         "two_phase servers 3, writes 2, timeouts 2, crashes 1",

@@ -153,7 +153,7 @@ fn stateright_explorer_serves_the_actor_model() {
     let mut response = String::new();
     write!(stream, "GET /.states/0 HTTP/1.0\r\n\r\n").unwrap();
     stream.read_to_string(&mut response).unwrap();
-    assert_contains(&response, &["200 OK", "Notification(", "<svg"]);
+    assert_contains(&response, &["200 OK", "Status(", "<svg"]);
 }
 
 /// Sends a line as `nc -u` does, until a response contains `expected`. Returns that response.

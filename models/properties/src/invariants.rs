@@ -594,7 +594,7 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         promise_kept of Record / epoch_promised of Pair in [Rule, Quorum],
         commit_never_decreases of Record / follower_delivered of Pair in [Rule],
         reconfig_survives_leader of Ensemble / leader_dispensable of Server in [Joining],
-        one_leader_per_round of Ensemble / leader_supported of Ensemble in [Election],
+        elected_by_quorum of Record / leader_supported of Pair in [Election],
         highest_vote_wins of Record / leader_elected of Pair in [Election],
     ]
 }

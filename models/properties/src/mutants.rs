@@ -108,18 +108,38 @@ mutants! {
         /// Of two votes with equal zxids, the higher server id wins even if its epoch is lower
         /// (ZOOKEEPER-1419).
         VotesCycle,
-        /// A LOOKING server does not join an established leader from an earlier round
-        /// (ZOOKEEPER-1514).
-        JoinInsistsOnRound,
-        /// A LOOKING server counts the sender of any notification as a supporter (ZOOKEEPER-975).
+        /// A LOOKING server counts the sender of any status as a supporter (ZOOKEEPER-975).
         AnyNotificationSupports,
-        /// After a vote for a non-member, a server ignores all notifications (ZOOKEEPER-3769).
+        /// After a vote for a non-member, a LOOKING server ignores all statuses (ZOOKEEPER-3769).
         MalformedVoteHaltsElection,
-        /// A server votes for and follows a server to which it has no link.
-        VotesForUnreachable,
-        /// A server whose disk is stalled remains a candidate, and keeps leading.
+        /// A server is a candidate although its discovery cannot succeed.
+        UnfitServerStands,
+        /// A server whose disk is stalled keeps its rank, and keeps leading.
         StalledDiskLeads,
-        /// During a leadership transfer, no server except the successor is a candidate.
+        /// A leader has the same rank as any other candidate.
+        LeaderNotPreferred,
+        /// A server that votes for itself starts to lead without the votes of its peers.
+        StartWithoutVotes,
+        /// A server that has stepped down counts its remaining followers as votes.
+        FollowersCountAsVotes,
+        /// A candidate starts to lead although a peer that has not voted for it would make its
+        /// discovery fail.
+        StartIgnoresOtherPeers,
+        /// A candidate with enough votes waits for the remaining ones forever.
+        StartWaitsForAll,
+        /// A learner keeps following a server that has stepped down.
+        FollowsFormerLeader,
+        /// A leader keeps its role although the servers that it needs have another leader.
+        LeaderNeverStops,
+        /// A server omits its vetoes from its status.
+        VetoesNotReported,
+        /// A leader that has failed keeps its rank.
+        PenaltyIgnored,
+        /// The successor that a leader has named has the same rank as any other candidate.
+        SuccessorNotPreferred,
+        /// A server never confirms that a leader has named it as the successor.
+        SuccessorNeverConfirms,
+        /// During a handover, only the successor is a candidate, even if it has stopped.
         OnlySuccessorStands,
         /// A server that leaves its role truncates its history to its commit point.
         TruncateToCommitted,

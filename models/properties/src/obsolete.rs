@@ -7,11 +7,10 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::{Mutant, Mutated};
-use keepright_types::{Epoch, Round, ServerId, Zxid};
+use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{
-    Difference, DurableMark, Election, Elections, Message, Notification, Payload, Role, Stage,
+    Difference, DurableMark, Elections, Message, Payload, Role, Stage, State, Zab,
 };
-use keepright_zab::{PeerState, State, Zab};
 use std::cmp::Ordering;
 
 /// The facts about a message's sender that decide whether the message is obsolete.
@@ -21,8 +20,6 @@ pub struct Sender {
     pub id: ServerId,
     /// The part of the server's state that survives a crash.
     pub durable: DurableMark,
-    /// Whether the server is FOLLOWING.
-    pub follows: bool,
 }
 
 /// The facts about a message's recipient that decide whether the message is obsolete.
@@ -54,14 +51,14 @@ pub struct FaultModel {
 }
 
 impl FaultModel {
-    /// Returns whether a follower keeps its leader forever. It looks for another leader only after
-    /// a timeout or a crash.
-    fn followers_are_permanent(self) -> bool {
-        !self.crashes && !self.steps_down
+    /// Returns whether a follower keeps its leader forever. Unless it receives statuses, it looks
+    /// for another leader only after a timeout or a crash.
+    fn followers_are_permanent(self, elections: Elections) -> bool {
+        elections == Elections::External && !self.crashes && !self.steps_down
     }
 }
 
-impl<'a, P: Payload> Peer<'a, P> {
+impl<P: Payload> Peer<'_, P> {
     fn has_same_epoch_state(&self, other: &Self) -> bool {
         let leads = |peer: &Self| {
             let state = peer.state?;
@@ -72,22 +69,10 @@ impl<'a, P: Payload> Peer<'a, P> {
                     history.start(),
                     history.snapshot().zxid,
                 )),
-                Role::Looking(_) | Role::Following(_) => None,
+                Role::Looking | Role::Following(_) => None,
             }
         };
         self.durable == other.durable && leads(self) == leads(other)
-    }
-
-    /// Returns the earliest round in which the server can still be LOOKING, and its election state
-    /// if it is in that round now. These decide which votes can still count.
-    fn election(&self, faults: FaultModel) -> (Round, Option<&'a Election>) {
-        let accepted = self.durable.accepted_epoch;
-        match self.state.map(State::role).filter(|_| !faults.crashes) {
-            None => (Round::first(accepted), None),
-            Some(Role::Looking(election)) => (election.round, Some(election)),
-            Some(Role::Following(follower)) => (follower.round.next(accepted), None),
-            Some(Role::Leading(leader)) => (leader.round.next(accepted), None),
-        }
     }
 
     /// Returns the server that this one follows.
@@ -100,13 +85,11 @@ impl<'a, P: Payload> Peer<'a, P> {
 pub trait Obsolescence<P: Payload> {
     /// Returns whether `message` can never affect `to` again, whatever steps follow.
     ///
-    /// All rules follow from four facts about the protocol:
+    /// All rules follow from three facts about the protocol:
     ///
     /// 1. A durable epoch never decreases.
     /// 2. Within an epoch, a durable history only grows.
-    /// 3. A round decreases only by a crash, and then not below the first round of the accepted
-    ///    epoch.
-    /// 4. A follower leaves its role only after a timeout or a crash.
+    /// 3. With external elections, a follower leaves its role only after a timeout or a crash.
     fn is_obsolete(
         &self,
         from: Sender,
@@ -115,19 +98,8 @@ pub trait Obsolescence<P: Payload> {
         faults: FaultModel,
     ) -> bool;
 
-    /// Returns whether `other`, a later message from the same sender, makes `message` redundant:
-    /// `message` can never affect `to` differently than `other`. Of several equivalent messages,
-    /// only the latest is not superseded.
-    fn is_superseded(
-        &self,
-        to: &Peer<'_, P>,
-        message: &Message<P>,
-        other: &Message<P>,
-        faults: FaultModel,
-    ) -> bool;
-
-    /// Returns whether [`Self::is_obsolete`] and [`Self::is_superseded`] give the same result for
-    /// every message in these two states of one server.
+    /// Returns whether [`Self::is_obsolete`] gives the same result for every message in these two
+    /// states of one server.
     fn is_alike(&self, one: &Peer<'_, P>, other: &Peer<'_, P>) -> bool;
 }
 
@@ -142,7 +114,7 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
         if !self.mutant().keeps_epochs() {
             return false; // No rule below applies if epochs can decrease.
         }
-        if faults.followers_are_permanent()
+        if faults.followers_are_permanent(self.config.elections)
             && let Some(leader) = to.leader()
             && is_irrelevant_to_follower(leader, from, message)
         {
@@ -168,10 +140,8 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
             })
         };
         match message {
-            Message::Notification(n) => match self.config.elections {
-                Elections::External => true,
-                Elections::Held => is_over(self, from, to, n, faults),
-            },
+            // A restart makes any status new again.
+            Message::Status(_) => false,
             // The recipient may count it whenever it leads again.
             Message::FollowerInfo(_) => false,
             Message::NewEpoch(keepright_zab::NewEpoch { epoch, .. })
@@ -223,12 +193,9 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
                 let is_served = !faults.compacts && logged(fetch.epoch) >= Some(fetch.through);
                 is_served || matches!(stage(to, fetch.epoch), Leadership::Over)
             }
-            // Most notices only start a timer, and the checker may fire any timer at any time. The
-            // searches omit the other effects, which the random explorer covers.
-            Message::Notice(_) => true,
             Message::RepairRequest(_) | Message::RepairResponse(_) => false,
-            // A rejection is sent only once, and only after a fault.
-            Message::Reject(_) => false,
+            // These are sent only after a fault.
+            Message::Reject(_) | Message::DiskReplaced(_) => false,
             Message::AckEpoch(keepright_zab::AckEpoch { epoch, .. }) => match stage(to, *epoch) {
                 Leadership::Over => true,
                 // Until discovery ends, the report counts even if its sender has moved to a later
@@ -246,64 +213,8 @@ impl<P: Payload> Obsolescence<P> for Zab<P> {
         }
     }
 
-    fn is_superseded(
-        &self,
-        to: &Peer<'_, P>,
-        message: &Message<P>,
-        other: &Message<P>,
-        faults: FaultModel,
-    ) -> bool {
-        let (Message::Notification(n), Message::Notification(other)) = (message, other) else {
-            return false;
-        };
-        if !self.mutant().keeps_rounds() {
-            return false;
-        }
-        let (least, election) = to.election(faults);
-        match (n.peer_state, other.peer_state) {
-            // A vote that the recipient can no longer adopt has only one effect: the recipient
-            // responds with its role once it follows or leads. The later vote triggers the same
-            // response. While the recipient is LOOKING, it would respond only with a vote that it
-            // has already sent.
-            (PeerState::Looking(vote), PeerState::Looking(late)) => {
-                let order = n.round.cmp(&other.round);
-                let is_earlier = order.then_with(|| vote.order(&late)) == Ordering::Less;
-                let is_lost = match election {
-                    Some(election) if n.round == least => {
-                        let is_void = election.vote.leader == to.id && !may_lead(self, to);
-                        !is_void && vote.order(&election.vote) == Ordering::Less
-                    }
-                    Some(_) | None => {
-                        let only_responds =
-                            faults.followers_are_permanent() && to.leader().is_some();
-                        only_responds || n.round < least
-                    }
-                };
-                is_earlier && is_lost
-            }
-            (PeerState::Leading { has_quorum }, PeerState::Leading { has_quorum: true }) => {
-                let is_earlier = (n.round, has_quorum) < (other.round, true);
-                // A server that joins this leader continues in the later of the two rounds.
-                is_earlier && (n.round == other.round || other.round <= least)
-            }
-            (
-                PeerState::Looking(_)
-                | PeerState::Asking
-                | PeerState::Following(_)
-                | PeerState::Leading { .. },
-                _,
-            ) => false,
-        }
-    }
-
     fn is_alike(&self, one: &Peer<'_, P>, other: &Peer<'_, P>) -> bool {
-        let external = self.config.elections == Elections::External;
-        let no_faults = FaultModel::default();
-        one.has_same_epoch_state(other)
-            && one.leader() == other.leader()
-            && (external
-                || one.election(no_faults) == other.election(no_faults)
-                    && may_lead(self, one) == may_lead(self, other))
+        one.has_same_epoch_state(other) && one.leader() == other.leader()
     }
 }
 
@@ -328,36 +239,6 @@ fn least_epoch<P: Payload>(
     }
 }
 
-/// Returns whether a notification belongs to a round that its recipient has permanently left. A
-/// vote is not obsolete while the response to it may be useful to its sender, and a notification
-/// from a leader with a quorum never is.
-fn is_over<P: Payload>(
-    zab: &Zab<P>,
-    from: Sender,
-    to: &Peer<'_, P>,
-    n: &Notification,
-    faults: FaultModel,
-) -> bool {
-    // After a reconfiguration, a server may send its vote to a leader that it did not know.
-    if !zab.mutant().keeps_rounds() || faults.reconfigures {
-        return false;
-    }
-    let (least, _) = to.election(faults);
-    let response_is_useful = !(faults.followers_are_permanent() && from.follows);
-    match n.peer_state {
-        PeerState::Looking(_) => !response_is_useful && n.round < least,
-        PeerState::Asking => !response_is_useful && n.round <= least,
-        PeerState::Leading { has_quorum: true } => false,
-        PeerState::Following(_) | PeerState::Leading { has_quorum: false } => n.round < least,
-    }
-}
-
-/// Returns whether a server is eligible to lead. An ineligible server prefers any vote to its
-/// own.
-fn may_lead<P: Payload>(zab: &Zab<P>, peer: &Peer<'_, P>) -> bool {
-    peer.state.is_some_and(|state| zab.may_lead(peer.id, state))
-}
-
 /// Returns whether a message cannot affect a server that follows `leader` forever.
 fn is_irrelevant_to_follower<P: Payload>(
     leader: ServerId,
@@ -365,17 +246,15 @@ fn is_irrelevant_to_follower<P: Payload>(
     message: &Message<P>,
 ) -> bool {
     match message {
-        Message::Notification(n) => match n.peer_state {
-            // The response is useless if the sender also follows its leader forever.
-            PeerState::Looking(_) | PeerState::Asking => from.follows,
-            PeerState::Following(_) | PeerState::Leading { .. } => true,
-        },
         // Only leaders handle these.
         Message::FollowerInfo(_) | Message::AckEpoch(_) | Message::Ack(_) | Message::Fetch(_) => {
             true
         }
-        Message::Notice(_) => true,
-        Message::Reject(_) | Message::RepairRequest(_) | Message::RepairResponse(_) => false,
+        Message::Status(_)
+        | Message::DiskReplaced(_)
+        | Message::Reject(_)
+        | Message::RepairRequest(_)
+        | Message::RepairResponse(_) => false,
         // A follower accepts these only from its leader.
         Message::NewEpoch(_)
         | Message::Sync(_)
@@ -409,19 +288,6 @@ fn stage<'a, P: Payload>(server: &Peer<'a, P>, epoch: Epoch) -> Leadership<'a, P
 }
 
 impl Mutant {
-    /// Returns whether this mutant keeps the election monotonic: a server changes only to better
-    /// votes, and ignores earlier rounds.
-    fn keeps_rounds(self) -> bool {
-        !matches!(
-            self,
-            Self::ZxidOnly
-                | Self::VotesCycle
-                | Self::AnyNotificationSupports
-                | Self::MalformedVoteHaltsElection
-                | Self::JoinInsistsOnRound
-        )
-    }
-
     /// Returns whether this mutant keeps the rule that, within an epoch, a durable history contains
     /// the initial history and only grows.
     fn keeps_histories(self) -> bool {

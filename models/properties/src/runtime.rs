@@ -7,7 +7,7 @@
 use crate::refinement::{self, Unrefined};
 use crate::{Envelope, Mutated, Process, Writes, invariants};
 use keepright_types::ServerId;
-use keepright_zab::{Entry, Message, Msg, Out, State, StepOutcome, Storage, Timer, Zab};
+use keepright_zab::{Entry, Msg, Out, State, StepOutcome, Storage, Timer, Zab};
 use smallvec::SmallVec;
 use stateright::actor::{Actor, Command, Id};
 use std::borrow::Cow;
@@ -21,6 +21,8 @@ pub enum Input<'a> {
     Local(Msg<Writes>),
     /// A timer fires.
     Timeout(Timer),
+    /// The service starts (`true`) or ceases to decline leadership.
+    Decline(bool),
 }
 
 impl Input<'_> {
@@ -35,6 +37,7 @@ impl Input<'_> {
         let (src, msg) = match self {
             Self::Deliver(envelope) => (envelope.src, Msg::Peer(envelope.message.clone())),
             Self::Local(msg) => (id, msg.clone()),
+            Self::Decline(declines) => return zab.decline_leadership(id, state, *declines, out),
             Self::Timeout(timer) => return zab.handle_timeout(id.into(), state, timer, out),
         };
         zab.handle(id.into(), state, src.into(), msg, out)
@@ -45,11 +48,8 @@ impl Input<'_> {
 pub struct Step {
     /// The server after the step.
     pub process: Process,
-    /// The messages that the server sent, except for those in [`Self::notices`].
+    /// The messages that the server sent.
     pub sent: SmallVec<[Envelope; 2]>,
-    /// The notices that the server sent. A notice only starts a timer, so the search ignores it.
-    /// The fair scheduler delivers it.
-    pub notices: Vec<Envelope>,
     /// The timer commands in order: a duration for a timer that is set, `None` for one that is
     /// cancelled. The search ignores them, because it lets timers fire at any time. The fair
     /// scheduler follows them.
@@ -73,7 +73,6 @@ impl Step {
         Self {
             process,
             sent: SmallVec::new(),
-            notices: Vec::new(),
             timers: SmallVec::new(),
             sent_before_durable: false,
             broke_promise: false,
@@ -106,9 +105,6 @@ pub struct Runtime<'a> {
     pub id: ServerId,
     /// Whether a save becomes durable in a later step, and not in the step that requests it.
     pub pending_saves: bool,
-    /// Whether notices go to [`Step::notices`]. Otherwise they keep their position in
-    /// [`Step::sent`].
-    pub separates_notices: bool,
     /// Whether to set [`Step::unrefined`].
     pub checks_refinement: bool,
     /// A callback for each input. It receives the input, the state before its handler ran, and
@@ -165,15 +161,12 @@ impl Runtime<'_> {
         let _ = input.run(self.zab, self.id, &mut after, out);
         let mut commands = out.iter().skip(earlier);
         let has_effect = matches!(after, Cow::Owned(_))
-            || commands.any(|command| match command {
-                Command::Send(_, Msg::Peer(Message::Notice(_))) => false,
-                command => matches!(command, Command::Send(..) | Command::Save(_)),
-            });
+            || commands.any(|command| matches!(command, Command::Send(..) | Command::Save(_)));
         (self.on_handled)(input, state, has_effect);
         if self.checks_refinement && has_effect {
             let received = match input {
                 Input::Deliver(envelope) => Some((envelope.src, &envelope.message)),
-                Input::Local(_) | Input::Timeout(_) => None,
+                Input::Local(_) | Input::Timeout(_) | Input::Decline(_) => None,
             };
             let server = (self.zab, self.id, &step.process.disk);
             let states = (Some(&**state), &*after);
@@ -209,11 +202,7 @@ impl Runtime<'_> {
                             !invariants::is_durable(&step.process.disk, &message);
                         step.broke_promise |=
                             invariants::breaks_promise(self.zab, src, &step.process.disk, &message);
-                        if self.separates_notices && matches!(message, Message::Notice(_)) {
-                            step.notices.push(Envelope { src, dst, message });
-                        } else {
-                            step.sent.push(Envelope { src, dst, message });
-                        }
+                        step.sent.push(Envelope { src, dst, message });
                     }
                     Command::Send(..) => unreachable!("the actor sends only peer messages"),
                     Command::Save(save) if self.pending_saves => step.process.unsaved.push(save),

@@ -2,7 +2,8 @@
 //!
 //! If elections are external, no handler depends on the order of server ids. A state then behaves
 //! like any copy with permuted ids, and the checker visits only one of them. The renaming must
-//! reach every id in a value; a test compares the steps of both states.
+//! reach every id in a value; a test compares the steps of both states. It omits statuses, because
+//! servers with external elections send none.
 //!
 //! Spec: `spec/protocol/assumptions.md`.
 
@@ -12,9 +13,7 @@ use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{EpochId, ServerId};
 use keepright_zab::lineage::Reason;
-use keepright_zab::{
-    Divergence, EpochRecord, Leader, Lineage, Message, Payload, PeerState, Role, Stage,
-};
+use keepright_zab::{Divergence, EpochRecord, Leader, Lineage, Message, Payload, Role, Stage};
 use keepright_zab::{EnsembleId, State, Storage};
 
 /// A function that returns the new id of each server.
@@ -59,10 +58,7 @@ impl Rename for Record<u8> {
 impl<P: Payload> Rename for State<P> {
     fn rename(&mut self, names: Names<'_>) {
         match &mut self.role {
-            Role::Looking(election) => {
-                election.vote.leader = names(election.vote.leader);
-                election.supporters.rename(names);
-            }
+            Role::Looking => {}
             Role::Following(follower) => follower.leader = names(follower.leader),
             Role::Leading(leader) => leader.rename(names),
         }
@@ -108,11 +104,6 @@ impl<P: Payload> Rename for Leader<P> {
 impl<P: Payload> Rename for Message<P> {
     fn rename(&mut self, names: Names<'_>) {
         match self {
-            Self::Notification(notification) => match &mut notification.peer_state {
-                PeerState::Looking(vote) => vote.leader = names(vote.leader),
-                PeerState::Following(leader) => *leader = names(*leader),
-                PeerState::Asking | PeerState::Leading { .. } => {}
-            },
             Self::NewEpoch(proposal) => {
                 proposal.id.rename(names);
                 proposal.lineage.rename(names);
@@ -124,7 +115,8 @@ impl<P: Payload> Rename for Message<P> {
             Self::RepairResponse(response) => response.lineage.rename(names),
             Self::Reject(rejection) => rejection.divergence.rename(names),
             Self::FollowerInfo(_)
-            | Self::Notice(_)
+            | Self::Status(_)
+            | Self::DiskReplaced(_)
             | Self::Ack(_)
             | Self::Fetch(_)
             | Self::Commit(_) => {}

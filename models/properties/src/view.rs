@@ -46,18 +46,18 @@ impl<P: Payload> WithHistory for State<P> {
             pending: self.pending.clone(),
             committed: self.committed,
             search: self.search.clone(),
-            consultation: self.consultation.clone(),
+            election: self.election.clone(),
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
+            forbids_adoption: self.forbids_adoption,
             links: self.links.clone(),
             disk_health: self.disk_health,
             transferring: self.transferring.clone(),
-            yields: self.yields,
             congested: self.congested.clone(),
             repair: None,
             inflow: Default::default(), // No invariant reads it.
             role: match &self.role {
-                Role::Looking(election) => Role::Looking(election.clone()),
+                Role::Looking => Role::Looking,
                 Role::Following(follower) => Role::Following(follower.clone()),
                 Role::Leading(leader) => Role::Leading(convert_leader(leader)),
             },
@@ -67,12 +67,11 @@ impl<P: Payload> WithHistory for State<P> {
 
 fn convert_leader<P: Payload, Q: Payload>(leader: &Leader<P>) -> Leader<Q> {
     Leader {
-        round: leader.round,
+        after: leader.after,
         active: leader.active.clone(),
         serving: leader.serving,
         own_summary: leader.own_summary,
         own_lineage: leader.own_lineage.clone(),
-        is_overdue: leader.is_overdue,
         stage: match &leader.stage {
             Stage::Discovery { highest } => Stage::Discovery { highest: *highest },
             Stage::NewEpoch { epoch, reports } => Stage::NewEpoch {

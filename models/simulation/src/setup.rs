@@ -338,6 +338,12 @@ impl Setup {
             vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
         }
         vary(rng, &mut service.job_budget, &[1, 1, 10]);
+        if let Some(wait) = &mut zab.handover_wait {
+            vary(rng, wait, &[Duration::from_secs(3)]);
+        }
+        if rng.one_in(4) && !self.is_mixed() {
+            zab.priority = Rng::new(file.seed ^ id.0).pick(&[0, 1, 2]);
+        }
         Replica::new(bug.protocol.actor(zab), service)
     }
 }

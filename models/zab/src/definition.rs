@@ -3,6 +3,7 @@
 use crate::bounded::bounds::{Bounds, BoundsError};
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::Environment;
+use crate::convergence::ElectionModel;
 use crate::liveness::convergence;
 use crate::repair::RepairModel;
 use crate::{bugs, mutants};
@@ -16,7 +17,9 @@ use keepright_properties::{Mutant, Writes};
 /// Returns the entries of all models of Zab.
 pub fn entries() -> Vec<Entry> {
     let bounded = catalogue::ALL.iter().map(|it| Entry::of(BoundedModel(it)));
-    bounded.chain([Entry::of(RepairModel)]).collect()
+    bounded
+        .chain([Entry::of(ElectionModel), Entry::of(RepairModel)])
+        .collect()
 }
 
 struct BoundedModel(&'static Spec);

@@ -5,6 +5,7 @@
 
 pub mod bounded;
 pub mod bugs;
+mod convergence;
 mod definition;
 pub mod liveness;
 pub mod mutants;

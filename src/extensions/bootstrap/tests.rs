@@ -1,10 +1,9 @@
 //! Tests of the search for an existing ensemble.
 
 use super::*;
-use crate::testing::{TestServer, at, set};
-use crate::{Message, Notification, StateSummary, Vote};
+use crate::testing::{LEADING, LOOKING, TestServer, at, set};
+use crate::{Message, Msg, StateSummary};
 use keepright_types::Epoch;
-use keepright_types::Round;
 
 /// Returns an empty server that listens for one heartbeat and waits for `wait` heartbeats.
 fn searching(disk_state: DiskState, wait: Option<u32>) -> TestServer {
@@ -19,7 +18,7 @@ fn searching(disk_state: DiskState, wait: Option<u32>) -> TestServer {
 
 fn contact(server: &mut TestServer, peer: u64, has_data: bool) -> StepOutcome {
     let peer = ServerId(peer);
-    server.step().on_contact(Contact { peer, has_data })
+    server.handle(1, Msg::Contact(Contact { peer, has_data }))
 }
 
 /// Returns the number of heartbeats after which the server is a candidate, if it is below 10.
@@ -28,25 +27,6 @@ fn heartbeats_until_candidate(server: &mut TestServer) -> Option<u32> {
         server.step().advance_search();
         server.zab.may_lead(ServerId(1), &server.state)
     })
-}
-
-fn notify(server: &mut TestServer, peer: u64, peer_state: PeerState) -> StepOutcome {
-    let round = Round::first(Epoch(0));
-    let notification = Notification { round, peer_state };
-    server.step().on_notification(ServerId(peer), notification)
-}
-
-fn vote(candidate: u64, last_zxid: Zxid) -> PeerState {
-    let summary = StateSummary {
-        current_epoch: last_zxid.epoch(),
-        last_zxid,
-    };
-    PeerState::Looking(Vote::for_self(
-        ServerId(candidate),
-        summary,
-        Zxid::ZERO,
-        false,
-    ))
 }
 
 #[test]
@@ -74,8 +54,8 @@ fn evidence_from_a_non_member_lasts_until_that_server_is_empty() {
     for peer in [8, 9] {
         let _ = contact(&mut server, peer, true);
     }
-    server.step().notify_voters();
-    assert_eq!(server.sent().count(), 4, "it asks the non-members too");
+    let peers = server.zab.linked_peers(ServerId(1), &server.state);
+    assert_eq!(peers, set(&[2, 3, 8, 9]));
     let _ = contact(&mut server, 8, false);
     assert_eq!(heartbeats_until_candidate(&mut server), None);
     let _ = contact(&mut server, 9, false);
@@ -93,15 +73,21 @@ fn evidence_from_a_non_member_lasts_until_that_server_is_empty() {
 #[test]
 fn searching_server_supports_only_servers_with_data() {
     let mut server = searching(DiskState::New, None);
-    let ignored = StepOutcome::Ignored(Ignored::NoData);
-    assert_eq!(notify(&mut server, 3, vote(3, Zxid::ZERO)), ignored);
-    assert_eq!(
-        notify(&mut server, 3, PeerState::Leading { has_quorum: false }),
-        ignored
-    );
-    assert_eq!(notify(&mut server, 3, vote(2, at(1))), StepOutcome::Handled);
-    assert_eq!(server.step().election().vote.leader, ServerId(2));
-    let _ = notify(&mut server, 3, PeerState::Leading { has_quorum: true });
+    let empty = StateSummary::default();
+    for role in [LOOKING, LEADING] {
+        server.receive_status(3, role, false, empty);
+        assert_eq!(
+            (server.state.candidate(), server.state.following()),
+            (None, None)
+        );
+    }
+    let history = StateSummary {
+        current_epoch: Epoch(1),
+        last_zxid: at(1),
+    };
+    server.receive_status(2, LOOKING, false, history);
+    assert_eq!(server.state.candidate(), Some(ServerId(2)));
+    server.receive_status(3, LEADING, true, empty);
     assert_eq!(server.state.following(), Some(ServerId(3)));
     assert_eq!(server.state.search(), Some(Search::Found(set(&[2, 3]))));
 }
@@ -111,14 +97,17 @@ fn late_evidence_stops_an_attempt_to_start_an_ensemble() {
     let outcome = |leader: Option<u64>| {
         let mut server = searching(DiskState::New, Some(1));
         server.step().advance_search();
+        let empty = StateSummary::default();
         match leader {
-            Some(1) => server.step().lead(Round::default()),
-            Some(leader) => server.step().follow(ServerId(leader), Round::default()),
-            None => {}
+            Some(1) => server.step().lead(),
+            Some(leader) => server.receive_status(leader, LEADING, false, empty),
+            None => server.receive_status(2, LOOKING, false, empty),
         }
         let outcome = contact(&mut server, 3, true);
-        let asks = |message: &Message<_>| matches!(message, Message::Notification(n) if n.peer_state == PeerState::Asking);
-        (outcome, server.sent().any(asks))
+        let abstains = server
+            .sent()
+            .any(|it| matches!(it, Message::Status(it) if it.role == LOOKING));
+        (outcome, abstains)
     };
     let stopped = (
         StepOutcome::StartedElection(ElectionReason::EnsembleExists),
@@ -138,7 +127,8 @@ fn search_of_a_wiped_server_ends_only_when_it_counts_again() {
     server.state.to_mut().storage.current_epoch = Epoch(1);
     server.step().save();
     assert!(server.state.search().is_some() && !server.state.storage.has_data());
-    server.step().mark_disk_intact();
+    server.step().storage_mut().disk_state = DiskState::Intact;
+    server.step().save();
     assert!(server.state.search().is_none() && server.state.storage.has_data());
     assert_eq!(
         contact(&mut server, 2, true),

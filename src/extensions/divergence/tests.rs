@@ -1,8 +1,8 @@
 //! Tests of the rejection and readmission of diverged peers.
 
 use super::*;
-use crate::testing::{PROPOSE_123, TestServer, at, history, record, set};
-use crate::{Broadcast, EpochRecord};
+use crate::testing::{LEADING, LOOKING, PROPOSE_123, TestServer, at, history, record, set};
+use crate::{Broadcast, EpochRecord, Msg};
 use keepright_types::small::VecMap;
 
 const DIVERGENCE: Divergence = Divergence {
@@ -16,31 +16,22 @@ const SUMMARY: StateSummary = StateSummary {
     last_zxid: Zxid(5),
 };
 
-fn round(count: u32) -> Round {
-    Round {
-        epoch: Epoch(0),
-        count,
-    }
-}
-
-/// Returns a server that rejected server 2 in round 3.
+/// Returns a server that rejected server 2 in epoch 3.
 fn rejecting_2() -> TestServer {
     let mut server = TestServer::new();
     let diverged = Diverged {
         divergence: DIVERGENCE,
         summary: SUMMARY,
-        round: round(3),
+        epoch: Epoch(3),
     };
     server.state.to_mut().diverged.insert(ServerId(2), diverged);
     server
 }
 
-fn vote(candidate: u64, summary: StateSummary) -> Vote {
-    Vote::for_self(ServerId(candidate), summary, Zxid::ZERO, false)
-}
-
 fn exclude(server: &mut TestServer, peer: u64) -> StepOutcome {
-    server.step().exclude(ServerId(peer), SUMMARY, DIVERGENCE)
+    server
+        .step()
+        .exclude(ServerId(peer), Epoch(1), SUMMARY, DIVERGENCE)
 }
 
 fn stepped_down(peer: u64) -> StepOutcome {
@@ -56,53 +47,30 @@ fn with_history(txns: &[u8], records: &[EpochRecord]) -> TestServer {
 }
 
 #[test]
-fn peer_is_readmitted_only_when_it_reports_a_different_history() {
-    let stays_rejected = |peer, vote| {
+fn peer_is_readmitted_with_another_history_or_as_the_leader_of_a_later_epoch() {
+    for (peer, role, is_serving, epoch, is_readmitted) in [
+        (2, LOOKING, false, 0, true),
+        (2, LOOKING, false, 1, false),
+        (3, LOOKING, false, 0, false),
+        (2, PeerRole::Following(ServerId(3)), true, 4, false),
+        (2, LEADING, true, 3, false),
+        (2, LEADING, true, 4, true),
+        (2, LEADING, false, 4, false),
+        (3, LEADING, true, 4, false),
+    ] {
         let mut server = rejecting_2();
-        server
-            .step()
-            .readmit_if_history_changed(ServerId(peer), &vote);
-        server.state.diverged.contains_key(&ServerId(2))
-    };
-    let empty = StateSummary::default();
-    assert!(!stays_rejected(2, vote(2, empty)));
-    assert!(stays_rejected(2, vote(2, SUMMARY)));
-    assert!(
-        stays_rejected(2, vote(3, empty)),
-        "the vote describes server 3"
-    );
-    assert!(stays_rejected(3, vote(3, empty)));
-}
-
-#[test]
-fn vote_for_a_rejected_peer_is_ignored() {
-    let outcome = |candidate| {
-        let peer_state = crate::PeerState::Looking(vote(candidate, SUMMARY));
-        let round = round(1);
-        let notification = crate::Notification { round, peer_state };
-        rejecting_2()
-            .step()
-            .on_notification(ServerId(3), notification)
-    };
-    assert_eq!(outcome(2), StepOutcome::Ignored(Ignored::Diverged));
-    assert_eq!(outcome(3), StepOutcome::Handled);
-}
-
-#[test]
-fn rejected_leader_is_readmitted_once_established_in_a_later_round() {
-    let check = |leader, count, established| {
-        let mut server = rejecting_2();
-        let rejects =
-            server
-                .step()
-                .still_rejects_leader(ServerId(leader), round(count), established);
-        (rejects, server.state.diverged.len())
-    };
-    assert_eq!(check(2, 2, true), (true, 1));
-    assert_eq!(check(2, 3, true), (true, 1));
-    assert_eq!(check(2, 4, true), (false, 0));
-    assert_eq!(check(2, 4, false), (true, 1));
-    assert_eq!(check(3, 4, true), (false, 1));
+        let history = StateSummary {
+            current_epoch: Epoch(epoch),
+            ..SUMMARY
+        };
+        server.receive_status(peer, role, is_serving, history);
+        let choice = server.state.candidate().or(server.state.following());
+        let found = [
+            server.state.diverged.is_empty(),
+            choice == Some(ServerId(2)),
+        ];
+        assert_eq!(found, [is_readmitted; 2], "{peer} {role:?} {epoch}");
+    }
 }
 
 #[test]
@@ -130,9 +98,10 @@ fn learner_rejects_a_leader_that_would_truncate_committed_transactions() {
     let theirs = Lineage::of(vec![record(2, at(1), &[1, 2, 3])]);
     let result = server.step().check_truncation(&theirs);
     let divergence = result.expect_err("a committed transaction would be lost");
-    let _ = server
-        .step()
-        .reject_leader(ServerId(2), Epoch(2), divergence);
+    server.step().follow(ServerId(2));
+    let mut step = server.step();
+    let learner = step.as_learner().unwrap();
+    let _ = learner.reject_leader(ServerId(2), Epoch(2), divergence);
     assert!(server.state.diverged.contains_key(&ServerId(2)));
     assert!(matches!(server.sent().next(), Some(Message::Reject(_))));
 }
@@ -189,7 +158,7 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
     let leader = ServerId(2);
     let mut other = record(1, Zxid::ZERO, &[1, 2, 3]);
     other.id.leader = leader;
-    server.step().follow(leader, round(1));
+    server.step().follow(leader);
     let proposal = NewEpoch {
         epoch: other.epoch,
         id: other.id,
@@ -197,7 +166,11 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
         last_zxid: Zxid::ZERO,
         lineage: Lineage::default(),
     };
-    let _ = server.step().on_new_epoch(leader, proposal);
+    let _ = server
+        .step()
+        .as_learner()
+        .unwrap()
+        .on_new_epoch(leader, proposal);
     assert!(matches!(server.sent().next(), Some(Message::AckEpoch(ack)) if !ack.promise));
     assert!(server.state.diverged.is_empty() && server.state.epoch().is_none());
     let new_leader = crate::NewLeader {
@@ -207,7 +180,11 @@ fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
         counts: true,
     };
     assert_eq!(
-        server.step().on_new_leader(leader, new_leader),
+        server
+            .step()
+            .as_learner()
+            .unwrap()
+            .on_new_leader(leader, new_leader),
         stepped_down(2)
     );
 }
@@ -219,9 +196,9 @@ fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
     let outcome = |established, followers: &[u64], peer| {
         let mut server = TestServer::new();
         let mut step = server.step();
-        step.lead(round(1));
-        step.leader_mut().active = set(followers);
-        step.leader_mut().stage = Stage::Broadcast(Broadcast {
+        step.lead();
+        step.as_leader().unwrap().leader_mut().active = set(followers);
+        step.as_leader().unwrap().leader_mut().stage = Stage::Broadcast(Broadcast {
             epoch: Epoch(1),
             initial: Zxid::ZERO,
             acked: VecMap::new(),
@@ -249,10 +226,10 @@ fn established_leader_steps_down_if_a_rejection_costs_its_quorum() {
 #[test]
 fn server_steps_down_if_its_role_needs_the_rejected_peer() {
     let mut server = TestServer::new();
-    server.step().lead(round(1));
+    server.step().lead();
     assert_eq!(exclude(&mut server, 2), StepOutcome::Handled);
     assert_eq!(exclude(&mut server, 3), stepped_down(3));
-    server.step().follow(ServerId(2), round(2));
+    server.step().follow(ServerId(2));
     assert_eq!(exclude(&mut server, 3), StepOutcome::Handled);
     assert_eq!(exclude(&mut server, 2), stepped_down(2));
     let rejected: ServerSet = server.state.diverged.keys().copied().collect();
@@ -260,56 +237,34 @@ fn server_steps_down_if_its_role_needs_the_rejected_peer() {
 }
 
 #[test]
-fn rejection_is_repeated_only_to_the_candidate() {
+fn rejection_is_repeated_only_to_the_rejected_peer() {
     let is_repeated = |sender| {
-        let peer_state = crate::PeerState::Looking(vote(2, SUMMARY));
-        let round = round(1);
         let mut server = rejecting_2();
-        let notification = crate::Notification { round, peer_state };
-        let _ = server
-            .step()
-            .on_notification(ServerId(sender), notification);
+        server.receive_status(sender, LOOKING, false, SUMMARY);
         server.sent().any(|it| matches!(it, Message::Reject(_)))
     };
     assert!(is_repeated(2) && !is_repeated(3));
 }
 
 #[test]
-fn candidate_declines_while_rejections_deny_it_a_quorum() {
-    let may_lead = |server: &TestServer| server.zab.may_lead(ServerId(1), &server.state);
-    let rejection = |last| Rejection {
-        epoch: Epoch(1),
-        current_epoch: SUMMARY.current_epoch,
-        last_zxid: SUMMARY.last_zxid,
-        divergence: Divergence {
-            last,
-            other: SUMMARY.last_zxid,
-            ..DIVERGENCE
-        },
-    };
+fn server_has_no_candidate_while_rejections_deny_it_a_quorum() {
     let mut server = rejecting_2();
-    let _ = server.step().on_rejection(ServerId(3), rejection(at(9)));
-    assert!(may_lead(&server), "the rejection concerns another history");
-    let _ = server
-        .step()
-        .on_rejection(ServerId(3), rejection(Zxid::ZERO));
-    assert!(!may_lead(&server) && server.sent().next().is_some());
-
-    for has_data in [true, false] {
-        let peer = ServerId(3);
-        let _ = server.step().on_contact(Contact { peer, has_data });
-        assert_eq!(may_lead(&server), !has_data);
+    server.receive_status(3, LOOKING, false, SUMMARY);
+    // The first rejection concerns another history.
+    for (last, candidate) in [(at(9), Some(ServerId(3))), (Zxid::ZERO, None)] {
+        let rejection = Rejection {
+            epoch: Epoch(1),
+            current_epoch: SUMMARY.current_epoch,
+            last_zxid: SUMMARY.last_zxid,
+            divergence: Divergence {
+                last,
+                other: SUMMARY.last_zxid,
+                ..DIVERGENCE
+            },
+        };
+        let _ = server.handle(3, Msg::Peer(Message::Reject(rejection)));
+        assert_eq!(server.state.candidate(), candidate);
     }
-    assert!(server.sent().next().is_some(), "the server votes again");
-}
-
-#[test]
-fn vote_for_a_candidate_is_withdrawn_when_that_candidate_is_rejected() {
-    let candidate_after = |rejected| {
-        let mut server = TestServer::new();
-        server.step().election_mut().vote = vote(2, SUMMARY);
-        let _ = exclude(&mut server, rejected);
-        server.step().election().vote.leader
-    };
-    assert_eq!([2, 3].map(candidate_after), [1, 2].map(ServerId));
+    server.receive_status(3, LOOKING, false, StateSummary::default());
+    assert_eq!(server.state.candidate(), Some(ServerId(3)));
 }

@@ -1,10 +1,9 @@
 //! Tests of the recovery of voters that have lost their disks.
 
 use super::*;
-use crate::Config;
 use crate::testing::{Numbers, PROPOSE_123, TestServer, at, history, record, set};
 use crate::{Ack, Broadcast, DurableMark, EpochRecord, Leader, Role, StateSummary, StepOutcome};
-use keepright_types::Round;
+use crate::{Config, History, Lineage, Stage};
 use keepright_types::quorum::Membership;
 use keepright_types::small::VecMap;
 use stateright::actor::Command;
@@ -25,7 +24,7 @@ fn recovering_voters(
     lineage: &Lineage,
     disks: DiskGroups,
 ) -> Option<ServerSet> {
-    let counted = zab.counted_disks(history, lineage, disks.clone());
+    let counted = zab.counted_disks(&zab.electorate(history, lineage), disks.clone());
     let is_quorum = zab.is_quorum(zab.voter_config_of(history), &counted);
     is_quorum.then(|| disks.empty().difference(&counted))
 }
@@ -53,12 +52,11 @@ fn report(disk_state: DiskState, epoch: u32) -> Report<Numbers> {
 fn leader_in(stage: Stage<Numbers>) -> TestServer {
     let mut server = TestServer::new();
     server.state.to_mut().role = Role::Leading(Leader {
-        round: Round::default(),
+        after: Epoch(0),
         active: set(&[2, 3]),
         serving: true,
         own_summary: StateSummary::default(),
         own_lineage: Lineage::default(),
-        is_overdue: false,
         stage,
     });
     server
@@ -91,35 +89,21 @@ fn last_zxid(server: &TestServer) -> Zxid {
 
 #[test]
 fn servers_are_grouped_by_disk_state() {
-    let reports = VecMap::from([
-        (ServerId(2), report(DiskState::New, 1)),
-        (ServerId(3), report(DiskState::New, 0)),
-        (ServerId(4), report(DiskState::Wiped, 1)),
-    ]);
-    let found = TestServer::new()
-        .step()
-        .group_by_disk_state(&Lineage::default(), reports.iter());
+    let disks = [
+        (1, DiskState::Intact, 0),
+        (2, DiskState::New, 1),
+        (3, DiskState::New, 0),
+        (4, DiskState::Wiped, 1),
+    ];
+    let disks = disks.map(|(server, state, epoch)| Disk {
+        server: ServerId(server),
+        id: crate::DiskId::NONE,
+        state,
+        history: report(state, epoch).summary(),
+    });
+    let found = DiskGroups::of(&disks, &DiskTable::default(), &set(&[1, 2, 3]));
     let groups = (found.intact, found.bootstrapping, found.new, found.wiped);
     assert_eq!(groups, (set(&[1]), set(&[2]), set(&[3]), set(&[4])));
-}
-
-#[test]
-fn leader_reports_the_empty_disks_that_block_discovery() {
-    let blocking = |own, theirs: Option<_>| {
-        let reports = theirs.map(|theirs| (ServerId(3), report(theirs, 0)));
-        let epoch = Epoch(2);
-        let reports = reports.into_iter().collect();
-        let mut server = leader_in(Stage::NewEpoch { epoch, reports });
-        server.state.to_mut().storage.disk_state = own;
-        server.step().blocking_empty_disks()
-    };
-    let intact = DiskState::Intact;
-    let new = DiskState::New;
-    let wiped = DiskState::Wiped;
-    assert_eq!(blocking(intact, Some(new)), Some(set(&[3])));
-    assert_eq!(blocking(wiped, Some(new)), Some(set(&[1, 3])));
-    assert_eq!(blocking(intact, Some(intact)), None);
-    assert_eq!(blocking(intact, None), None, "no learner has reported");
 }
 
 #[test]
@@ -192,7 +176,11 @@ fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
 fn noop_is_proposed_only_for_a_waiting_voter() {
     let proposes = |caught_up_at| {
         let mut server = established(2, caught_up_at);
-        server.step().propose_noop_if_needed();
+        server
+            .step()
+            .as_broadcaster()
+            .unwrap()
+            .propose_noop_if_needed();
         last_zxid(&server) > at(1)
     };
     assert!(proposes(at(1)));
@@ -203,7 +191,11 @@ fn noop_is_proposed_only_for_a_waiting_voter() {
 #[test]
 fn noop_is_proposed_after_catching_up_and_after_a_commit() {
     let mut server = established(2, NOT_CAUGHT_UP);
-    server.step().on_caught_up(ServerId(2));
+    server
+        .step()
+        .as_broadcaster()
+        .unwrap()
+        .on_caught_up(ServerId(2));
     assert_eq!(last_zxid(&server), at(2));
 
     // The commit reaches the voter's zxid but does not pass it.
@@ -211,10 +203,15 @@ fn noop_is_proposed_after_catching_up_and_after_a_commit() {
     server.state.to_mut().durable = DurableMark::from(&server.state.storage);
     server
         .step()
+        .as_broadcaster()
+        .unwrap()
         .broadcast_mut()
         .acked
         .insert(ServerId(3), at(1));
-    assert_eq!(server.step().advance_commit(), StepOutcome::Handled);
+    assert_eq!(
+        server.step().as_broadcaster().unwrap().advance_commit(),
+        StepOutcome::Handled
+    );
     assert_eq!(last_zxid(&server), at(2));
 }
 
@@ -223,7 +220,11 @@ fn recovering_voter_receives_the_noop_once() {
     let mut server = established(2, NOT_CAUGHT_UP);
     let epoch = Epoch(1);
     let zxid = at(1);
-    let _ = server.step().on_ack(ServerId(2), Ack::new(epoch, zxid));
+    let _ = server
+        .step()
+        .as_broadcaster()
+        .unwrap()
+        .on_ack(ServerId(2), Ack::new(epoch, zxid));
     let proposals = server
         .sent()
         .filter(|message| matches!(message, Message::Propose(_)));
@@ -239,8 +240,14 @@ fn duplicate_report_does_not_restart_the_recovery() {
             ..report(DiskState::Wiped, 0)
         };
         let mut step = server.step();
-        step.check_for_lost_disk(ServerId(2), &report);
-        step.broadcast_mut().recovering.insert(ServerId(2), at(1))
+        step.as_broadcaster()
+            .unwrap()
+            .check_for_lost_disk(ServerId(2), &report);
+        step.as_broadcaster()
+            .unwrap()
+            .broadcast_mut()
+            .recovering
+            .insert(ServerId(2), at(1))
     });
     assert_eq!(progress, [NOT_CAUGHT_UP, at(1), NOT_CAUGHT_UP].map(Some));
 }
@@ -248,7 +255,12 @@ fn duplicate_report_does_not_restart_the_recovery() {
 #[test]
 fn recovering_voter_is_not_up_to_date() {
     let mut server = established(2, NOT_CAUGHT_UP);
-    server.step().broadcast_mut().acked = [2, 3].map(|id| (ServerId(id), at(1))).into();
+    server
+        .step()
+        .as_broadcaster()
+        .unwrap()
+        .broadcast_mut()
+        .acked = [2, 3].map(|id| (ServerId(id), at(1))).into();
     let up_to_date = server.zab.up_to_date_servers(&server.state, ServerId(1));
     assert_eq!(up_to_date, set(&[1, 3]));
 }
@@ -257,9 +269,11 @@ fn recovering_voter_is_not_up_to_date() {
 fn recovering_leader_marks_its_disk_as_wiped() {
     let disk_state = |recovering: &[u64]| {
         let mut server = established(2, NOT_CAUGHT_UP);
-        server
-            .step()
-            .begin_synchronization(Epoch(2), set(recovering), VecMap::new());
+        server.step().as_leader().unwrap().begin_synchronization(
+            Epoch(2),
+            set(recovering),
+            VecMap::new(),
+        );
         server.state.storage.disk_state
     };
     assert_eq!(disk_state(&[1]), DiskState::Wiped);
@@ -271,13 +285,18 @@ fn leader_marks_its_disk_as_intact_once_as_soon_as_it_counts() {
     let readmit = |voter, disk_state| {
         let mut server = established(voter, NOT_CAUGHT_UP);
         server.state.to_mut().storage.disk_state = disk_state;
-        server.step().readmit_recovered();
+        server.step().as_broadcaster().unwrap().readmit_recovered();
         let saved = server.out.iter().filter_map(|command| match command {
             Command::Save(storage) => Some(storage.disk_state),
             _ => None,
         });
         let saved: Vec<_> = saved.collect();
-        let caught_up_at = server.step().broadcast().recovering[&ServerId(voter)];
+        let caught_up_at = server
+            .step()
+            .as_broadcaster()
+            .unwrap()
+            .broadcast()
+            .recovering[&ServerId(voter)];
         (server.state.storage.disk_state, saved, caught_up_at)
     };
     let new = DiskState::New;

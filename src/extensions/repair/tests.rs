@@ -2,10 +2,10 @@
 //! without a lineage, and the real election.
 
 use super::*;
-use crate::testing::{Numbers, TestServer, at, history, record, set};
-use crate::{Corruption, DiskId, DiskState, History, Lineage, Notification, PeerState, Snapshot};
+use crate::testing::{LEADING, Numbers, TestServer, at, history, record, set};
+use crate::{Corruption, DiskId, DiskState, History, Lineage, Snapshot};
+use keepright_types::Epoch;
 use keepright_types::quorum::Membership;
-use keepright_types::{Epoch, Round};
 use stateright::actor::Actor;
 use std::borrow::Cow;
 
@@ -59,18 +59,13 @@ fn repair_from(server: &mut TestServer, id: ServerId, source: Storage<Numbers>) 
 
 #[test]
 fn server_joins_the_election_only_when_its_repair_is_durable() {
-    let leads = Message::Notification(Notification {
-        round: Round::default(),
-        peer_state: PeerState::Leading { has_quorum: true },
-    });
     let mut server = corrupt(intact(&[1, 2]));
-    assert_eq!(server.sent().count(), 0);
+    assert_eq!(server.state.candidate(), None);
     assert_eq!(repair(&mut server, intact(&[1, 2, 3])), []);
-    let outcome = server.step().on_peer_message(PEER, leads.clone());
-    assert_eq!(outcome, StepOutcome::Ignored(Ignored::Corrupt));
-    let _ = server.step().on_saved(1);
+    server.receive_status(2, LEADING, true, intact(&[1, 2, 3]).summary());
+    assert_eq!(server.state.following(), None);
+    let _ = server.handle(1, crate::Msg::Saved(1));
     assert_eq!(server.state.storage, intact(&[1, 2]));
-    let _ = server.step().on_peer_message(PEER, leads);
     assert_eq!(server.state.following(), Some(PEER));
 }
 

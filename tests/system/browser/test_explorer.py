@@ -114,8 +114,8 @@ def test_ensemble(browser, explore):
         browser,
         {
             "the diagram's lane for each server": "server 3</span>",
-            "votes": "Notification(round 0.1, votes for 3 with 0/0)",
-            "the state of the election": "LOOKING in round 0.1 for 3 with 3",
+            "votes": "Status(votes for 1, has 0/0)",
+            "the state of the election": "LOOKING, votes for 3",
             "the line that the last step changed": "+ s1 FOLLOWING 2 in epoch 1, serving",
             "the violated invariant": "violates leader_undisturbed",
         },

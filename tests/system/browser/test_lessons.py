@@ -120,7 +120,7 @@ def play_lesson(browser, lesson, name):
         assert not visible(browser, "#notice")
         assert not browser.value(LAYOUT_PROBLEMS)
     assert bool(visible(browser, "#verdict")) == ("challenge" in lesson)
-    assert "Notification" not in visible(browser, "#steps .arrow text")
+    assert "Status" not in visible(browser, "#steps .arrow text")
 
     click(browser, "#lesson-handler button")
     assert f"fn {step['handler']}(" in visible(browser, "#source-text .selected")
@@ -133,7 +133,7 @@ def play_lesson(browser, lesson, name):
 
 def choose_ensembles(browser, origin):
     wait_for(browser, "#notice", "Server 3 has been elected")
-    assert "Vote for 3 with 0/0" in visible(browser, "#steps .arrow text")
+    assert "votes for 3, has 0/0" in visible(browser, "#steps .arrow text")
     for size in (1, 5):
         browser.value(f"ensemble.value = 'zab-{size}', ensemble.onchange()")
         wait_for(browser, "#notice", f"Server {size} has been elected")

@@ -211,7 +211,7 @@ def test_playground(browser, check, spawn):
     wait_until_idle(browser)
     browser.click("#open")
     browser.screenshot("playground-phone-bugs")
-    assert count(browser, "#scenario-list button") >= 28, "a list of bugs"
+    assert count(browser, "#scenario-list button") >= 27, "a list of bugs"
     browser.value(
         "(search => { search.value = 'lost 962'; search.oninput() })(document.getElementById('filter-scenarios'))"
     )

@@ -59,9 +59,8 @@ impl Cluster {
         if self.invariants.is_empty() || !(effects.changed || self.record.sent_before_durable) {
             return;
         }
-        let state = |id| self.nodes[&id].state.as_ref();
-        if let Some(after) = state(id) {
-            self.record.observe(id, before, after, state);
+        if let Some(after) = &self.nodes[&id].state {
+            self.record.observe(id, before, after);
         }
         let violations: Vec<_> = self.observe(|ensemble| {
             let violations = self.invariants.iter().filter(|it| !it.holds(ensemble));

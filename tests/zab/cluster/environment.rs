@@ -7,6 +7,7 @@ use keepright_properties::Envelope;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
+use keepright_zab::{DiskHealth, Msg};
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
@@ -227,6 +228,20 @@ impl Cluster {
         }
     }
 
+    /// Keeps only these links, and reports them to the running servers as a runtime does.
+    pub fn connect(&mut self, links: &[[u64; 2]]) {
+        self.heal();
+        for id in self.ids() {
+            let is_linked =
+                |it: &ServerId| links.contains(&[id.0, it.0]) || links.contains(&[it.0, id.0]);
+            let (peers, others): (Vec<_>, _) = self.ids().into_iter().partition(is_linked);
+            others.into_iter().for_each(|other| self.cut(id, other));
+            if self.up(id) {
+                self.input(id, Msg::Links(peers.into_iter().collect()));
+            }
+        }
+    }
+
     /// Restores all links.
     pub fn heal(&mut self) {
         self.environment.cut.clear();
@@ -261,6 +276,12 @@ impl Cluster {
     /// Holds back all saves of a server until [`Self::resume_disk`].
     pub fn hang_disk(&mut self, id: ServerId) {
         self.environment.hung.insert(id);
+    }
+
+    /// Hangs the disk of a server, and reports the stall as a runtime does.
+    pub fn stall_disk(&mut self, id: ServerId) {
+        self.hang_disk(id);
+        self.input(id, Msg::Disk(DiskHealth::Stalled));
     }
 
     /// Completes the saves that became due while the disk hung.

@@ -1,6 +1,6 @@
 //! Questions about the state of a cluster.
 
-use super::Cluster;
+use super::{Cluster, is_status};
 use keepright_properties::runtime::Input;
 use keepright_properties::{Envelope, Process, Writes, invariants};
 use keepright_types::ServerId;
@@ -19,6 +19,12 @@ impl Cluster {
     /// Returns the state of a running server.
     pub fn state(&self, id: ServerId) -> &State<Writes> {
         self.nodes[&id].state.as_ref().expect("the server is up")
+    }
+
+    /// Returns the latest status that a running server has sent.
+    pub fn status(&self, id: u64) -> Message<Writes> {
+        let sent = self.state(ServerId(id)).election.sent.clone();
+        Message::Status(sent.expect("the servers hold elections"))
     }
 
     /// Returns the transactions that a server has delivered, in order.
@@ -79,11 +85,13 @@ impl Cluster {
         recent.iter().map(|(_, envelope)| envelope)
     }
 
-    /// Returns all messages that `from` has sent to `to`.
+    /// Returns all messages that `from` has sent to `to`, except statuses.
     pub fn sent_between(&self, from: ServerId, to: ServerId) -> Vec<&Message<Writes>> {
         self.sent
             .iter()
-            .filter(|(_, envelope)| (envelope.src, envelope.dst) == (from, to))
+            .filter(|(_, envelope)| {
+                (envelope.src, envelope.dst) == (from, to) && !is_status(envelope)
+            })
             .map(|(_, envelope)| &envelope.message)
             .collect()
     }
@@ -110,10 +118,11 @@ impl Cluster {
                 match &node.state {
                     None => "down".to_owned(),
                     Some(state) => format!(
-                        "committed {} last {} {:?}",
+                        "committed {} last {} {:?} status {:?}",
                         state.committed(),
                         state.storage().history.last_zxid(),
-                        state.role()
+                        state.role(),
+                        state.election.sent.as_ref().map(ToString::to_string)
                     ),
                 }
             )

@@ -3,10 +3,10 @@
 use super::{Situation, check_all, entry, epoch_record, foreign, ours, write_disk};
 use crate::cluster::{Cluster, config, s, voters, z};
 use keepright_properties::{Envelope, Writes};
-use keepright_types::{Epoch, Round, Zxid};
+use keepright_types::{Epoch, Zxid};
 use keepright_zab::{
-    Config, Difference, DiskState, Divergence, EpochRecord, Lineage, Message, Msg, Notification,
-    PeerState, Timer, lineage,
+    Config, Difference, DiskState, Divergence, EpochRecord, Lineage, Message, Msg, PeerRole,
+    Status, Timer, lineage,
 };
 
 const LEADER: u64 = 3;
@@ -34,12 +34,23 @@ fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
         .expect("the server exists");
     node.disk.lineage = lineage;
     cluster.start(s(LEADER));
-    for voter in others.iter() {
-        let supports = Notification {
-            round: Round::first(Epoch(3)),
-            peer_state: PeerState::Following(s(LEADER)),
+    for role in [
+        PeerRole::Looking(Some(s(LEADER))),
+        PeerRole::Following(s(LEADER)),
+    ] {
+        let facts = cluster.zab.facts(cluster.state(s(LEADER)));
+        let status = Status {
+            facts,
+            role,
+            ..Status::default()
         };
-        deliver_from(&mut cluster, voter.0, Message::Notification(supports));
+        for voter in others.iter() {
+            deliver_from(
+                &mut cluster,
+                voter.0,
+                Message::Status(status.clone().into()),
+            );
+        }
     }
     cluster
 }

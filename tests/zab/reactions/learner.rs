@@ -3,10 +3,9 @@
 use super::{Situation, check_all, entry, epoch_record, foreign, name, ours, write_disk};
 use crate::cluster::{Cluster, config, s, z};
 use keepright_properties::{Envelope, Writes};
-use keepright_types::{Epoch, Round, Zxid};
+use keepright_types::{Epoch, Zxid};
 use keepright_zab::{
-    Difference, Divergence, EpochRecord, Lineage, Message, Notification, PeerState, Snapshot,
-    lineage,
+    Difference, Divergence, EpochRecord, Lineage, Message, PeerRole, Snapshot, Status, lineage,
 };
 
 const OBSERVER: u64 = 4;
@@ -44,14 +43,12 @@ fn voter() -> Cluster {
 }
 
 fn follow(cluster: &mut Cluster, learner: u64) {
-    let leads = Notification {
-        round: Round::default(),
-        peer_state: PeerState::Leading { has_quorum: true },
+    let leads = Status {
+        role: PeerRole::Leading { after: Epoch(0) },
+        is_serving: true,
+        ..Status::default()
     };
-    let src = s(3);
-    let dst = s(learner);
-    let message = Message::Notification(leads);
-    assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
+    cluster.deliver_from(3, learner, Message::Status(leads.into()));
 }
 
 fn deliver_from(cluster: &mut Cluster, message: Message<Writes>) {

@@ -1,30 +1,62 @@
-//! The reactions of a server to notifications.
+//! The reactions of a server to statuses.
 
-use super::{Situation, check_all, write_disk};
-use crate::cluster::{Cluster, config, s, z};
-use keepright_properties::{Envelope, Writes};
-use keepright_types::{Epoch, Round, Zxid};
-use keepright_zab::{Divergence, Message, Msg, Notification, PeerState, Vote, lineage};
+use super::{Row, Situation, check_all, write_disk};
+use crate::cluster::{Cluster, config, s, set, z};
+use keepright_properties::Writes;
+use keepright_types::{Epoch, Zxid};
+use keepright_zab::{Divergence, Fitness, Message, Msg, PeerRole, Status, lineage};
 
-/// Returns server 1 of five, which votes for server 3 in round 2.5. Server 6 is an observer.
-fn voting() -> Cluster {
+/// Starts one server whose history ends at 1.2. Servers 1 to 5 vote, and server 6 is an observer.
+fn started(id: u64) -> Cluster {
     let mut cluster = Cluster::new(config(5, 1));
     cluster.ignore_invariants();
-    write_disk(&mut cluster, 1, 2, 1, 2);
-    cluster.start(s(1));
-    let src = s(3);
-    let dst = s(1);
-    let message = vote(5, 3, z(1, 3));
-    assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
+    write_disk(&mut cluster, id, 2, 1, 2);
+    cluster.start(s(id));
     cluster
 }
 
-fn notification_of(count: u32, peer_state: PeerState) -> Message<Writes> {
-    let round = Round {
-        epoch: Epoch(2),
-        count,
-    };
-    Message::Notification(Notification { round, peer_state })
+/// Returns server 1 after it has received these messages.
+fn after<const N: usize>(rows: [Row; N]) -> Cluster {
+    let mut cluster = started(1);
+    for (from, message, _) in rows {
+        assert!(cluster.deliver_from(from, 1, message).changed);
+    }
+    cluster
+}
+
+/// Returns a status of `sender` after `change`. By default, the sender votes for itself. Its
+/// history ends at `counter` in epoch 1.
+fn status(sender: u64, counter: u32, change: impl FnOnce(&mut Status)) -> Row {
+    let cluster = started(1);
+    let mut status = cluster.zab.status(s(1), cluster.state(s(1)));
+    status.role = PeerRole::Looking(Some(s(sender)));
+    status.facts.history.last_zxid = z(1, counter);
+    change(&mut status);
+    (sender, Message::Status(status.into()), "")
+}
+
+fn votes(sender: u64, counter: u32, candidate: u64) -> Row {
+    status(sender, counter, |it| {
+        it.role = PeerRole::Looking(Some(s(candidate)))
+    })
+}
+
+fn follows(sender: u64, leader: u64) -> Row {
+    status(sender, 1, |it| it.role = PeerRole::Following(s(leader)))
+}
+
+fn leads(sender: u64, is_serving: bool) -> Row {
+    status(sender, 1, |it| {
+        it.role = PeerRole::Leading { after: Epoch(0) };
+        it.is_serving = is_serving;
+    })
+}
+
+fn with_membership(sender: u64, counter: u32) -> Row {
+    let (_, message, _) = status(sender, counter, |it| {
+        it.facts.electorate.has_membership = true
+    });
+    (sender, message, " with a membership in its history")
 }
 
 /// Returns a rejection from a server whose history has diverged.
@@ -42,251 +74,117 @@ fn rejection() -> Message<Writes> {
     })
 }
 
-/// Returns a vote for a server whose history is from epoch 1 and ends at `last_zxid`.
-fn vote(count: u32, leader: u64, last_zxid: Zxid) -> Message<Writes> {
-    let vote = Vote {
-        leader: s(leader),
-        current_epoch: Epoch(1),
-        last_zxid,
-        change: Zxid::ZERO,
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    };
-    notification_of(count, PeerState::Looking(vote))
-}
-
-/// Returns a vote for a server with an empty history.
-fn vote_for_nothing(count: u32, leader: u64) -> Message<Writes> {
-    notification_of(count, PeerState::Looking(nothing(leader)))
-}
-
-fn nothing(leader: u64) -> Vote {
-    Vote {
-        leader: s(leader),
-        current_epoch: Epoch(0),
-        last_zxid: Zxid::ZERO,
-        change: Zxid::ZERO,
-        has_membership: false,
-        penalty: keepright_zab::Penalty::NONE,
-    }
-}
-
-/// Returns a vote for a server whose history is the most recent and contains a membership.
-fn vote_by_members(count: u32, leader: u64) -> Message<Writes> {
-    let vote = Vote {
-        current_epoch: Epoch(1),
-        last_zxid: z(1, 9),
-        has_membership: true,
-        penalty: keepright_zab::Penalty::NONE,
-        ..nothing(leader)
-    };
-    notification_of(count, PeerState::Looking(vote))
-}
-
 #[test]
-fn notification_reactions_match_the_recorded_ones() {
+fn status_reactions_match_the_recorded_ones() {
     let situations = [
         Situation {
-            title: "A LOOKING server accepts votes of its own round and of later rounds.",
+            title: "A server votes for itself until a better candidate appears.",
             server: 1,
-            make: voting,
+            make: || started(1),
             rows: vec![
-                (2, vote(5, 3, z(1, 3)), ""),
-                (2, vote(5, 2, z(1, 2)), ""),
-                (2, vote(5, 2, z(1, 4)), ""),
-                (2, vote(4, 2, z(1, 4)), ""),
-                (2, vote(6, 2, z(1, 1)), ""),
-                (2, vote(6, 2, z(1, 4)), ""),
-                (6, vote(5, 3, z(1, 3)), ""),
-                (2, vote(5, 6, z(1, 4)), ""),
-                (2, vote(5, 1, z(1, 2)), ""),
-                (2, vote(5, 1, z(1, 9)), ""),
-                (2, vote(4, 1, z(1, 9)), ""),
-                (2, vote(6, 1, z(1, 9)), ""),
-                (2, notification_of(5, PeerState::Asking), ""),
-                (2, notification_of(6, PeerState::Asking), ""),
-                (6, notification_of(6, PeerState::Asking), ""),
-                (2, notification_of(5, PeerState::Following(s(3))), ""),
-                (2, notification_of(6, PeerState::Following(s(3))), ""),
-                (2, notification_of(5, PeerState::Following(s(4))), ""),
-                (2, notification_of(5, PeerState::Following(s(9))), ""),
-                (6, notification_of(5, PeerState::Following(s(3))), ""),
-                (
-                    2,
-                    notification_of(4, PeerState::Leading { has_quorum: false }),
-                    "",
-                ),
-                (
-                    2,
-                    notification_of(4, PeerState::Leading { has_quorum: true }),
-                    "",
-                ),
-                (
-                    2,
-                    notification_of(5, PeerState::Leading { has_quorum: false }),
-                    "",
-                ),
+                votes(2, 1, 2),
+                votes(2, 2, 2),
+                votes(2, 1, 3),
+                status(2, 3, |it| it.fitness = Fitness::Unable),
+                status(2, 3, |it| it.fitness = Fitness::Stalled),
+                status(2, 3, |it| it.penalty = 1),
+                status(2, 1, |it| it.is_successor = true),
+                votes(6, 3, 6),
+                votes(9, 3, 9),
+                with_membership(9, 2),
+                with_membership(9, 3),
+                follows(2, 3),
+                leads(2, false),
+                leads(9, false),
+                leads(9, true),
             ],
         },
         Situation {
-            title: "A server that declines leadership supports any candidate.",
+            title: "A server votes for server 3.",
             server: 1,
-            make: || {
-                let mut cluster = voting();
-                cluster.input(s(1), Msg::Links([2, 3].map(s).into_iter().collect()));
-                cluster.decline_leadership(s(1), true);
-                cluster
-            },
+            make: || after([votes(3, 3, 3)]),
             rows: vec![
-                (2, vote(6, 2, z(1, 1)), ""),
-                (2, vote(9, 2, z(1, 1)), ""),
-                (2, vote(4, 2, z(1, 1)), ""),
-                (4, vote(9, 4, z(1, 9)), ""),
-                (2, vote(9, 1, z(1, 9)), ""),
-                (2, vote_for_nothing(6, 1), ""),
-                (2, notification_of(9, PeerState::Asking), ""),
-                (
-                    4,
-                    notification_of(9, PeerState::Leading { has_quorum: true }),
-                    "",
-                ),
-                (2, notification_of(9, PeerState::Following(s(4))), ""),
-            ],
-        },
-        Situation {
-            title: "A server that has a leader reports it to LOOKING peers.",
-            server: 1,
-            make: || {
-                let mut cluster = voting();
-                let src = s(3);
-                let dst = s(1);
-                let message = notification_of(5, PeerState::Leading { has_quorum: true });
-                cluster.deliver(&Envelope { src, dst, message });
-                cluster
-            },
-            rows: vec![
-                (2, vote(6, 2, z(1, 4)), ""),
-                (6, notification_of(0, PeerState::Asking), ""),
-                (2, notification_of(6, PeerState::Following(s(3))), ""),
+                votes(3, 3, 3),
+                votes(2, 3, 2),
+                votes(2, 4, 2),
+                votes(4, 3, 4),
+                status(3, 3, |it| it.fitness = Fitness::Unable),
+                leads(3, false),
                 (3, rejection(), ""),
             ],
         },
         Situation {
-            title: "A server that declines leadership prefers another candidate even if all histories are empty.",
-            server: 3,
-            make: || {
-                let mut cluster = Cluster::new(config(3, 0));
-                cluster.start(s(3));
-                cluster.decline_leadership(s(3), true);
-                cluster
-            },
-            rows: vec![(1, vote_for_nothing(9, 1), "")],
-        },
-        Situation {
-            title: "Server 1 of two votes for server 9, which has a different membership.",
+            title: "A candidate needs one more vote.",
             server: 1,
-            make: || {
-                let mut cluster = Cluster::new(config(2, 0)).with_non_members(&[9]);
-                write_disk(&mut cluster, 1, 2, 1, 2);
-                cluster.start(s(1));
-                let src = s(9);
-                let dst = s(1);
-                let message = vote_by_members(5, 9);
-                assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
-                cluster
-            },
+            make: || after([votes(2, 1, 1)]),
             rows: vec![
-                (9, vote_by_members(4, 9), ""),
-                (2, notification_of(5, PeerState::Following(s(9))), ""),
+                votes(3, 1, 1),
+                votes(2, 1, 1),
+                votes(6, 1, 1),
+                votes(9, 1, 1),
+                follows(3, 1),
             ],
         },
         Situation {
-            title: "A server votes for itself.",
+            title: "A candidate waits for the last vote.",
+            server: 1,
+            make: || after([2, 3, 4].map(|id| votes(id, 1, 1))),
+            rows: vec![votes(5, 1, 1), votes(5, 1, 5), votes(5, 3, 5)],
+        },
+        Situation {
+            title: "A prospective leader has lost servers 4 and 5 to a rival.",
             server: 1,
             make: || {
-                let mut cluster = Cluster::new(config(5, 1));
-                write_disk(&mut cluster, 1, 2, 1, 2);
-                cluster.start(s(1));
-                cluster
+                let [a, b, c, d] = [2, 3, 4, 5].map(|id| votes(id, 1, 1));
+                after([a, b, c, d, leads(5, false), follows(4, 5)])
             },
             rows: vec![
-                (2, vote(0, 2, z(1, 1)), ""),
-                (2, vote(1, 2, z(1, 1)), ""),
-                (2, vote(1, 2, z(1, 3)), ""),
+                votes(3, 1, 3),
+                follows(3, 1),
+                follows(3, 5),
+                status(3, 1, |it| it.vetoes = set(&[1])),
             ],
         },
         Situation {
-            title: "A server that declines leadership has voted for another server.",
+            title: "A server declines leadership, and has no link to server 4.",
             server: 1,
             make: || {
-                let mut cluster = voting();
+                let mut cluster = started(1);
+                cluster.input(s(1), Msg::Links(set(&[2, 3])));
                 cluster.decline_leadership(s(1), true);
-                let src = s(2);
-                let dst = s(1);
-                let message = vote(9, 2, z(1, 1));
-                cluster.deliver(&Envelope { src, dst, message });
                 cluster
             },
+            rows: vec![votes(2, 1, 2), votes(4, 3, 4), leads(4, true)],
+        },
+        Situation {
+            title: "A learner follows server 3 for as long as that server leads.",
+            server: 1,
+            make: || after([leads(3, false)]),
             rows: vec![
-                (4, vote(8, 4, z(1, 1)), ""),
-                (4, vote(9, 4, z(1, 0)), ""),
-                (4, vote(9, 4, z(1, 2)), ""),
-                (3, vote(9, 2, z(1, 1)), ""),
+                votes(2, 4, 2),
+                leads(4, true),
+                leads(3, true),
+                votes(3, 1, 3),
+                follows(3, 4),
+                (3, rejection(), ""),
             ],
         },
         Situation {
             title: "An observer looks for a leader.",
             server: 6,
-            make: || {
-                let mut cluster = Cluster::new(config(5, 1));
-                write_disk(&mut cluster, 6, 2, 1, 2);
-                cluster.start(s(6));
-                cluster
-            },
-            rows: vec![
-                (2, vote(0, 2, z(1, 1)), ""),
-                (2, vote(5, 2, z(1, 1)), ""),
-                (9, vote(5, 9, z(1, 1)), ""),
-                (2, notification_of(5, PeerState::Asking), ""),
-                (2, notification_of(0, PeerState::Following(s(9))), ""),
-            ],
+            make: || started(6),
+            rows: vec![votes(2, 1, 2), votes(9, 1, 9), leads(2, false)],
         },
         Situation {
             title: "A server has left its leader because their histories have diverged.",
             server: 1,
-            make: || {
-                let mut cluster = voting();
-                for message in [
-                    notification_of(5, PeerState::Leading { has_quorum: true }),
-                    rejection(),
-                ] {
-                    let src = s(3);
-                    let dst = s(1);
-                    assert!(cluster.deliver(&Envelope { src, dst, message }).changed);
-                }
-                cluster
-            },
+            make: || after([leads(3, true), (3, rejection(), "")]),
             rows: vec![
-                (3, vote(6, 3, z(1, 3)), ""),
-                (2, vote(6, 3, z(1, 3)), ""),
-                (6, vote(6, 3, z(1, 3)), ""),
-                (3, vote(6, 3, z(1, 4)), ""),
-                (2, vote(6, 3, z(1, 4)), ""),
-                (
-                    3,
-                    notification_of(5, PeerState::Leading { has_quorum: true }),
-                    "",
-                ),
-                (
-                    3,
-                    notification_of(6, PeerState::Leading { has_quorum: true }),
-                    "",
-                ),
-                (
-                    2,
-                    notification_of(6, PeerState::Leading { has_quorum: true }),
-                    "",
-                ),
+                votes(3, 3, 3),
+                status(3, 3, |it| it.vetoes = set(&[1])),
+                votes(3, 4, 3),
+                leads(3, true),
+                leads(2, true),
             ],
         },
     ];

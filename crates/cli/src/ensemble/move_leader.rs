@@ -97,13 +97,11 @@ pub fn run(options: &Options) -> Result<()> {
         }
         Ok(())
     };
-    // A sync needs an established leader and changes nothing, so it shows when writes resume.
-    while session.call(Request::Sync { path: None }).is_err() {
-        check_timeout()?;
-    }
-    let pause = start.elapsed().as_secs_f64();
-    session.close();
     let (new_id, new_name) = loop {
+        // A sync waits during an election. The old leader may still complete the first ones.
+        while session.call(Request::Sync { path: None }).is_err() {
+            check_timeout()?;
+        }
         let servers = discover()?.servers;
         match status::leader(&servers) {
             Some(leader) if leader.epoch > old.epoch => break (leader.id, leader.name()),
@@ -116,6 +114,8 @@ pub fn run(options: &Options) -> Result<()> {
             _ => check_timeout()?,
         }
     };
+    let pause = start.elapsed().as_secs_f64();
+    session.close();
     match options.id {
         Some(id) if new_id.is_some_and(|new| new != id) => {
             bail!("{new_name} was elected instead of server {id}; try again")
@@ -126,7 +126,9 @@ pub fn run(options: &Options) -> Result<()> {
         ),
         None if new_name == old_name => bail!("{old_name} was elected again; try again"),
         _ => {
-            outln!("leadership moved from {old_name} to {new_name}; writes paused for {pause:.2} s")
+            outln!(
+                "leadership moved from {old_name} to {new_name}; writes paused for at most {pause:.2} s"
+            )
         }
     }
     Ok(())

@@ -73,6 +73,10 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
             let links = server.links.iter().map(|link| format!("  {link}\n"));
             outln!("{}:\n{}", server.name(), String::from_iter(links));
         }
+        let leader = keepright_client::status::leader(&ensemble.servers);
+        if let Some(reason) = leader.and_then(|it| it.last_election.as_ref()) {
+            outln!("last election: {reason}");
+        }
         outln!("{}", ensemble.summary);
         for (alarm, servers) in ensemble.alarms() {
             outln!("{alarm} ({servers})");

@@ -57,6 +57,9 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
         format!("leadership moved from server {old} to server {lowest}; writes paused for ");
     assert!(out.starts_with(&expected), "{out}");
     assert_eq!(leader(&host), lowest);
+    let (out, ..) = run(&["status", &host], "");
+    let reason = format!("last election: server {lowest} takes over, because an operator");
+    assert!(out.contains(&reason), "{out}");
     let (out, error, code) = ask(&[], PROOF);
     assert_eq!((error.as_str(), code), ("", 0), "{out}");
     assert_ne!(leader(&host), lowest);
@@ -106,5 +109,5 @@ fn leader_transfers_its_leadership_before_it_stops() {
     let server = &mut ensemble.servers[old as usize - 1];
     server.restart(Signal::SIGTERM);
     let log = server.log();
-    assert!(log.contains("leadership is being transferred"), "{log}");
+    assert!(log.contains("because the leader is stopping"), "{log}");
 }

@@ -391,7 +391,7 @@ fn four_letter_commands_work_without_a_quorum() {
     );
     let quorum = server.word("quor");
     for line in [
-        "Role: LOOKING, votes for 1 with 1\n",
+        "Role: LOOKING, has no candidate\n",
         "Quorum: no\n",
         "Epoch: 0, accepted 0\n",
         "Voters: 1 2\nObservers: -\n",

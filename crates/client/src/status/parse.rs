@@ -82,10 +82,11 @@ pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
     epoch?.split(',').next()?.parse().ok()
 }
 
-/// Fills in the ensemble, the start of its history and the AdminServer from the response to `quor`.
+/// Fills in the ensemble, its last election, its retained history and the AdminServer from `quor`.
 pub(super) fn parse_history(server: &mut ServerStatus, quor: &str) {
     let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
     server.ensemble = field("Ensemble: ").map(str::to_owned);
+    server.last_election = field("Last election: ").map(|it| it.replace(char::is_control, ""));
     let since = field("Retained since: ").and_then(|it| it.split_once(','));
     server.history_since = since.map(|(time, _)| time.replace(char::is_control, ""));
     // The AdminServer is on the host that has responded.

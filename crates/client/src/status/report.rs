@@ -41,6 +41,9 @@ pub struct ServerStatus {
     /// A description of the corrupt files that the server has repaired since it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repairs: Option<String>,
+    /// The reason why the server last lost a working leader. ZooKeeper does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_election: Option<String>,
     /// The time at which the server's retained history starts, in RFC 3339 format and UTC.
     pub history_since: Option<String>,
     /// The id of the server's ensemble. ZooKeeper has none.

@@ -135,6 +135,8 @@ pub struct Config {
     /// A server avoids leadership if a write to its disk takes longer than this
     /// (`diskStallThresholdMs`).
     pub disk_stall_threshold: Duration,
+    /// The preference for this server as the leader (`leaderPriority`).
+    pub leader_priority: u16,
     /// The HTTP endpoints and the log level.
     pub monitoring: Monitoring,
     /// The enabled four-letter commands (`4lw.commands.whitelist`). `*` enables all of them.
@@ -184,6 +186,7 @@ impl Config {
             audit: false,
             slow_fsync_threshold: Duration::from_secs(1),
             disk_stall_threshold: Duration::from_millis(500),
+            leader_priority: keepright_zab::Config::DEFAULT_PRIORITY,
             my_id,
             // The remaining fields depend on several keys, so `load.rs` computes them.
             bootstrap_wait: None,

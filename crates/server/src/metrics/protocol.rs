@@ -157,6 +157,8 @@ fn track(runs: &mut VecDeque<Run>, zxid: Zxid, time: i64) {
 pub struct ProtocolTracker {
     metrics: ProtocolMetrics,
     phase: Phase,
+    /// Whether an election has started in this iteration.
+    has_left_role: bool,
     /// The start of the current role.
     since: Instant,
     /// The time at which the server last stopped serving.
@@ -180,6 +182,7 @@ impl ProtocolTracker {
                 ..ProtocolMetrics::default()
             },
             phase: Phase::Looking,
+            has_left_role: false,
             since: now,
             unavailable_since: now,
             positions: None,
@@ -240,7 +243,7 @@ impl ProtocolTracker {
 
     fn update_phase(&mut self, now: Instant, replica: &Replica, state: &State) {
         let phase = match state.zab().role() {
-            Role::Looking(_) => Phase::Looking,
+            Role::Looking => Phase::Looking,
             _ if !state.serving() => Phase::Joining,
             Role::Leading(_) => Phase::Leading,
             Role::Following(_) if self.phase.serves() => self.phase,
@@ -253,6 +256,14 @@ impl ProtocolTracker {
                 }
             }
         };
+        // A server can leave one role and take the next within an iteration.
+        if std::mem::take(&mut self.has_left_role) {
+            self.enter(now, Phase::Looking);
+        }
+        self.enter(now, phase);
+    }
+
+    fn enter(&mut self, now: Instant, phase: Phase) {
         let former = std::mem::replace(&mut self.phase, phase);
         if former == phase {
             return;
@@ -371,9 +382,9 @@ impl ProtocolTracker {
         }
     }
 
-    /// Inspects the outcome of a protocol step to count the times that the leader stepped down for
-    /// a later epoch.
+    /// Inspects the outcome of a protocol step to count the elections.
     pub fn on_step_outcome(&mut self, outcome: StepOutcome) {
+        self.has_left_role |= matches!(outcome, StepOutcome::StartedElection(_));
         if let StepOutcome::StartedElection(ElectionReason::HigherEpoch(_)) = outcome {
             self.metrics.disloyal_voters += 1;
         }

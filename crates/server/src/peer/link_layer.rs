@@ -15,7 +15,7 @@ use keepright_service::{PeerMsg, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::Build;
-use keepright_zab::{Contact, PeerSummary, State, Zab};
+use keepright_zab::{Contact, State, Zab};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -32,8 +32,6 @@ pub enum Event {
     Contact(Contact),
     /// A new process of this server has connected. This precedes all of its messages.
     Build(ServerId, Build),
-    /// A heartbeat has carried a new summary of this server.
-    Summary(ServerId, Box<PeerSummary>),
     /// The servers to which this server now has a working link in both directions.
     Links(ServerSet),
     /// A message has arrived from this server.
@@ -55,7 +53,7 @@ pub struct LinkLayer {
     /// The encoding jobs that no thread has taken yet.
     to_encode: Vec<Encoding>,
     encoder: Encoder,
-    /// The tick in which the summary was last updated.
+    /// The tick in which the heartbeat's description was last updated.
     described_at: u32,
     /// Whether the actor's timeouts allow a repeated status to wait.
     pub(crate) holds_repetitions: bool,
@@ -111,10 +109,11 @@ impl LinkLayer {
         if has_ticked || !tolerates_delay {
             transport.set_tolerates_delay(tolerates_delay);
         }
-        // At the slow pace all peers serve, so none of them needs the very latest summary.
+        // At the slow pace all peers serve, so none of them needs the very latest description.
         if has_ticked || transport.own.pace != Pace::Slow {
             transport.own.has_data = state.storage().has_data();
-            transport.own.summary = Some(zab.summarize(me, state));
+            transport.own.ensemble = state.storage().ensemble();
+            transport.own.voters = Some(zab.voter_config(state).voters());
             self.holds_repetitions = zab.config.peer_timeout >= MIN_PEER_TIMEOUT;
         }
     }
@@ -216,13 +215,8 @@ impl LinkLayer {
             return Some(Event::Build(peer, build));
         }
         while let Some((peer, has_data)) = transport.contacts.pop_first() {
-            if state.is_relevant(Contact { peer, has_data }) {
+            if state.search().is_some() {
                 return Some(Event::Contact(Contact { peer, has_data }));
-            }
-        }
-        while let Some((peer, summary)) = transport.summaries.pop_first() {
-            if state.needs_summary(peer, &summary) {
-                return Some(Event::Summary(peer, Box::new(summary)));
             }
         }
         let missing = || {

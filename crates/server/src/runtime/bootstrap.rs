@@ -53,7 +53,11 @@ pub fn resolve_disk_state(
             DiskState::Wiped
         }
     };
-    dir.set_disk_state(disk_state)?;
+    if config.members.is_none() {
+        dir.assume_intact(); // Every start has this result, so it need not be durable yet.
+    } else {
+        dir.set_disk_state(disk_state)?;
+    }
     if declared_new && let Err(error) = std::fs::remove_file(&file) {
         tracing::warn!(file = %file.display(), %error, "cannot remove initialize file; remove it manually");
     }

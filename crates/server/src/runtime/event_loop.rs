@@ -31,7 +31,7 @@ use keepright_types::version::EnsembleVersion;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::members::PeerAddress;
 use keepright_wire::znode::Tree;
-use keepright_zab::{Snapshot, Storage};
+use keepright_zab::{DiskHealth, DiskState, ElectionReason, Snapshot, Storage};
 use stateright::actor::{Command, Id, Out};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -42,6 +42,8 @@ const HAS_STATE: &str = "every step restores the state";
 const MESSAGE_TIME_SLICE: Duration = Duration::from_millis(3);
 /// The longest time for which a leader that is stopping waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The shortest interval between two reports of the round trips.
+const ROUND_TRIP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A request or a measurement that the machine reports to the event loop.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,6 +104,7 @@ pub struct EventLoop<S> {
     time: Time,
     /// An instant that is no later than those readings.
     time_read_at: Instant,
+    round_trips_read_at: Instant,
     stage: Stage,
     /// The first corruption of the memory, and the time at which the loop learned of it.
     corruption: Option<(String, Instant)>,
@@ -142,6 +145,7 @@ impl<S: Io> EventLoop<S> {
             message_time: Duration::ZERO,
             migration: Migration::of(replica.config()),
             time_read_at: io.now(),
+            round_trips_read_at: io.now(),
             zookeeper_servers: ServerSet::EMPTY,
             for_zookeeper: VecDeque::new(),
             io,
@@ -181,6 +185,10 @@ impl<S: Io> EventLoop<S> {
     /// Returns the current and the proposed members of the ensemble, with their addresses.
     pub fn servers(&self) -> &BTreeMap<ServerId, PeerAddress> {
         &self.servers
+    }
+
+    pub(super) fn last_election(&self) -> Option<ElectionReason> {
+        self.state_logger.last_election.clone()
     }
 
     pub(super) fn is_memory_corrupt(&self) -> bool {
@@ -320,7 +328,7 @@ impl<S: Io> EventLoop<S> {
         }
 
         self.state_logger.log_changes(state);
-        let links = || Links::of(&link_layer.transport());
+        let links = || Links::of(&link_layer.transport(), state.zab());
         self.diagnosis
             .on_iteration(self.io.now(), self.me, zab, state.zab(), links);
         self.io.on_iteration_end(&self.replica, state);
@@ -344,7 +352,7 @@ impl<S: Io> EventLoop<S> {
             return None;
         };
         let state = self.state().zab();
-        let awaits_successor = state.yields && self.replica.zab().may_lead(self.me, state);
+        let awaits_successor = state.successor().is_some() || !state.serving();
         if awaits_successor && self.io.now() < *deadline {
             return None;
         }
@@ -425,17 +433,23 @@ impl<S: Io> EventLoop<S> {
 
     fn start_shutdown(&mut self, exit: Exit) {
         (self.link_layer.transport()).announce_shutdown(Shutdown::Started);
-        self.stage = Stage::Stopping(self.io.now() + TRANSFER_TIMEOUT, exit);
         self.step(Input::Stopping);
+        let wait = self.state().zab().successor().map(|_| TRANSFER_TIMEOUT);
+        self.stage = Stage::Stopping(self.io.now() + wait.unwrap_or_default(), exit);
     }
 
     fn shutdown_view(&self) -> View<'_> {
         let state = self.state().zab();
+        let ready = state.peers_with(|_, it| {
+            it.is_serving
+                && it.facts.disk_state != DiskState::Wiped
+                && it.facts.disk_health != DiskHealth::Stalled
+        });
         View {
             me: self.me,
             is_serving: state.serving(),
             config: self.replica.zab().voter_config(state),
-            peers: self.link_layer.transport().availability(),
+            peers: self.link_layer.transport().availability(&ready),
         }
     }
 
@@ -473,13 +487,20 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
-    /// Reports the health of the disk, the transfers and the congested links, if they have changed.
+    /// Reports the measurements of the disk and of the links, if they have changed.
     fn report_progress(&mut self) {
         let now = self.io.now();
         let is_busy = self.state().zab().pending_saves() > 0;
         let health = self.disk.update(now, is_busy);
         if health != self.state().zab().disk_health {
             self.step(Input::Disk(health));
+        }
+        if now >= self.round_trips_read_at + ROUND_TRIP_INTERVAL {
+            self.round_trips_read_at = now;
+            let round_trips = self.link_layer.transport().round_trips();
+            if round_trips != self.state().zab().election.round_trips {
+                self.step(Input::RoundTrips(round_trips));
+            }
         }
         let peers = self.link_layer.transferring(now);
         if peers != self.state().zab().transferring {
@@ -505,7 +526,6 @@ impl<S: Io> EventLoop<S> {
             }
             LinkEvent::Message(peer, message) => Input::Peer(peer, message),
             LinkEvent::Contact(contact) => Input::Contact(contact),
-            LinkEvent::Summary(peer, summary) => Input::Summary(peer, summary),
             LinkEvent::Build(peer, build) => Input::Build(peer, build),
             LinkEvent::Links(links) => Input::Links(links),
         };

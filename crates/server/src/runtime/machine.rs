@@ -300,6 +300,7 @@ fn response_size(state: &State, input: &ClientInput) -> usize {
 fn quorum(server: &Server) -> QuorumStatus {
     let mut quorum = server.replica().quorum(server.state());
     quorum.zookeeper_tree = server.zookeeper_tree();
+    quorum.last_election = server.last_election();
     quorum
 }
 

@@ -72,6 +72,7 @@ pub fn zab_config(config: &Config) -> keepright_zab::Config {
         init_limit: config.init_limit,
         sync_limit: config.sync_limit,
         disk_stall_threshold: config.disk_stall_threshold,
+        priority: config.leader_priority,
         bootstrap_wait: config.bootstrap_wait,
         is_standalone: config.members.is_none(),
         is_migrating: config.service.is_migrating,

@@ -165,6 +165,10 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
         self.event_loop.state().zab()
     }
 
+    fn tree_bytes(&self) -> u64 {
+        self.event_loop.state().service().tree().logical_size()
+    }
+
     fn is_final(&self) -> bool {
         self.event_loop.state().is_final()
     }
@@ -179,9 +183,7 @@ impl<S: Io> Host<ZooKeeper> for Server<'_, S> {
         if matches!(input, migration::Input::Members(_)) {
             self.event_loop.members_version = None;
         }
-        for input in input.for_replica(self.state()) {
-            self.event_loop.step(input);
-        }
+        self.event_loop.step(input.for_replica());
     }
 
     fn emit(&mut self, output: Output<ZooKeeper>) {

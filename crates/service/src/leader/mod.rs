@@ -370,8 +370,8 @@ impl LeaderState {
                 .and_then(|body| self.admit(zxid, requester, body)),
             Write::Multi(operations) => Ok(self.admit_multi(zxid, requester, operations)),
             Write::MoveLeader { to } => transfer::validate(&self.tree, requester, ensemble(), to)
-                .map(|others| {
-                    self.pending_transfer = Some(Transfer { at: zxid, others });
+                .map(|()| {
+                    self.pending_transfer = Some(Transfer { at: zxid, to });
                     TxnBody::Error(None)
                 }),
             Write::RaiseVersion { to } => self.raise_version(env, requester, &ensemble(), to),

@@ -125,11 +125,11 @@ pub(super) struct Delayed {
 
 /// A leadership transfer that has been proposed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Transfer {
-    /// The leader steps down when this transaction is committed.
+pub struct Transfer {
+    /// The leader names its successor when this transaction is committed.
     pub at: Zxid,
-    /// The voters, other than the leader, that must yield.
-    pub others: ServerSet,
+    /// The successor, unless the leader chooses it.
+    pub to: Option<ServerId>,
 }
 
 /// The deadlines of the znodes in the committed tree, according to `Clock::now_ms`.

@@ -12,15 +12,19 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
+use crate::migration::status::Relation;
 use crate::migration::{Host, Input, Notification, Output, PeerState, Problem, polls_in};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{Message, Payload, Role, State, StateSummary, Vote};
+use keepright_zab::{Payload, Role, State, StateSummary};
 
 /// The number of polls without a response after which a ZooKeeper server no longer delays Zab's
 /// election.
 const MAX_SILENT_POLLS: u8 = 2;
+/// The number of polls without a response after which Zab no longer expects that server's vote. A
+/// server that agrees with this one responds only to the query that follows [`MAX_SILENT_POLLS`].
+const UNAVAILABLE_POLLS: u8 = MAX_SILENT_POLLS + 2;
 /// A round below ZooKeeper's first. Every server responds to it, and none counts its vote.
 const QUERY_ROUND: u64 = 0;
 
@@ -130,24 +134,25 @@ impl Election {
         }
     }
 
-    /// Leaves the ZooKeeper leader if a keepright voter has `accepted` a later epoch, and therefore
-    /// cannot join. That leader does not resign for this reason, so it must lose its quorum.
+    /// Returns whether this server must leave its ZooKeeper leader, because a keepright voter has
+    /// `accepted` a later epoch and cannot join. That leader does not resign for this reason, so it
+    /// must lose its quorum.
     pub(crate) fn on_accepted_epoch<P: Payload>(
         &mut self,
-        host: &mut impl Host<P>,
+        host: &impl Host<P>,
         accepted: Epoch,
-    ) {
+    ) -> bool {
         let own = host.state().storage().accepted_epoch;
         let voters = host.voter_config();
-        if accepted > own
+        let must_leave = accepted > own
             && self.abandoned < own
             && voters.votes(host.id())
-            && !voters.is_quorum(&self.servers())
-        {
+            && !voters.is_quorum(&self.servers());
+        if must_leave {
             self.abandoned = own;
             self.avoid_former_leader(host);
-            host.run(Input::Leave);
         }
+        must_leave
     }
 
     /// Stays away for syncLimit, after which a leader without a quorum has resigned.
@@ -175,7 +180,7 @@ impl Election {
             return self.query_unreached(host);
         }
         self.sent.clear();
-        let native = native_vote(host).map(|vote| (vote.leader, vote.into()));
+        let native = native_vote(host);
         let is_futile = |vote: &Notification| {
             !self.peers.contains_key(&vote.leader) && native != Some((vote.leader, vote.summary))
         };
@@ -196,7 +201,7 @@ impl Election {
             self.sent = self.voters().map(|(id, _)| (id, self.own(host))).collect();
         }
         for peer in self.peers.values_mut() {
-            peer.silent_polls = (peer.silent_polls + 1).min(MAX_SILENT_POLLS + 1);
+            peer.silent_polls = (peer.silent_polls + 1).min(UNAVAILABLE_POLLS);
             peer.latest
                 .take_if(|_| peer.silent_polls > MAX_SILENT_POLLS);
         }
@@ -227,7 +232,7 @@ impl Election {
         for (id, peer) in self.peers.iter_mut() {
             peer.is_voter = host.voter_config().votes(*id);
         }
-        let is_looking = matches!(host.state().role(), Role::Looking(_));
+        let is_looking = matches!(host.state().role(), Role::Looking);
         if is_looking && !self.was_looking {
             for peer in self.peers.values_mut() {
                 (peer.latest, peer.silent_polls) = (None, 0);
@@ -270,29 +275,17 @@ impl Election {
         self.votes().next().is_some()
     }
 
-    /// Lets Zab count the ZooKeeper voters that support its vote. `joining` are those that have
-    /// already connected to this server's quorum port.
-    pub(crate) fn pass_on_votes<P: Payload>(&self, host: &mut impl Host<P>, joining: ServerSet) {
-        for id in self
-            .servers()
-            .union(&joining)
-            .difference(&self.suspended)
-            .iter()
-        {
-            let (Role::Looking(election), Some(vote)) = (host.state().role(), native_vote(host))
-            else {
-                return;
-            };
-            let latest = self.peers.get(&id).and_then(|peer| peer.latest);
-            let supports = latest.is_some_and(|it| it.leader == vote.leader)
-                || (joining.contains(id) && vote.leader == host.id());
-            if supports && !election.supporters.contains(id) {
-                let support = keepright_zab::Notification {
-                    round: election.round,
-                    peer_state: keepright_zab::PeerState::Looking(vote),
-                };
-                host.run(Input::Receive(id, Message::Notification(support)));
-            }
+    /// Returns the relation that the notifications of the ZooKeeper server `id` show.
+    pub(crate) fn relation<P: Payload>(&self, host: &impl Host<P>, id: ServerId) -> Relation {
+        let Some(peer) = self.peers.get(&id).filter(|_| self.is_candidate(id)) else {
+            return Relation::Unavailable;
+        };
+        match peer.latest {
+            Some(it) if it.leader == host.id() => Relation::Supporter,
+            // ZooKeeper never changes its vote to an older history, whatever Zab's ranks are.
+            Some(it) if it.summary > host.state().summary() => Relation::Unavailable,
+            None if peer.silent_polls >= UNAVAILABLE_POLLS => Relation::Unavailable,
+            Some(_) | None => Relation::Undecided,
         }
     }
 
@@ -317,7 +310,7 @@ impl Election {
 
     /// Returns the ZooKeeper server that leads or is about to, while Zab is LOOKING.
     pub(crate) fn likely_leader<P: Payload>(&self, host: &impl Host<P>) -> Option<ServerId> {
-        if !matches!(host.state().role(), Role::Looking(_)) {
+        if !matches!(host.state().role(), Role::Looking) {
             return None;
         }
         let leaders = self.voters().filter_map(|(id, peer)| {
@@ -353,9 +346,9 @@ impl Election {
         let Some((_, any)) = self.votes().next().filter(|_| is_voter) else {
             return query;
         };
-        let native = native_vote(host).map(|vote| Notification {
-            leader: vote.leader,
-            summary: vote.into(),
+        let native = native_vote(host).map(|(leader, summary)| Notification {
+            leader,
+            summary,
             ..any
         });
         self.supported_vote(host).or(native).unwrap_or(query)
@@ -391,7 +384,7 @@ impl Election {
         let votes = self.votes().map(|(_, vote)| vote);
         let votes = votes.filter(|vote| self.is_candidate(vote.leader));
         let best = votes.max_by_key(|vote| (vote.summary, vote.leader))?;
-        let native = native_vote(host).map(StateSummary::from);
+        let native = native_vote(host).map(|(_, summary)| summary);
         (best.summary >= host.state().summary() && Some(best.summary) >= native).then_some(best)
     }
 
@@ -426,14 +419,14 @@ fn query(me: ServerId) -> Notification {
     }
 }
 
-/// Returns Zab's vote, if Zab is LOOKING and has a candidate.
-fn native_vote<P: Payload>(host: &impl Host<P>) -> Option<Vote> {
-    let Role::Looking(election) = host.state().role() else {
-        return None;
-    };
-    let is_placeholder =
-        election.vote.leader == host.id() && !host.zab().may_lead(host.id(), host.state());
-    (!is_placeholder).then_some(election.vote)
+/// Returns Zab's candidate and its history, if Zab is LOOKING and has one.
+fn native_vote<P: Payload>(host: &impl Host<P>) -> Option<(ServerId, StateSummary)> {
+    let state = host.state();
+    let candidate = state.candidate()?;
+    if candidate == host.id() {
+        return Some((candidate, state.summary()));
+    }
+    Some((candidate, state.status_of(candidate)?.facts.history))
 }
 
 /// Returns the role of a server that has a leader.

@@ -15,6 +15,7 @@
 //!
 //! Spec: `spec/server/migration.md`.
 
+use crate::migration::status::Relation;
 use crate::migration::{Host, Input, Link, Output, Packet, Problem, Replay, start_of};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
@@ -78,14 +79,23 @@ impl Handover {
         self.reaching(Stage::Waiting)
     }
 
-    /// Returns the followers that wait for Zab to win its election.
-    pub(crate) fn waiting(&self) -> ServerSet {
-        self.servers().difference(&self.reaching(Stage::Registered))
+    /// Returns the relation of the server `id`, if it is connected.
+    pub(crate) fn relation(&self, id: ServerId) -> Option<Relation> {
+        Some(match self.followers.get(&id)?.stage {
+            Stage::Waiting => Relation::Supporter,
+            _ => Relation::Follower,
+        })
     }
 
     /// Returns whether the leader must stop proposing, so that a follower can catch up completely.
     pub(crate) fn is_finishing(&self) -> bool {
         !self.reaching(Stage::Synchronized).is_empty()
+    }
+
+    /// Returns the followers that have the whole history.
+    pub(crate) fn finished(&self) -> ServerSet {
+        let finished = self.followers.iter().filter(|(_, it)| it.is_finished());
+        finished.map(|(id, _)| *id).collect()
     }
 
     /// Returns whether the leader must step down now.
@@ -187,7 +197,7 @@ impl Handover {
                 continue;
             };
             let stays = match host.state().role() {
-                Role::Looking(_) => follower.stage == Stage::Waiting && !declines,
+                Role::Looking => follower.stage == Stage::Waiting && !declines,
                 Role::Following(_) => false,
                 Role::Leading(_) => follower.advance(host, id, synchronized, list),
             };

@@ -1,7 +1,7 @@
 //! The interface between the gateway and the server that runs it.
 
 use crate::migration::packet::{Notification, Packet};
-use crate::replica::{Restriction, Timer};
+use crate::replica::Restriction;
 use crate::{PeerMsg, ZooKeeper};
 use keepright_types::version::Build;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -54,6 +54,11 @@ pub trait Host<P: Payload> {
     /// logs them.
     fn audit(&mut self, _: &mut [Entry<P::Txn>]) {}
 
+    /// Returns the approximate size of the tree.
+    fn tree_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns whether the history includes the finalization of the migration.
     fn is_final(&self) -> bool {
         false
@@ -74,10 +79,8 @@ pub trait Host<P: Payload> {
 /// An input that the gateway passes to Zab.
 #[derive(Clone, Debug)]
 pub enum Input<P: Payload> {
-    /// This server leads, so a LOOKING actor must follow it.
-    Follow(ServerId),
-    /// The connection to the leader has ended, so the actor must look for another one.
-    Leave,
+    /// This server, which the actor is about to follow, runs ZooKeeper.
+    RunsZooKeeper(ServerId),
     /// A message from this server.
     Receive(ServerId, Message<P>),
     /// This ZooKeeper server has data, so an empty actor must not start a new ensemble.
@@ -86,34 +89,24 @@ pub enum Input<P: Payload> {
     Restrict(Restriction),
     /// The lists that replace the configured membership from now on.
     Members(ZooKeeperLists),
+    /// The argument of [`Zab::forbid_adoption`].
+    ForbidAdoption(bool),
 }
 
 impl Input<ZooKeeper> {
-    /// Converts this input into those of a replica whose Zab actor has this state.
-    pub fn for_replica(
-        self,
-        state: &State<ZooKeeper>,
-    ) -> impl Iterator<Item = crate::Input> + use<> {
-        let mut build = None;
-        let input = match self {
-            Self::Follow(leader) => {
-                build = Some(crate::Input::Build(leader, Build::ZOOKEEPER));
-                let leading = Message::Notification(keepright_zab::Notification {
-                    round: state.role().round(),
-                    peer_state: keepright_zab::PeerState::Leading { has_quorum: true },
-                });
-                crate::Input::Peer(leader, PeerMsg::Zab(leading))
-            }
-            Self::Leave => crate::Input::Timeout(Timer::Zab(keepright_zab::Timer::Abandon)),
+    /// Converts this input into that of a replica.
+    pub fn for_replica(self) -> crate::Input {
+        match self {
+            Self::RunsZooKeeper(leader) => crate::Input::Build(leader, Build::ZOOKEEPER),
             Self::Receive(peer, message) => crate::Input::Peer(peer, PeerMsg::Zab(message)),
             Self::HasData(peer) => crate::Input::Contact(keepright_zab::Contact {
                 peer,
                 has_data: true,
             }),
             Self::Members(lists) => crate::Input::Members(Box::new(lists)),
+            Self::ForbidAdoption(forbids) => crate::Input::ForbidAdoption(forbids),
             Self::Restrict(restriction) => crate::Input::Restrict(restriction),
-        };
-        build.into_iter().chain([input])
+        }
     }
 }
 

@@ -13,6 +13,7 @@
 //! Spec: `spec/server/migration.md`.
 
 use crate::migration::interface::snapshot_request;
+use crate::migration::status::{self, Relation};
 use crate::migration::{Host, Input, Link, Output, Packet, Problem, Replay, start_of};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::{
@@ -89,6 +90,12 @@ impl<P: Replay> Learner<P> {
     pub(crate) fn leader(&self) -> Option<ServerId> {
         let connection = self.connection.as_ref()?;
         (connection.stage != Stage::Dialing).then_some(connection.leader)
+    }
+
+    /// Returns the server whose epoch Zab has joined.
+    pub(crate) fn following(&self) -> Option<ServerId> {
+        let connection = self.connection.as_ref()?;
+        connection.is_following().then_some(connection.leader)
     }
 
     pub(crate) fn serving_under(&self) -> Option<ServerId> {
@@ -231,10 +238,10 @@ impl<P: Replay> Learner<P> {
     }
 
     pub(crate) fn close(&mut self, host: &mut impl Host<P>) {
-        if let Some(Connection { leader, .. }) = self.connection.take() {
-            host.emit(Output::Close(Link::Leader(leader)));
-            if host.state().following() == Some(leader) {
-                host.run(Input::Leave);
+        if let Some(it) = self.connection.take() {
+            host.emit(Output::Close(Link::Leader(it.leader)));
+            if it.is_following() {
+                status::report(host, it.leader, Relation::Undecided);
             }
         }
     }
@@ -326,9 +333,9 @@ impl<P: Replay> Connection<P> {
         if !self.is_observer && epoch < host.state().storage().accepted_epoch {
             return Err(Failure::Problem(Problem::EarlierEpoch(self.leader, epoch)));
         }
-        if matches!(host.state().role(), Role::Looking(_)) {
-            host.run(Input::HasData(self.leader));
-            host.run(Input::Follow(self.leader));
+        if matches!(host.state().role(), Role::Looking) {
+            host.run(Input::RunsZooKeeper(self.leader));
+            status::report(host, self.leader, Relation::Leader);
         }
         (self.epoch, self.stage) = (epoch, Stage::Promising);
         self.propose_epoch(host);

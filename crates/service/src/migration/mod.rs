@@ -15,6 +15,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | `election` | votes for a ZooKeeper server, unless a keepright server has a more recent history |
+//! | `status` | describes each ZooKeeper server to Zab's election |
 //! | `learner` | follows or observes a ZooKeeper leader |
 //! | `handover` | gives the history of a keepright leader to a ZooKeeper server, and resigns |
 //! | `fence` | keeps ZooKeeper servers out once the migration is final |
@@ -41,6 +42,7 @@ mod membership;
 mod packet;
 pub mod requests;
 mod resync;
+mod status;
 mod suspension;
 #[cfg(test)]
 mod tests;
@@ -59,7 +61,7 @@ use crate::replica::Restriction;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_wire::members::{VersionedList, ZooKeeperLists};
-use keepright_zab::{Message, Payload, StateSummary, Vote};
+use keepright_zab::{Fitness, Message, Payload};
 use std::time::Duration;
 
 /// The interval of [`Event::Poll`].
@@ -164,6 +166,7 @@ impl<P: Replay> Gateway<P> {
         self.handover
             .review(host, self.election.declines(host), list.as_ref());
         if self.handover.take_resignation() {
+            self.suspensions.on_handover(&self.handover.finished());
             self.restrict(host, Restriction::Declines);
             self.handover.review(host, true, None);
         }
@@ -176,8 +179,12 @@ impl<P: Replay> Gateway<P> {
         } else {
             Restriction::None
         };
+        let was_leading = host.state().is_leading();
         self.restrict(host, restriction);
-        self.election.pass_on_votes(host, self.handover.waiting());
+        self.report_statuses(host);
+        if host.state().is_leading() != was_leading {
+            self.handover.review(host, false, list.as_ref());
+        }
         self.election.notify(host);
         self.learner.dial(host, self.election.likely_leader(host));
     }
@@ -200,53 +207,55 @@ impl<P: Replay> Gateway<P> {
         (self.election.servers().union(&others)).union(&self.handover.servers())
     }
 
-    fn on_peer(&mut self, host: &mut impl Host<P>, peer: ServerId, mut message: Message<P>) {
-        // The connection to the ZooKeeper server that it replaces may not have failed yet.
+    fn on_peer(&mut self, host: &mut impl Host<P>, peer: ServerId, message: Message<P>) {
+        // The connections to the ZooKeeper server that it replaces may not have failed yet.
         self.election.on_disconnected(peer);
+        self.learner.on_closed(host, peer);
+        if self.handover.relation(peer).is_some() {
+            self.handover.on_closed(host, peer);
+        }
         self.election.conflicts.remove(peer);
         self.suspensions.forget(peer);
-        if let Message::Notification(it) = &message
+        if let Message::Status(status) = &message
             && self.leader().is_some()
             && host.voter_config().votes(peer)
+            && (self.election).on_accepted_epoch(host, status.facts.accepted_epoch)
         {
-            self.election.on_accepted_epoch(host, it.round.epoch);
+            self.learner.close(host);
         }
-        // Zab would count the promises for an adopted history before it knows the lists of that
-        // history. The learner repeats its report, and can join once the discovery is over.
-        let offers_history = matches!(&message, Message::AckEpoch(it) if it.newer.is_some());
-        if offers_history && host.state().broadcast().is_none() && self.lists_may_change() {
-            return;
-        }
-        // A server that declines to lead supports any candidate. If that one is behind, it wins and
-        // then drops this server's promise, as above. Each new election restarts the wait for
-        // ZooKeeper, so this would repeat forever. Zab therefore learns only the round of such a
-        // vote.
-        if let Message::Notification(notification) = &mut message
-            && let keepright_zab::PeerState::Looking(vote) = notification.peer_state
-            && self.withholds_support(host, vote)
+        // The leader resigns for ZooKeeper. With a longer suspension, this server would take over.
+        if let Message::Status(status) = &message
+            && host.state().following() == Some(peer)
+            && host.state().serving()
+            && (status.leader(peer), status.fitness) == (None, Fitness::Unable)
         {
-            notification.peer_state = keepright_zab::PeerState::Asking;
+            self.suspensions.end_all();
         }
         resync::on_message(host, peer, message);
         self.update_lists(host, |_| {});
     }
 
-    /// Returns whether this server waits for ZooKeeper in an election, and the candidate of `vote`
-    /// could not count its promise.
-    fn withholds_support(&self, host: &impl Host<P>, vote: Vote) -> bool {
-        let is_looking = host.state().leader(host.id()).is_none();
-        let is_waiting = is_looking && self.restriction == Restriction::Declines;
-        let is_behind = StateSummary::from(vote) < host.state().summary();
-        is_waiting && is_behind && vote.leader != host.id() && self.lists_may_change()
-    }
-
-    fn lists_may_change(&self) -> bool {
-        self.lists.as_ref().is_some_and(|it| it.may_change())
+    /// Updates Zab's statuses of the ZooKeeper servers. The learner reports that of its leader.
+    fn report_statuses(&self, host: &mut impl Host<P>) {
+        for id in self.zookeeper_servers().iter() {
+            if self.learner.following() != Some(id) {
+                let connected = self.handover.relation(id);
+                let relation = connected.unwrap_or_else(|| self.election.relation(host, id));
+                status::report(host, id, relation);
+            }
+        }
     }
 
     fn on_poll(&mut self, host: &mut impl Host<P>) {
+        // A ZooKeeper leader under which the others serve has not failed, even if this server needs
+        // a long time to download the tree.
+        let zookeeper = self.zookeeper_servers();
+        let serving = host.state().peers_with(|id, status| {
+            status.is_serving && status.leader(id).is_some_and(|it| zookeeper.contains(it))
+        });
+        let is_waiting = !host.state().serving() && self.has_own_quorum(host, &serving);
         let awaited = match host.state().leader(host.id()) {
-            _ if host.state().serving() || !self.has_own_quorum(host) => ServerSet::EMPTY,
+            _ if !is_waiting => ServerSet::EMPTY,
             Some(_) => self.learner.leader().into_iter().collect(),
             None => self.election.awaited(host),
         };
@@ -268,24 +277,28 @@ impl<P: Replay> Gateway<P> {
     }
 
     /// Applies the suspensions while the keepright servers can and must serve by themselves.
-    fn review_suspensions(&mut self, host: &impl Host<P>) {
-        if let Some(leader) = self.leader() {
-            self.suspensions.forget(leader);
+    fn review_suspensions(&mut self, host: &mut impl Host<P>) {
+        if host.state().serving() {
+            self.suspensions.on_serving(host, self.leader());
         }
         let suspended = self.suspensions.suspended();
-        let applies = !suspended.is_empty() && self.leader().is_none() && self.has_own_quorum(host);
+        let applies = !suspended.is_empty()
+            && self.leader().is_none()
+            && self.has_own_quorum(host, &ServerSet::EMPTY);
         self.election.suspended = if applies { suspended } else { ServerSet::EMPTY };
+        for id in self.election.suspended.iter() {
+            self.learner.on_closed(host, id);
+        }
     }
 
-    /// Returns whether this server has links to a quorum of keepright servers.
-    fn has_own_quorum(&self, host: &impl Host<P>) -> bool {
-        let mut servers = host
-            .state()
-            .links()
-            .unwrap_or_default()
-            .difference(&self.zookeeper_servers());
+    /// Returns whether this server has links to a quorum of keepright servers whose disks work, and
+    /// which are not `excluded`.
+    fn has_own_quorum(&self, host: &impl Host<P>, excluded: &ServerSet) -> bool {
+        let links = host.state().links().unwrap_or_default();
+        let mut servers = links.difference(&self.zookeeper_servers().union(excluded));
         servers.insert(host.id());
-        host.voter_config().is_quorum(&servers)
+        let stalled = host.state().stalled_servers(host.id());
+        host.voter_config().is_quorum(&servers.difference(&stalled))
     }
 
     fn used_lists(&self) -> Option<&ZooKeeperLists> {
@@ -298,6 +311,11 @@ impl<P: Replay> Gateway<P> {
         let before = lists.active.clone();
         change(lists);
         lists.review(host);
+        // Zab would count the promises for an adopted history before it knows that history's lists.
+        let forbids = lists.may_change() && !host.is_final();
+        if host.state().forbids_adoption != forbids {
+            host.run(Input::ForbidAdoption(forbids));
+        }
         if lists.active.version == before.version {
             return;
         }

@@ -14,7 +14,8 @@ use keepright_types::version::Build;
 use keepright_wire::members;
 use keepright_wire::znode::SessionId;
 use keepright_zab::Timer::{
-    Abandon, Commit, Disk, Establish, Fetch, Finalize, Heartbeat, Peer, Probe,
+    Candidate, Commit, Discovery, Establish, Fetch, Finalize, Handover, Heartbeat, Peer, Penalty,
+    Probe,
 };
 use keepright_zab::{DiskHealth, Storage};
 use serde::{Deserialize, Serialize};
@@ -46,8 +47,8 @@ pub enum Input {
     Congested(ServerSet),
     /// Another server has contacted this one, and has reported whether it has data.
     Contact(keepright_zab::Contact),
-    /// The latest summary of a connected server.
-    Summary(ServerId, Box<keepright_zab::PeerSummary>),
+    /// New measurements of the network.
+    RoundTrips(keepright_zab::RoundTrips),
     /// The server is about to stop. If it leads, it transfers the leadership.
     Stopping,
     /// The limit on this server's leadership has changed during a migration.
@@ -60,6 +61,8 @@ pub enum Input {
     Build(ServerId, Build),
     /// ZooKeeper's member lists have changed during a migration.
     Members(Box<members::ZooKeeperLists>),
+    /// Whether a leader must not adopt the history of a learner, which may have other such lists.
+    ForbidAdoption(bool),
     /// A new measurement of the memory and the disk space.
     Resources(Resources),
     /// An operator needs a snapshot of the current tree.
@@ -124,13 +127,14 @@ impl Input {
             Self::Peer(peer, message) => (peer.into(), Msg::Peer(message)),
             Self::Saved(count) => (id, Msg::Saved(count)),
             Self::Clock(time) => (id, Msg::Clock(time)),
-            Self::Summary(peer, summary) => (id, Msg::Summary(peer, summary)),
+            Self::RoundTrips(all) => (id, Msg::RoundTrips(all)),
             Self::Contact(contact) => (id, Msg::Contact(contact)),
             Self::Links(links) => (id, Msg::Links(links)),
             Self::Disk(health) => (id, Msg::Disk(health)),
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
             Self::Members(lists) => (id, Msg::Members(lists)),
+            Self::ForbidAdoption(forbids) => (id, Msg::ForbidAdoption(forbids)),
             Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
             Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
             Self::Renew(sessions) => (id, Msg::Renew(sessions)),
@@ -170,8 +174,8 @@ impl Input {
                 let data = if *has_data { "has data" } else { "is empty" };
                 format!("server {server} learns that server {peer} {data}")
             }
-            Self::Summary(peer, _) => {
-                format!("server {server} receives the summary of server {peer}")
+            Self::RoundTrips(all) => {
+                format!("server {server} measures its round trips: {all:?}")
             }
             Self::Members(lists) => format!(
                 "server {server} uses the member lists {} to {}",
@@ -179,6 +183,8 @@ impl Input {
                 lists.latest().version
             ),
             Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
+            Self::ForbidAdoption(true) => format!("server {server} must not adopt a history"),
+            Self::ForbidAdoption(false) => format!("server {server} may adopt a history"),
             Self::Renew(all) => format!("server {server} renews {} sessions", all.len()),
             Self::Build(peer, _) => format!("server {server} learns the versions of server {peer}"),
             Self::Resources(it) => format!(
@@ -217,11 +223,10 @@ impl Input {
                 Timer::Zab(Heartbeat) => format!("server {server} repeats its status"),
                 Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),
                 Timer::Zab(Establish) => format!("server {server} is not established in time"),
-                Timer::Zab(keepright_zab::Timer::Overdue) => {
-                    format!("server {server} has led for a while")
-                }
-                Timer::Zab(Abandon) => format!("server {server} abandons its role"),
-                Timer::Zab(Disk) => format!("server {server} has waited for its disk"),
+                Timer::Zab(Candidate) => format!("server {server} has waited for its candidate"),
+                Timer::Zab(Discovery) => format!("server {server} has waited for promises"),
+                Timer::Zab(Penalty) => format!("server {server} ends its penalty"),
+                Timer::Zab(Handover) => format!("server {server} reviews its handover"),
                 Timer::Zab(Commit) => format!("server {server} has waited for a commit"),
                 Timer::Zab(Peer(peer)) => {
                     format!("server {server} times out waiting for server {peer}")

@@ -105,6 +105,12 @@ pub enum Timer {
 }
 
 impl State {
+    /// Records `status` as the last one that Zab has sent. A model uses this to send statuses
+    /// between heartbeats.
+    pub fn set_sent_status(&mut self, status: Arc<keepright_zab::Status>) {
+        self.zab.to_mut().election.sent = Some(status);
+    }
+
     /// Returns the state of the replication protocol.
     pub fn zab(&self) -> &keepright_zab::State<ZooKeeper> {
         &self.zab
@@ -202,7 +208,7 @@ impl Replica {
             Role::Leading(_) => Mode::Leader,
             Role::Following(_) if observers.contains(sid) => Mode::Observer,
             Role::Following(_) => Mode::Follower,
-            Role::Looking(_) => Mode::Looking,
+            Role::Looking => Mode::Looking,
         };
         let synced = zab.learners();
         let followers = synced.intersection(&voters).len();
@@ -298,13 +304,11 @@ impl Replica {
                 step.replication
                     .on_msg(id, keepright_zab::Msg::Contact(contact));
             }
-            Msg::Summary(peer, summary) => {
+            Msg::RoundTrips(all) => {
                 step.replication
-                    .on_msg(id, keepright_zab::Msg::Summary(peer, summary));
+                    .on_msg(id, keepright_zab::Msg::RoundTrips(all));
             }
             Msg::Links(links) => {
-                let before = step.replication.state.links().unwrap_or_default();
-                (step.service).repeat_transfer(&mut step.env, links.difference(&before));
                 step.replication
                     .on_msg(id, keepright_zab::Msg::Links(links));
                 step.report_capacity();
@@ -334,9 +338,16 @@ impl Replica {
                     .step(|zab, _, state, out| zab.configure(me, state, external, out));
                 step.service.zookeeper_lists = Some(lists);
             }
+            Msg::ForbidAdoption(forbids) => {
+                let me = self.config.sid;
+                step.replication
+                    .step(|zab, _, state, out| zab.forbid_adoption(me, state, forbids, out));
+            }
             Msg::Resources(resources) => step.on_resources(resources),
             Msg::TakeSnapshot => step.take_snapshot(),
-            Msg::Stopping => step.on_stopping(),
+            Msg::Stopping => {
+                step.replication.on_msg(id, keepright_zab::Msg::Stopping);
+            }
             Msg::Renew(sessions) => {
                 sessions.iter().for_each(|it| step.renewals.forget(*it));
                 step.renew(sessions);
@@ -510,6 +521,9 @@ impl ZabLayer<'_> {
         let mut commands = Out::new();
         let outcome = step(self.actor, self.id, self.state, &mut commands);
         translate(commands, self.out);
+        if let StepOutcome::StartedElection(_) = outcome {
+            *self.lag = Lag::default(); // The server may already follow the next leader.
+        }
         let is_handled = outcome == StepOutcome::Handled;
         if !is_handled {
             self.out.send(self.id, Msg::Outcome(outcome));
@@ -600,17 +614,6 @@ impl<'a> ActorStep<'a> {
         }
     }
 
-    /// Starts a leadership transfer if this server leads, and the others can continue without it.
-    fn on_stopping(&mut self) {
-        let zab = self.replication.actor;
-        let state = &*self.replication.state;
-        let mut others = zab.up_to_date_servers(state, self.replication.me);
-        others.remove(self.replication.me);
-        if state.serving() && zab.is_quorum(zab.voter_config(state), &others) {
-            self.service.yielding = Some(self.replication.epoch());
-        }
-    }
-
     /// Retransmits forwarded writes if the leader has accepted none since the timer was
     /// set.
     fn on_retransmit_timeout(&mut self) {
@@ -653,12 +656,9 @@ impl<'a> ActorStep<'a> {
         }
         replication::settle(service, env, replication, since_snapshot);
         replication.decline_leadership(service.must_not_lead());
-        if replication.state.yields != service.yields_leadership() {
-            replication.on_msg(
-                replication.id,
-                keepright_zab::Msg::Yield(service.yields_leadership()),
-            );
-            // A leader that yields steps down, so its serving period must end in the same step.
+        if let Some(transfer) = service.take_committed_transfer() {
+            replication.on_msg(replication.id, keepright_zab::Msg::HandOver(transfer.to));
+            // If the leader has stepped down, its serving period must end in the same step.
             replication::settle(service, env, replication, since_snapshot);
         }
         if env.config.is_migrating {

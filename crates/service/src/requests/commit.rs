@@ -89,7 +89,6 @@ impl Service {
             }
         }
         self.respond(env, txn, outcome);
-        self.step_down_if_transferred(self.applied);
     }
 
     /// Replaces the committed tree with an equal copy of the leader's tree of proposals, if one

@@ -101,12 +101,15 @@ fn znode_timestamp_comes_from_the_clock_input() {
 /// Makes the replica follow server 3 in an epoch with an empty history, and sends it the given
 /// commit positions.
 fn follow(replica: &Replica, state: &mut Option<State>, epoch: Epoch, committed: &[Zxid]) {
-    use keepright_zab::{Lineage, Message, Notification, PeerState};
+    use keepright_zab::{Lineage, Message, PeerRole, Status};
     let begin = [
-        Message::Notification(Notification {
-            round: keepright_types::Round::default(),
-            peer_state: PeerState::Leading { has_quorum: true },
-        }),
+        Message::Status(std::sync::Arc::new(Status {
+            role: PeerRole::Leading {
+                after: Epoch(epoch.0 - 1),
+            },
+            is_serving: true,
+            ..Status::default()
+        })),
         Message::NewEpoch(keepright_zab::NewEpoch {
             epoch,
             id: keepright_types::EpochId::NONE,

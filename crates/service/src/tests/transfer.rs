@@ -26,85 +26,26 @@ fn to(id: u64) -> Request {
 
 const ANY: Request = Request::MoveLeader { to: None };
 
-fn yielding_servers(harness: &Harness) -> Vec<u64> {
-    let ids = harness.servers.keys().copied();
-    ids.filter(|id| harness.service(*id).yields_leadership())
-        .collect()
+/// Returns the successors of the handovers that the leader starts.
+fn handovers(harness: &mut Harness) -> Vec<Option<ServerId>> {
+    let (_, leader) = harness.servers.get_mut(&1).unwrap();
+    Vec::from_iter(leader.take_committed_transfer().map(|it| it.to))
 }
 
 #[test]
-fn leader_steps_down_at_commit_and_other_voters_yield_earlier() {
-    let (mut harness, client) = harness();
-    assert_eq!(harness.call(&client, 1, ANY), Ok(Response::Empty));
-    assert_eq!(yielding_servers(&harness), [1]);
-
-    let (mut harness, client) = self::harness();
-    harness.commits = false;
-    harness.send(client.id, 1, to(2));
-    harness.settle();
-    assert_eq!(
-        yielding_servers(&harness),
-        [3],
-        "the transfer is not committed yet"
-    );
-    harness.commits = true;
-    harness.settle();
-    assert_eq!(yielding_servers(&harness), [1, 3]);
-    assert_eq!(harness.receive(client.id).len(), 1);
-}
-
-#[test]
-fn voter_that_was_down_yields_when_its_link_comes_up() {
-    let (mut harness, client) = harness();
-    assert!(harness.call(&client, 1, to(2)).is_ok());
-    harness.at(3, |service, _| {
-        *service = Service::new(service.tree.clone(), service.applied)
-    });
-    let links = [2, 3].map(ServerId).into_iter().collect();
-    harness.at(1, |service, env| service.repeat_transfer(env, links));
-    harness.settle();
-    assert_eq!(yielding_servers(&harness), [1, 3]);
-}
-
-#[test]
-fn yielding_ends_with_a_new_epoch() {
-    let (mut harness, client) = harness();
-    assert!(harness.call(&client, 1, to(2)).is_ok());
-    harness.at(3, |service, env| {
-        service.begin_following(env, ServerId(1), Epoch(1));
-    });
-    assert_eq!(yielding_servers(&harness), [1, 3], "it is the same epoch");
-    harness.at(3, |service, env| {
-        service.begin_following(env, ServerId(2), Epoch(2));
-    });
-    assert_eq!(yielding_servers(&harness), [1]);
-}
-
-#[test]
-fn server_that_is_elected_stops_yielding() {
-    let (mut harness, client) = harness();
-    assert!(harness.call(&client, 1, to(2)).is_ok());
-    assert_eq!(yielding_servers(&harness), [1, 3]);
-    harness.at(3, |service, env| {
-        service.begin_leading(env, Epoch(2), std::iter::empty());
-    });
-    assert_eq!(yielding_servers(&harness), [1]);
-}
-
-#[test]
-fn decline_request_from_a_non_leader_is_ignored() {
-    let (mut harness, _) = harness();
-    let epoch = Epoch(1);
-    harness.deliver(3, 2, PeerMsg::DeclineLeadership { epoch });
-    assert!(yielding_servers(&harness).is_empty());
-}
-
-#[test]
-fn learner_that_is_catching_up_yields_too() {
-    let (mut harness, _) = harness();
-    harness.at(3, |service, env| service.end(env));
-    harness.deliver(1, 3, PeerMsg::DeclineLeadership { epoch: Epoch(1) });
-    assert_eq!(yielding_servers(&harness), [3]);
+fn leader_hands_over_once_when_the_request_is_committed() {
+    for (request, successor) in [(ANY, None), (to(2), Some(ServerId(2)))] {
+        let (mut harness, client) = harness();
+        harness.commits = false;
+        harness.send(client.id, 1, request);
+        harness.settle();
+        assert!(handovers(&mut harness).is_empty());
+        harness.commits = true;
+        harness.settle();
+        assert_eq!(handovers(&mut harness), [successor]);
+        assert!(handovers(&mut harness).is_empty());
+        assert_eq!(harness.receive(client.id).len(), 1);
+    }
 }
 
 #[test]
@@ -128,7 +69,7 @@ fn transfer_fails_without_a_successor_or_permission() {
     assert_eq!(harness.call(&client, 4, to(2)), missing);
     harness.ensemble.synchronized = ServerSet::of(ServerId(1));
     assert_eq!(harness.call(&client, 5, ANY), missing);
-    assert!(yielding_servers(&harness).is_empty());
+    assert!(handovers(&mut harness).is_empty());
     for (config, _) in harness.servers.values_mut() {
         config.members = None;
     }

@@ -150,6 +150,11 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         self.store.set_disk_state(disk_state)
     }
 
+    /// Treats this disk as intact without a flush. The first save of an epoch records that.
+    pub fn assume_intact(&mut self) {
+        self.store.assume_intact();
+    }
+
     /// Durably records whether this server takes part in a migration from ZooKeeper.
     ///
     /// # Errors

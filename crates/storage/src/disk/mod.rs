@@ -196,13 +196,40 @@ impl Disk {
         written: Option<(&OpenFile, &Path)>,
     ) -> Result<(), StorageError> {
         let mut all = Vec::from_iter(written.map(|(file, path)| (file.clone(), path)));
+        let mut replaced = Vec::new();
         for (path, bytes) in files {
-            all.push((
-                self.overwrite_unflushed(path, &OpenFile::default(), bytes)?,
-                path,
-            ));
+            match self.overwrite_unflushed(path, &OpenFile::default(), bytes)? {
+                Some(file) => all.push((file, path)),
+                None => replaced.push((path.as_path(), bytes.as_slice())),
+            }
         }
-        let targets = all
+        self.flush_files(&all)?;
+        self.replace_files(&replaced)
+    }
+
+    /// Writes small files like [`Self::write_file`]. They are flushed concurrently, and get their
+    /// names in the given order.
+    pub(crate) fn replace_files(&self, files: &[(&Path, &[u8])]) -> Result<(), StorageError> {
+        let temporaries = Vec::from_iter(files.iter().map(|(path, _)| temporary(path)));
+        let pairs = || files.iter().zip(&temporaries);
+        let replace = || {
+            let mut written = Vec::new();
+            for ((path, bytes), temporary) in pairs() {
+                self.check_pinned(path)?;
+                // If the flush of a leftover file has failed, a later flush would not help.
+                self.remove(temporary)?;
+                let file = self.fill(temporary, |file| file.write_all(bytes))?;
+                written.push((file, temporary.as_path()));
+            }
+            self.flush_files(&written)?;
+            drop(written);
+            pairs().try_for_each(|((path, _), temporary)| self.rename(temporary, path))
+        };
+        replace().inspect_err(|_| temporaries.iter().for_each(|it| self.discard_temporary(it)))
+    }
+
+    fn flush_files(&self, files: &[(OpenFile, &Path)]) -> Result<(), StorageError> {
+        let targets = files
             .iter()
             .map(|(file, path)| FlushTarget::Bytes(file, path));
         self.flush_together(&Vec::from_iter(targets))
@@ -211,14 +238,14 @@ impl Disk {
     /// Overwrites a small file in place without flushing it, and returns it. Reuses `open` if that
     /// is still the file at `path`.
     ///
-    /// A new file replaces one that is missing, is read-only, has a bad block, or also belongs to
-    /// another directory.
+    /// Returns `None` if the file must be [replaced](Self::replace_files), because it is missing,
+    /// is read-only, has a bad block, or also belongs to another directory.
     pub(crate) fn overwrite_unflushed(
         &self,
         path: &Path,
         open: &OpenFile,
         bytes: &[u8],
-    ) -> Result<OpenFile, StorageError> {
+    ) -> Result<Option<OpenFile>, StorageError> {
         self.check_pinned(path)?;
         let is_open = open.file().is_ok() && open.ensure_at(path).is_ok();
         let file = if is_open {
@@ -239,15 +266,11 @@ impl Disk {
                 .is_err_and(|error| OsError::Device.matches(error))
             {
                 return written
-                    .map(|()| file)
+                    .map(|()| Some(file))
                     .map_err(StorageError::io("write", path));
             }
         }
-        // Do not reuse a leftover temporary file: if its flush failed, a later flush would not
-        // help.
-        self.remove(&temporary(path))?;
-        self.write_file(path, |file| file.write_all(bytes))?;
-        OpenFile::open(path).map_err(StorageError::io("open", path))
+        Ok(None)
     }
 
     /// Like [`Self::sync`], but concurrently flushes the directory entry of a file that was just

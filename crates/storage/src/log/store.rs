@@ -184,6 +184,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         self.record(&|metadata| metadata.disk_state = disk_state)
     }
 
+    /// Treats the disk as intact. The next full save records that.
+    pub(crate) fn assume_intact(&mut self) {
+        self.saved.disk_state = DiskState::Intact;
+    }
+
     /// Durably changes the metadata, after all earlier writes. Does nothing if `change` has no
     /// effect.
     pub(crate) fn record(&mut self, change: &dyn Fn(&mut Metadata)) -> Result<(), StorageError> {
@@ -227,7 +232,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if self.saved.corruption.is_some() {
             return self.repair(next);
         }
-        self.record(&|metadata| metadata.accepted = next.accepted_epoch)?;
         let change = match diff(&self.saved.history, &next.history) {
             LogChange::Truncate(to)
                 if self.provisional_snapshots && to < self.saved.history.snapshot().zxid =>
@@ -236,6 +240,15 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             }
             change => change,
         };
+        // The first promise also gives the disk its identity, and one update can record both.
+        let is_only_promise = change == LogChange::Append(next.history.last_zxid())
+            && next.current_epoch == self.saved.current_epoch;
+        self.record(&|metadata| {
+            metadata.accepted = next.accepted_epoch;
+            if is_only_promise {
+                metadata.set_lineage(&next);
+            }
+        })?;
         let after = match change {
             LogChange::Append(after) => after,
             LogChange::Truncate(to) => {

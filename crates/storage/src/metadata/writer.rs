@@ -82,8 +82,14 @@ impl MetadataFile {
             are_copies_equal: true,
             failed: None,
         };
-        file.write_copy(disk, first, &[])?;
-        file.write_copy(disk, 1 - first, &[])?;
+        let order = [first, 1 - first];
+        if file.paths.iter().any(|path| files::exists(path)) {
+            for index in order {
+                file.write_copy(disk, index, &[])?;
+            }
+        } else {
+            file.replace_copies(disk, &order)?;
+        }
         Ok(file)
     }
 
@@ -217,13 +223,36 @@ impl MetadataFile {
         index: usize,
         others: &[(PathBuf, Vec<u8>)],
     ) -> Result<(), StorageError> {
-        let mut bytes = (encode_head(self.content.end, &self.body) + &self.body).into_bytes();
-        bytes.resize(bytes.len().next_multiple_of(disk.limits.metadata_bytes), 0);
         self.failed = Some(index);
         let path = &self.paths[index];
-        self.files[index] = disk.overwrite_unflushed(path, &self.files[index], &bytes)?;
-        disk.overwrite_and_flush(others, Some((&self.files[index], path)))?;
+        if let Some(file) =
+            disk.overwrite_unflushed(path, &self.files[index], &self.encode(disk))?
+        {
+            self.files[index] = file;
+            disk.overwrite_and_flush(others, Some((&self.files[index], path)))?;
+        } else {
+            self.replace_copies(disk, &[index])?;
+            disk.overwrite_and_flush(others, None)?;
+        }
         self.failed = None;
         Ok(())
+    }
+
+    /// Durably replaces the copies with these indices by new files, in order.
+    fn replace_copies(&mut self, disk: &Disk, indices: &[usize]) -> Result<(), StorageError> {
+        let bytes = self.encode(disk);
+        let copies = indices.iter().map(|it| (&*self.paths[*it], &*bytes));
+        disk.replace_files(&Vec::from_iter(copies))?;
+        for &index in indices {
+            let path = &self.paths[index];
+            self.files[index] = OpenFile::open(path).map_err(StorageError::io("open", path))?;
+        }
+        Ok(())
+    }
+
+    fn encode(&self, disk: &Disk) -> Vec<u8> {
+        let mut bytes = (encode_head(self.content.end, &self.body) + &self.body).into_bytes();
+        bytes.resize(bytes.len().next_multiple_of(disk.limits.metadata_bytes), 0);
+        bytes
     }
 }

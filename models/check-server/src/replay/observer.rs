@@ -186,10 +186,8 @@ impl Observer {
             }
         });
         if let (Some(seen), Some(state)) = (&seen, state) {
-            let others = &self.servers;
-            let other = |id| others.get(&id).and_then(|other| other.seen.as_ref());
             let record = &mut self.window.record;
-            record.observe(server, before.seen.as_ref(), seen, other);
+            record.observe(server, before.seen.as_ref(), seen);
             let delivered = before.state.as_ref().map_or(Zxid::ZERO, State::committed);
             let history = &state.storage().history;
             self.window.compare(history, delivered, state.committed());

@@ -227,9 +227,7 @@ impl Trace {
             lanes: lanes.collect(),
             rows: steps.iter().map(row).collect(),
             // Votes are repeated, so a lost one is not worth showing.
-            undelivered: self
-                .messages
-                .undelivered(&["Propose", "Inform"], "Notification"),
+            undelivered: self.messages.undelivered(&["Propose", "Inform"], "Status"),
             violation: (!broken.is_empty()).then(|| broken.join("; ")),
         }
     }

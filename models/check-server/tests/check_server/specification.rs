@@ -126,7 +126,7 @@ fn spec_describes_every_mutant() {
 }
 
 /// The mutants that only the tests in `models/zab/src/liveness` run.
-const WITHOUT_CASE: &[&str] = &["votes_for_unreachable", "lineage_after_history"];
+const WITHOUT_CASE: &[&str] = &["start_ignores_other_peers", "lineage_after_history"];
 
 #[test]
 fn every_mutant_of_zab_is_described_or_reproduces_a_bug() {

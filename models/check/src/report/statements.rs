@@ -42,11 +42,13 @@ pub const OF_ZAB: Outline = Outline {
     ],
     also_checked: "Membership changes, observers and snapshots. For comparison: Paxos, Raft and \
         other protocols, whose default searches are tiny and do not test all their invariants.",
-    only_in_all: "Progress after faults, the repair of corrupt disks, and more combinations of faults.",
+    only_in_all: "Progress after faults in the later phases, the repair of corrupt disks, and more \
+        combinations of faults.",
     not_covered: &[
         "Clients, sessions, expiry, events, storage, durability, availability, readiness, capacity, \
          learners that catch up, and a stable leader. A second program checks or simulates them: \
          cargo run --bin check-server",
+        "Some orders of statuses. The searches with an oracle allow every result of an election.",
         "The network transport, threads and real clocks.",
     ],
     example: "check explore ZOOKEEPER-962",
@@ -54,8 +56,8 @@ pub const OF_ZAB: Outline = Outline {
 
 pub const PHASES: &[Statement] = &[
     Statement {
-        text: "Election: a quorum supports at most one leader in each round.",
-        invariants: &["one_leader_per_round"],
+        text: "Election: a leader has the votes of a quorum, and is the best candidate that it knows.",
+        invariants: &["elected_by_quorum", "highest_vote_wins"],
         model: "production",
     },
     Statement {
@@ -85,5 +87,11 @@ const PROMISES: &[Statement] = &[
         text: "One ensemble: servers that have lost their disks do not start a second ensemble.",
         invariants: &["one_ensemble_serves"],
         model: "bootstrap",
+    },
+    Statement {
+        text: "Progress: from any roles and votes, and with any links, the election ends on every \
+            fair run. If a healthy quorum is connected, one server wins and can commit a write.",
+        invariants: &["election_converges"],
+        model: "convergence",
     },
 ];

@@ -118,7 +118,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
             "check bugs watch_kept",
             "check-server -- mutants watch_kept",
         ),
-        ("check mutants votes_for_unreachable", "unknown mutant"),
+        ("check mutants lineage_after_history", "unknown mutant"),
         ("check replay .", "check-server -- replay"),
         ("check list no_such_entry", "nothing matches"),
         ("check --all run zab", "cannot be used with"),

@@ -306,7 +306,7 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
     assert_eq!(run["end"], "complete");
     assert_eq!(run["counterexample"], Value::Null);
     let invariant = &report["invariants"][0];
-    assert_eq!(invariant["id"], "one_leader_per_round");
+    assert_eq!(invariant["id"], "elected_by_quorum");
     assert_eq!(invariant["verdict"], "holds");
     assert_eq!(invariant["witness"], "leader_supported");
     assert_eq!(invariant["witness_found_in"], json!(["election"]));
@@ -377,6 +377,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "progress",
         "production",
         "fresh",
+        "convergence",
         "repair",
     ]
     .into_iter();

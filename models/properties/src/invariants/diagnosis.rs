@@ -4,12 +4,12 @@
 //!
 //! Spec: `spec/invariants.toml`.
 
-use super::describe::{epochs, history, list};
-use super::record::better_supporter;
+use super::describe::{epochs, history, list, servers};
+use super::election::{better_candidate, votes};
 use super::synchronization::{Omission, left_behind};
 use super::{Ensemble, Recorded, breaks_promise, delivered, is_durable};
 use keepright_types::ServerId;
-use keepright_zab::{Message, Payload, Role, State, Storage};
+use keepright_zab::{Message, Payload, State, StateSummary, Storage};
 
 /// The last step of a counterexample. Some invariants concern what a server does in a step, which
 /// no state shows.
@@ -33,7 +33,8 @@ impl<P: Recorded> LastStep<'_, P> {
             "durable_before_sent" => self.undurable(now.disk).or(self.undurable(self.disk)),
             "promise_kept" => self.broken_promise(e, now.disk),
             "commit_never_decreases" => self.lowered_commit(now.state?),
-            "highest_vote_wins" => self.lower_vote_won(e, now.state?),
+            "elected_by_quorum" => self.minority_won(now.state?),
+            "highest_vote_wins" => self.lower_vote_won(now.state?),
             "up_to_date" => self.served_too_early(e, now.state?),
             "late_joiner_caught_up" => self.left_behind(e, now.state?),
             _ => None,
@@ -83,23 +84,25 @@ impl<P: Recorded> LastStep<'_, P> {
         (new < old).then(|| format!("server {id} has lowered its commit point from {old} to {new}"))
     }
 
-    fn lower_vote_won(&self, e: &Ensemble<'_, P>, after: &State<P>) -> Option<String> {
-        let Role::Looking(election) = self.before?.role() else {
-            return None;
-        };
+    fn minority_won(&self, after: &State<P>) -> Option<String> {
+        after.leading()?;
         let winner = self.server;
-        let state = |id| e.server(id)?.state;
-        let id = better_supporter(winner, after, election, state)?;
-        let has = |state: &State<P>| {
-            let summary = state.summary();
-            format!("{}/{}", summary.current_epoch, summary.last_zxid)
-        };
-        let round = election.round;
-        let won = has(after);
-        let other = has(state(id)?);
+        let votes = servers(votes(winner, after));
         Some(format!(
-            "server {winner}, which has {won}, has won round {round} with the vote of server {id}, \
-             which has {other}"
+            "server {winner} has won the election with the votes of {votes}, which is not a quorum"
+        ))
+    }
+
+    fn lower_vote_won(&self, after: &State<P>) -> Option<String> {
+        after.leading()?;
+        let winner = self.server;
+        let id = better_candidate(winner, after)?;
+        let has = |it: StateSummary| format!("{}/{}", it.current_epoch, it.last_zxid);
+        let won = has(after.summary());
+        let other = has(after.status_of(id)?.facts.history);
+        Some(format!(
+            "server {winner}, which has {won}, has won the election against server {id}, which has \
+             {other}"
         ))
     }
 

@@ -157,10 +157,10 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
         Message::Ack(m) => disk.current_epoch >= m.epoch && disk.history.covers(m.zxid),
         // NewEpoch implies the leader's own promise.
         Message::NewEpoch(m) => disk.accepted_epoch >= m.epoch,
-        Message::Notification(_)
+        Message::Status(_)
         | Message::FollowerInfo(_)
         | Message::Reject(_)
-        | Message::Notice(_)
+        | Message::DiskReplaced(_)
         | Message::Sync(_)
         | Message::NewLeader(_)
         | Message::Propose(_)

@@ -1,12 +1,11 @@
 //! The history variables of a run, which record facts about earlier steps for the invariants.
 
+use super::election::{better_candidate, lacks_votes};
 use super::ensemble::{Recorded, delivered};
 use crate::refinement::Unrefined;
-use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{
-    Broadcast, Change, Election, Entry, History, Payload, Role, Stage, State, StateSummary,
-};
+use keepright_zab::{Broadcast, Change, Entry, Payload, Stage, State};
 use serde::{Deserialize, Serialize};
 
 /// The history variables of a run: facts about earlier steps that only the invariants read.
@@ -35,7 +34,9 @@ pub struct Record<T> {
     pub unrefined: Unrefined,
     /// The transactions that each server committed while it ran standalone.
     pub alone: Vec<(ServerId, Entry<T>)>,
-    /// Whether a server has won an election although one of its supporters had a better vote.
+    /// Whether a server has won an election without the votes of a quorum.
+    pub minority_won: bool,
+    /// Whether a server has won an election although it knew a better candidate.
     pub lower_vote_won: bool,
     /// The zxid of each proposed membership, with the leader's synchronized learners at that time.
     /// See [`Self::observe_reconfiguration`].
@@ -56,6 +57,7 @@ impl<T> Default for Record<T> {
             left_behind: false,
             unrefined: Unrefined::default(),
             alone: Vec::new(),
+            minority_won: false,
             lower_vote_won: false,
             learners_at_proposal: Vec::new(),
         }
@@ -63,13 +65,12 @@ impl<T> Default for Record<T> {
 }
 
 impl<T: Clone + PartialEq> Record<T> {
-    /// Records a step of the server `id`. `others` returns the state of any other running server.
-    pub fn observe<'a, P: Recorded<Txn = T>>(
+    /// Records a step of the server `id`.
+    pub fn observe<P: Recorded<Txn = T>>(
         &mut self,
         id: ServerId,
         before: Option<&State<P>>,
         after: &State<P>,
-        others: impl Fn(ServerId) -> Option<&'a State<P>>,
     ) {
         // A service may propose in the same step that establishes its leader.
         let proposes =
@@ -86,10 +87,9 @@ impl<T: Clone + PartialEq> Record<T> {
         if let Some(broadcast) = after.broadcast() {
             self.observe_broadcast(id, broadcast);
         }
-        if after.is_leading()
-            && let Some(Role::Looking(election)) = before.map(State::role)
-        {
-            self.lower_vote_won |= better_supporter(id, after, election, others).is_some();
+        if after.is_leading() && !before.is_some_and(State::is_leading) {
+            self.minority_won |= lacks_votes(id, after);
+            self.lower_vote_won |= better_candidate(id, after).is_some();
         }
         self.commit_decreased |= before.is_some_and(|it| after.committed() < it.committed());
         self.served_too_early |= serves_too_early(&self.initial, before, after);
@@ -149,45 +149,6 @@ fn rolled_over_epoch<P: Payload>(before: &State<P>, after: &State<P>) -> Option<
     (proposes_epoch && !broadcast.established).then_some(broadcast.epoch)
 }
 
-/// Returns a supporter of the election's winner that had a better vote than the winner.
-///
-/// Only servers that currently vote for the winner count. A server that followed the winner before
-/// a restart, or that has moved on since, did not choose it. The check is also skipped if the vote
-/// describes a different history than the winner has, because a crash lost unsaved data after the
-/// vote was cast.
-pub(super) fn better_supporter<'a, P: Payload>(
-    winner: ServerId,
-    state: &State<P>,
-    election: &Election,
-    others: impl Fn(ServerId) -> Option<&'a State<P>>,
-) -> Option<ServerId> {
-    if state.summary() != StateSummary::from(election.vote) {
-        return None;
-    }
-    let rank = |sid, state: &State<P>| (state.summary(), sid);
-    let is_better = |sid: &ServerId| {
-        others(*sid).is_some_and(|other| match other.role() {
-            // A server is not a candidate if its own history excludes it or if it declines
-            // leadership. A server that knows its links may decline because of them, and a penalty
-            // outweighs the history, so such servers are not compared either.
-            Role::Looking(theirs)
-                if theirs.round == election.round && theirs.vote == election.vote =>
-            {
-                let is_candidate = !is_excluded(&other.storage().history, *sid)
-                    && other.search.is_none()
-                    && !other.service_declines
-                    && other.links.is_none()
-                    && other.disk_health == keepright_zab::DiskHealth::Healthy
-                    && !other.yields;
-                is_candidate && rank(*sid, other) >= rank(winner, state)
-            }
-            Role::Looking(_) | Role::Following(_) | Role::Leading(_) => false,
-        })
-    };
-    let mut supporters = election.supporters.iter().filter(|sid| *sid != winner);
-    supporters.find(is_better)
-}
-
 /// Returns whether a step made a server start serving before it delivered the initial history.
 fn serves_too_early<P: Recorded>(
     initial: &[(Epoch, Zxid)],
@@ -199,11 +160,4 @@ fn serves_too_early<P: Recorded>(
         && initial
             .iter()
             .any(|(epoch, zxid)| Some(*epoch) == after.epoch() && *zxid > after.committed())
-}
-
-/// Returns whether a history excludes `server` from the voters, regardless of the configured
-/// membership.
-pub(super) fn is_excluded<P: Payload>(history: &History<P>, server: ServerId) -> bool {
-    let configured = Membership::majority(ServerSet::of(server));
-    !history.voter_config(&configured).votes(server)
 }

@@ -8,8 +8,9 @@ use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::hooks::Hooks;
 use keepright_zab::{
-    Ack, Broadcast, Difference, DurableMark, History, Message, Payload, Proposal, Role, Snapshot,
-    State, StateSummary, Step, StepOutcome, Storage, Timer, Vote, VoterConfig,
+    Ack, Broadcast, Decision, Difference, DurableMark, ElectionReason, Fitness, History, Message,
+    Payload, PeerRole, Rank, Role, Snapshot, State, StateSummary, Status, Step, StepOutcome,
+    Storage, Timer, VoterConfig, Zab,
 };
 
 impl<P: Payload> Hooks<P> for Mutant {
@@ -83,50 +84,84 @@ impl<P: Payload> Hooks<P> for Mutant {
         }
     }
 
-    fn intercept_notification(
-        &self,
-        step: &mut Step<'_, '_, P>,
-        peer: ServerId,
-    ) -> Option<StepOutcome> {
-        let is_handled = match (self, &step.state.role) {
-            (Self::MalformedVoteHaltsElection, Role::Looking(election)) => {
-                election.supporters.is_empty()
-            }
-            (Self::AnyNotificationSupports, _) if step.voter_config().votes(peer) => {
-                step.add_supporter(peer);
-                step.state.leader(step.me).is_some()
-            }
-            _ => false,
-        };
-        is_handled.then_some(StepOutcome::Handled)
-    }
-
-    fn joins_in_any_round(&self, real: bool) -> bool {
-        real && *self != Self::JoinInsistsOnRound
-    }
-
     fn vote_is_valid(&self, real: bool, is_voter: bool) -> bool {
         real && (is_voter || *self != Self::RemovedGivesNoSupport)
     }
 
-    fn invalid_vote_received(&self, step: &mut Step<'_, '_, P>) {
-        if *self == Self::MalformedVoteHaltsElection
-            && let Role::Looking(election) = &mut step.state.to_mut().role
-        {
-            // An empty set never occurs otherwise. It marks the server for
-            // `intercept_notification`.
-            election.supporters = ServerSet::EMPTY;
+    fn fitness(&self, real: Fitness, state: &State<P>) -> Fitness {
+        let knows_successor = || state.election.statuses.values().any(|it| it.is_successor);
+        match (self, real) {
+            (Self::OnlySuccessorStands, _) if knows_successor() => Fitness::Unable,
+            (Self::UnfitServerStands, Fitness::Unable)
+            | (Self::StalledDiskLeads, Fitness::Stalled) => Fitness::Able,
+            _ => real,
         }
     }
 
-    fn vote_is_better(&self, real: bool, vote: &Vote, other: &Vote) -> bool {
+    fn rank(&self, mut real: Rank) -> Rank {
         match self {
-            Self::ZxidOnly => (vote.last_zxid, vote.leader) > (other.last_zxid, other.leader),
-            Self::VotesCycle if vote.last_zxid == other.last_zxid => {
-                vote.current_epoch > other.current_epoch || vote.leader > other.leader
-            }
-            _ => real,
+            Self::ZxidOnly => real.history.current_epoch = Epoch(0),
+            Self::LeaderNotPreferred => real.is_leading = false,
+            Self::PenaltyIgnored => real.penalty.0 = 0,
+            Self::SuccessorNotPreferred => real.is_successor = false,
+            _ => {}
         }
+        real
+    }
+
+    fn vote(&self, real: Option<ServerId>, me: ServerId, state: &State<P>) -> Option<ServerId> {
+        if *self != Self::VotesCycle || real != Some(me) {
+            return real;
+        }
+        // These peers vote for this server because of its epoch.
+        let higher = state.peers_with(|id, status| {
+            let has_same_zxid = status.facts.history.last_zxid == state.summary().last_zxid;
+            status.fitness == Fitness::Able && has_same_zxid && id > me
+        });
+        higher.iter().max().or(real)
+    }
+
+    fn status(&self, mut real: Status) -> Status {
+        match self {
+            Self::VetoesNotReported => real.vetoes = ServerSet::EMPTY,
+            Self::SuccessorNeverConfirms => real.is_successor = false,
+            _ => {}
+        }
+        real
+    }
+
+    fn skip_status(&self, zab: &Zab<P>, state: &State<P>) -> Option<StepOutcome> {
+        let is_malformed = |role| matches!(role, PeerRole::Looking(Some(id)) if !zab.voter_config(state).votes(id));
+        let has_halted = *self == Self::MalformedVoteHaltsElection
+            && matches!(state.role, Role::Looking)
+            && (state.election.statuses.values()).any(|it| is_malformed(it.role));
+        has_halted.then_some(StepOutcome::Handled)
+    }
+
+    fn decision(&self, real: Decision, zab: &Zab<P>, me: ServerId, state: &State<P>) -> Decision {
+        use ElectionReason::{LeaderSteppedDown, Unsupported};
+        let is_looking = matches!(state.role, Role::Looking);
+        let wins_with = |votes: ServerSet| {
+            let votes = votes.intersection(&zab.available_peers(me, state));
+            is_looking && zab.vote(me, state) == Some(me) && zab.can_start_epoch(me, state, &votes)
+        };
+        let senders = || state.peers_with(|_, _| true);
+        let followers = || state.peers_with(|_, it| it.role == PeerRole::Following(me));
+        let starts = match (self, &real) {
+            (Self::FollowsFormerLeader, Decision::StepDown(LeaderSteppedDown(_)))
+            | (Self::StartWaitsForAll, Decision::Finalize)
+            | (Self::LeaderNeverStops, Decision::StepDown(Unsupported)) => return Decision::Stay,
+            (Self::StartWithoutVotes, Decision::Stay) => wins_with(senders()),
+            (Self::StartIgnoresOtherPeers, Decision::Stay) => wins_with(state.supporters(me)),
+            (Self::FollowersCountAsVotes, Decision::Stay) => {
+                wins_with(state.supporters(me).union(&followers())) && wins_with(senders())
+            }
+            (Self::AnyNotificationSupports, _) if is_looking => {
+                senders().iter().all(|peer| peer < me) && zab.can_start_epoch(me, state, &senders())
+            }
+            _ => false,
+        };
+        if starts { Decision::Lead } else { real }
     }
 
     // Discovery
@@ -308,8 +343,9 @@ impl<P: Payload> Hooks<P> for Mutant {
         if *self == Self::ActivatedWhenProposed
             && step.voter_config().next.is_some()
             && let Some(activation) = P::activation()
+            && let Some(leader) = step.as_broadcaster()
         {
-            step.propose(activation);
+            leader.propose(activation);
         }
     }
 
@@ -317,8 +353,11 @@ impl<P: Payload> Hooks<P> for Mutant {
         &self,
         step: &mut Step<'_, '_, P>,
         peer: ServerId,
-        proposal: &Proposal<P>,
+        message: &Message<P>,
     ) -> Option<StepOutcome> {
+        let Message::Propose(proposal) = message else {
+            return None;
+        };
         let epoch = &proposal.epoch;
         let entry = &proposal.batch[0];
         let storage = &step.state.storage;
@@ -356,7 +395,11 @@ impl<P: Payload> Hooks<P> for Mutant {
             Self::DeliverProposal => {
                 step.state.to_mut().committed = step.state.storage.history.last_zxid();
             }
-            Self::AckBeforeSaved => step.send_status(),
+            Self::AckBeforeSaved => {
+                if let Some(mut learner) = step.as_learner() {
+                    learner.report_progress();
+                }
+            }
             _ => {}
         }
     }
@@ -467,18 +510,6 @@ impl<P: Payload> Hooks<P> for Mutant {
             (Self::AcknowledgedByOld, None) => VoterConfig::single(configured),
             _ => real,
         }
-    }
-
-    fn declines_for_disk(&self, real: bool) -> bool {
-        real && *self != Self::StalledDiskLeads
-    }
-
-    fn declines_leadership(&self, real: bool, state: &State<P>) -> bool {
-        real || (*self == Self::OnlySuccessorStands && state.yields)
-    }
-
-    fn is_unreachable(&self, real: bool) -> bool {
-        real && *self != Self::VotesForUnreachable
     }
 }
 

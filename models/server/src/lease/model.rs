@@ -172,7 +172,7 @@ impl Checked for Model {
 
 fn lane(node: &Node) -> LaneState {
     match node.state.zab().role() {
-        Role::Looking(_) => LaneState::new(LaneRole::Idle, "LOOKING"),
+        Role::Looking => LaneState::new(LaneRole::Idle, "LOOKING"),
         Role::Following(_) => LaneState::new(LaneRole::Follows, "FOLLOWING"),
         Role::Leading(_) => LaneState::new(LaneRole::Leads, "LEADING"),
     }

@@ -91,7 +91,11 @@ impl Code {
         self.replicas.get((id.0, incarnation), || {
             let lines = String::from_iter((1..=self.bounds.servers).map(|id| line(id, false)));
             let members = Members::parse(&lines).expect("the member list is valid");
-            let mut zab = keepright_zab::Config::new(members.membership().clone());
+            let mut zab = keepright_zab::Config {
+                numbers_statuses: false,
+                handover_wait: None,
+                ..keepright_zab::Config::new(members.membership().clone())
+            };
             if self.bounds.budget.allows(Fault::Rollover) {
                 zab.max_counter = MAX_COUNTER;
             }

@@ -12,7 +12,7 @@ use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::jute::{ConnectRequest, Request};
 use keepright_wire::znode::{AuthId, SessionId};
-use keepright_zab::Timer::{Finalize, Heartbeat, Peer};
+use keepright_zab::Timer::{Candidate, Finalize, Heartbeat, Peer};
 use keepright_zab::{DiskState, Storage};
 use std::collections::VecDeque;
 
@@ -244,6 +244,15 @@ impl<'a> Run<'a> {
     fn elect(&mut self, group: &ServerSet) {
         self.group = group.clone();
         self.fire(&Vec::from_iter(self.code.ids().map(Peer)));
+        // Each timeout withdraws the vote for one server outside the group.
+        for id in group.iter() {
+            let candidate = |run: &Self| run.world.node(id).state.zab().candidate();
+            for _ in self.code.ids() {
+                if candidate(self).is_some_and(|it| !group.contains(it)) {
+                    self.input(id, Input::Timeout(Timer::Zab(Candidate)));
+                }
+            }
+        }
         self.fire(&[Heartbeat, Finalize, Heartbeat]);
     }
 

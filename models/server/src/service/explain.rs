@@ -319,7 +319,7 @@ pub fn position(server: &Server) -> (BelievedRole, Epoch, Zxid) {
                 return (BelievedRole::Looking, node.disk.current_epoch, Zxid::ZERO);
             };
             let role = match state.zab().role() {
-                Role::Looking(_) => BelievedRole::Looking,
+                Role::Looking => BelievedRole::Looking,
                 Role::Following(follower) => BelievedRole::Following(follower.leader),
                 Role::Leading(_) => BelievedRole::Leading,
             };
@@ -367,7 +367,7 @@ fn server_line(world: &World, server: &Server) -> String {
         service.is_holding().then(|| "holds connections".to_owned()),
         service.is_read_only().then(|| "read-only".to_owned()),
         (service.unaccepted() > 0).then(|| format!("outbox {}", service.unaccepted())),
-        zab.yields.then(|| "yields".to_owned()),
+        (zab.successor()).map(|(to, _)| format!("hands over to server {to}")),
         (world.isolated == Some(id)).then(|| "isolated".to_owned()),
     ];
     for note in notes.into_iter().flatten() {

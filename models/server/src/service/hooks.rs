@@ -250,7 +250,7 @@ impl Mutant {
             (self, output),
             (
                 Self::ZabTimersDropped,
-                Output::CancelTimer(Timer::Zab(keepright_zab::Timer::Abandon))
+                Output::CancelTimer(Timer::Zab(keepright_zab::Timer::Establish))
             ) | (
                 Self::NoForwardRetransmit,
                 Output::SetTimer(Timer::Retransmit, _)

@@ -211,8 +211,8 @@ impl Scenario {
     pub(crate) fn is_unreliable(&self, from: ServerId, to: ServerId, message: &PeerMsg) -> bool {
         let kind = match message {
             PeerMsg::Zab(message) => match message {
-                Message::Notification(_)
-                | Message::Notice(_)
+                Message::Status(_) => return false,
+                Message::DiskReplaced(_)
                 | Message::FollowerInfo(_)
                 | Message::NewEpoch(_)
                 | Message::AckEpoch(_)

@@ -7,7 +7,7 @@ use crate::service::cache::key;
 use crate::service::client::{PING, Receiver, is_logged, is_sync};
 use crate::service::log::is_expiry;
 use crate::service::record::{expiry, slot};
-use crate::service::scenario::{Layer, kinds};
+use crate::service::scenario::Layer;
 use crate::service::state::{
     ClientStep, Clock, Ghost, Late, SharedClient, SharedRecord, World, index,
 };
@@ -187,9 +187,6 @@ impl Model {
                 return self.add_message(world, envelope);
             }
             Input::Peer(_) if world.is_separated(from, to) => return,
-            // A stale vote could fire `Timer::Abandon` any number of times. The budget of timeouts
-            // stands for that timer, because both have the same effect.
-            Input::Timeout(_) if scenario.unreliable & kinds::ELECTION != 0 => return,
             _ => {}
         }
         world.timely.push((to, input));
@@ -200,12 +197,7 @@ impl Model {
         let inbox = &mut world.inboxes[index(envelope.dst)];
         *inbox = inbox.cache.0.get(key(0, envelope.number()), || {
             let mut all = inbox.value.clone();
-            // A notice has no effect other than to start `Timer::Abandon`.
-            if !matches!(
-                envelope.message,
-                PeerMsg::Zab(keepright_zab::Message::Notice(_))
-            ) && let Err(position) = all.binary_search_by_key(&envelope.order(), |it| it.order())
-            {
+            if let Err(position) = all.binary_search_by_key(&envelope.order(), |it| it.order()) {
                 all.insert(position, envelope);
             }
             self.inboxes.share(all)

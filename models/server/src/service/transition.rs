@@ -7,8 +7,10 @@ use crate::service::monitor::{Monitor, Transition};
 use crate::service::server::{Effects, Node, Server, SharedServer, Step, Timers};
 use crate::service::steps::{Envelope, Input, Output};
 use crate::service::{Model, Mutant};
+use keepright_service::PeerMsg;
 use keepright_service::replica::Timer;
-use keepright_types::ServerId;
+use keepright_types::{ServerId, Zxid};
+use keepright_zab::{Message, Status};
 
 /// The first incarnation id of each server. With this value, handshake cxids start at offset 0, as
 /// they always do with [`Mutant::ConnectCxidReused`].
@@ -90,6 +92,17 @@ impl Model {
     }
 }
 
+/// Resets the zxids in the status of a serving server to the start of its epoch. Otherwise each
+/// transaction would change the states of all its peers.
+pub fn without_progress(mut status: Status) -> Status {
+    if status.is_serving {
+        let facts = &mut status.facts;
+        facts.history.last_zxid = Zxid::new(facts.history.current_epoch, 0);
+        facts.committed = Zxid::ZERO;
+    }
+    status
+}
+
 impl Run<'_> {
     /// Passes a transition to the monitor, and executes its commands other than saves.
     pub fn execute(&mut self, transition: &Transition<'_>) {
@@ -102,16 +115,7 @@ impl Run<'_> {
         }
         for output in transition.outputs {
             match output {
-                // A reconfiguration can name a server that the model does not run.
-                Output::Peer(dst, _) if dst.0 > model.bounds.servers.into() => {}
-                Output::Peer(dst, message) => {
-                    let envelope = model.envelopes.intern(Envelope {
-                        src: self.id,
-                        dst: *dst,
-                        message: message.clone(),
-                    });
-                    self.effects.sent.push((*dst, Input::Peer(envelope)));
-                }
+                Output::Peer(dst, message) => self.send(*dst, message.clone()),
                 Output::Client(id, output) => {
                     for message in output.clone().into_messages() {
                         self.effects
@@ -119,14 +123,25 @@ impl Run<'_> {
                             .push((*id, model.outputs.intern(message)));
                     }
                 }
-                Output::SetTimer(timer @ Timer::Zab(keepright_zab::Timer::Abandon), _) => {
-                    self.effects.sent.push((self.id, Input::Timeout(*timer)));
-                }
                 Output::SetTimer(timer, _) => self.set_timer(*timer, true),
                 Output::CancelTimer(timer) => self.set_timer(*timer, false),
                 Output::Save(_) => {}
             }
         }
+    }
+
+    /// Sends a message to the server `dst`.
+    pub fn send(&mut self, dst: ServerId, mut message: PeerMsg) {
+        // A reconfiguration can name a server that the model does not run.
+        if dst.0 > self.model.bounds.servers.into() {
+            return;
+        }
+        if let PeerMsg::Zab(Message::Status(status)) = &mut message {
+            *status = without_progress(Status::clone(status)).into();
+        }
+        let src = self.id;
+        let envelope = self.model.envelopes.intern(Envelope { src, dst, message });
+        self.effects.sent.push((dst, Input::Peer(envelope)));
     }
 
     fn set_timer(&mut self, timer: Timer, is_set: bool) {

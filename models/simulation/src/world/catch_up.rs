@@ -117,11 +117,8 @@ impl World<'_> {
     /// could do without.
     pub(super) fn needless_wait(&self, index: usize) -> Option<&'static str> {
         let zab = self.machines[index].zab()?;
-        if self.setup.sites.tree_bytes == 0 || zab.serving() {
+        if self.setup.sites.tree_bytes == 0 || zab.serving() || self.needs_snapshot(index) {
             return None;
-        }
-        if self.needs_snapshot(index) {
-            return zab.is_leading().then_some("lagging-server-wins");
         }
         if zab.repair().is_some() && !zab.congested.is_empty() {
             return Some("repair-waits-for-another-transfer");

@@ -110,8 +110,13 @@ impl World<'_> {
 
     /// Records a change after which servers may stop serving briefly.
     pub(super) fn on_planned_change(&mut self) {
-        self.checks.unsettled_at = self.now;
         self.checks.changed_at = self.now;
+        self.expect_election();
+    }
+
+    /// Allows servers to stop serving briefly. The election still counts for `stable_leader`.
+    pub(super) fn expect_election(&mut self) {
+        self.checks.unsettled_at = self.now;
         self.checks.settled = ServerSet::EMPTY;
     }
 

@@ -7,7 +7,6 @@ use crate::promises::{Promise, Violation};
 use crate::setup::with_server;
 use crate::{Plan, Subject};
 use keepright_engine::search::panics::NO_PANIC;
-use keepright_types::Zxid;
 use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
 use std::time::Duration;
@@ -34,8 +33,7 @@ impl World<'_> {
         }
         let mut data = self.swap_data(self.empty_data(index), lasts / 8);
         // A history that only extends the committed one would not diverge from it.
-        let is_behind =
-            data.disk.end() < self.oracle.last() && data.disk.history.last_change() == Zxid::ZERO;
+        let is_behind = data.disk.end() < self.oracle.last() && !data.disk.history.has_membership();
         if !is_behind {
             data = self.empty_data(index);
         }

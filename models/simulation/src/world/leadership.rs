@@ -4,7 +4,7 @@ use super::{World, millis};
 use crate::promises::Promise;
 use crate::promises::faults::{Fault, FaultKind};
 use crate::witness::Witness;
-use keepright_types::{Epoch, Round, ServerId};
+use keepright_types::{Epoch, ServerId};
 use std::time::Duration;
 
 /// The number of leaders that may be elected after one fault.
@@ -15,8 +15,8 @@ const SHORT_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct Leadership {
     epoch: Epoch,
-    /// The last leader, and the round that it has won.
-    winner: Option<(usize, Round)>,
+    /// The last leader, and its accepted epoch when it won.
+    winner: Option<(usize, Epoch)>,
     elected_at: Duration,
     /// The number of elections since the last fault began or ended.
     elections: u32,
@@ -47,7 +47,7 @@ impl World<'_> {
         }
         let winner = self
             .leader()
-            .and_then(|it| Some((it, self.machines[it].zab()?.role().round())));
+            .and_then(|it| Some((it, self.machines[it].zab()?.leading()?.after)));
         let own = &mut self.checks.leadership;
         if std::mem::replace(&mut own.epoch, self.oracle.epoch()) == own.epoch {
             return;

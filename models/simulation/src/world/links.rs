@@ -241,16 +241,8 @@ impl World<'_> {
                 peer: self.setup.ids[peer],
                 has_data: other.state().zab().storage().has_data(),
             };
-            let summary = other
-                .replica
-                .zab()
-                .summarize(contact.peer, other.state().zab());
-            let is_needed = own.state().zab().needs_summary(contact.peer, &summary);
-            if own.state().zab().is_relevant(contact) {
+            if own.state().zab().search.is_some() {
                 self.step(index, Input::Contact(contact));
-            }
-            if is_needed {
-                self.step(index, Input::Summary(contact.peer, Box::new(summary)));
             }
         }
     }
@@ -285,10 +277,17 @@ impl World<'_> {
                 transferring.insert(id(peer));
             }
         }
+        let round_trip = |peer: &usize| 2 * self.network.latency(self.now, index, *peer);
+        let peers = process
+            .links
+            .keys()
+            .map(|it| (id(it), Some(round_trip(it))));
+        let round_trips = peers.chain([(id(&index), Some(Duration::ZERO))]).collect();
         let reports = [
             (are_known && zab.links() != Some(links.clone())).then_some(Input::Links(links)),
             (zab.congested != congested).then_some(Input::Congested(congested)),
             (zab.transferring != transferring).then_some(Input::Transferring(transferring)),
+            (zab.election.round_trips != round_trips).then_some(Input::RoundTrips(round_trips)),
         ];
         for report in reports.into_iter().flatten() {
             self.step(index, report);

@@ -408,9 +408,7 @@ impl Host<ZooKeeper> for Server<'_, '_> {
             self.process_mut().peers.clear();
             self.world.write_lists(self.index, lists.clone());
         }
-        for input in input.for_replica(self.state()) {
-            self.world.step(self.index, input);
-        }
+        self.world.step(self.index, input.for_replica());
     }
 
     fn emit(&mut self, output: Output<ZooKeeper>) {

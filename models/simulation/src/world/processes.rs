@@ -135,7 +135,7 @@ impl World<'_> {
                         .violation(format!("server {id} does not complete its shutdown")),
                 );
             }
-        } else if deadline <= self.now || !zab.yields || !process.replica.zab().may_lead(id, zab) {
+        } else if deadline <= self.now || (zab.serving() && zab.successor().is_none()) {
             self.crash(index, Duration::ZERO);
         }
     }
@@ -287,6 +287,9 @@ impl World<'_> {
             self.outcome.behaviours.insert(step.behaviour);
             if let Some(witness) = Witness::of_outcome(&step.outcome) {
                 self.count(witness);
+                if witness == Witness::BetterLeader {
+                    self.expect_election();
+                }
             }
             receives_snapshot |= step.receives_snapshot;
             violation = violation.or(step.violation);

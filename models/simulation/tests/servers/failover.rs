@@ -2,11 +2,9 @@
 //! `initLimit`.
 
 use super::{Ensemble, FIVE, USUAL};
-use keepright_service::{Input, PeerMsg};
 use keepright_simulation::Settings;
 use keepright_types::{Epoch, ServerId};
 use keepright_wire::jute::Request;
-use keepright_zab::{Message, Notice};
 
 /// Three voters and one observer.
 const WITH_OBSERVER: Settings = Settings {
@@ -124,20 +122,6 @@ fn server_that_starts_during_an_election_leaves_no_server_following_a_follower()
             ensemble.run_ms(gap_ms);
         }
         ensemble.assert_all_serve_within(3_000);
-    }
-}
-
-#[test]
-fn notice_that_an_earlier_epoch_has_ended_is_ignored() {
-    let mut ensemble = Ensemble::serving(USUAL, 13);
-    let leader = ensemble.leader();
-    let follower = ensemble.learners()[0];
-    let epoch = ensemble.state(follower).zab().epoch().unwrap();
-    for (ended, still_serves) in [(Epoch(epoch.0 - 1), true), (epoch, false)] {
-        let notice = PeerMsg::Zab(Message::Notice(Notice::NotLeading(Some(ended))));
-        ensemble.step(follower, Input::Peer(ServerId(leader.into()), notice));
-        ensemble.run_ms(1);
-        assert_eq!(ensemble.state(follower).serving(), still_serves, "{ended}");
     }
 }
 

@@ -2,10 +2,11 @@
 
 use super::graph::Links;
 use super::state::{Budget, Envelope, World, Writes};
+use super::timers::Timers;
 use keepright_engine::search::intern::Interned;
 use keepright_properties::Mutant;
 use keepright_types::ServerId;
-use keepright_zab::{Contact, DiskHealth, Msg};
+use keepright_zab::{Contact, DiskHealth, Msg, Timer};
 
 pub use keepright_properties::CrashOutcome;
 
@@ -19,12 +20,15 @@ pub enum Action {
     Flush(ServerId),
     /// The election oracle names the `leader` for a LOOKING `server`.
     Elect { server: ServerId, leader: ServerId },
-    /// A server that has a quorum for its vote stops waiting for a better vote.
+    /// A candidate that has the votes of a quorum stops waiting for the remaining ones.
     Finalize(ServerId),
     /// A client sends a write to an established leader.
     Write(ServerId),
-    /// A leader or follower times out on all its peers and goes LOOKING.
+    /// A leader or follower times out on all its peers and goes LOOKING, or a LOOKING server times
+    /// out on its candidate.
     Timeout(ServerId),
+    /// A `timer` of the backstop or of a handover fires at `server`.
+    Expire { server: ServerId, timer: Timer },
     /// A leader times out on the learner `peer` and disconnects it.
     PeerTimeout { server: ServerId, peer: ServerId },
     /// A server receives a report of which peers are reachable.
@@ -72,6 +76,7 @@ impl Action {
             | Self::Finalize(server)
             | Self::Write(server)
             | Self::Timeout(server)
+            | Self::Expire { server, .. }
             | Self::PeerTimeout { server, .. }
             | Self::Links { server, .. }
             | Self::Report { server, .. }
@@ -95,7 +100,12 @@ impl Action {
         let mut spent = Budget::default();
         match self {
             Self::Write(_) => spent.writes = 1,
-            Self::Timeout(_) => spent.timeouts = 1,
+            // An earlier fault has started these timers.
+            Self::Expire {
+                timer: Timer::Penalty | Timer::Handover,
+                ..
+            } => {}
+            Self::Timeout(_) | Self::Expire { .. } => spent.timeouts = 1,
             Self::PeerTimeout { .. } | Self::Links { .. } | Self::Report { .. } | Self::Delay(_) => {
                 spent.link_failures = 1
             }
@@ -141,6 +151,7 @@ impl Action {
             Self::Restart(_) => key(10, 0),
             Self::Snapshot(_) => key(11, 0),
             Self::Heartbeat(_) => key(12, 0),
+            Self::Expire { timer, .. } => key(16, Timers::index(timer) as u16),
             Self::Delay(_) => key(15, 0),
             Self::Alone(_) => key(13, 0),
             Self::Links { links, .. } => key(14, links.0.into()),
@@ -166,19 +177,22 @@ pub enum Report {
     TransferStarted,
     /// No large message is making progress.
     TransferEnded,
-    /// The server should yield in a leadership transfer.
-    Yield,
+    /// The server should hand over its leadership.
+    HandOver,
+    /// The server is about to exit.
+    Stopping,
 }
 
 impl Report {
     /// Every report.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::DiskHealthy,
         Self::DiskSlow,
         Self::DiskStalled,
         Self::TransferStarted,
         Self::TransferEnded,
-        Self::Yield,
+        Self::HandOver,
+        Self::Stopping,
     ];
 
     /// Returns the input of the actor.
@@ -189,7 +203,8 @@ impl Report {
             Self::DiskStalled => Msg::Disk(DiskHealth::Stalled),
             Self::TransferStarted => Msg::Transferring(Links(u8::MAX).servers()),
             Self::TransferEnded => Msg::Transferring(Links(0).servers()),
-            Self::Yield => Msg::Yield(true),
+            Self::HandOver => Msg::HandOver(None),
+            Self::Stopping => Msg::Stopping,
         }
     }
 
@@ -201,7 +216,8 @@ impl Report {
             Self::DiskStalled => "its disk is stalled",
             Self::TransferStarted => "a state transfer makes progress",
             Self::TransferEnded => "no state transfer makes progress",
-            Self::Yield => "another server should lead",
+            Self::HandOver => "another server should lead",
+            Self::Stopping => "it is about to exit",
         };
         format!("server {server} learns that {fact}")
     }

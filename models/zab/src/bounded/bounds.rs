@@ -21,7 +21,7 @@ pub struct Bounds {
     /// Number of client writes
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = budget())]
     pub writes: u8,
-    /// Number of timeouts after which a leader or follower goes LOOKING
+    /// Number of timeouts after which a leader or follower goes LOOKING, or a vote is withdrawn
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = budget())]
     pub timeouts: u8,
     /// Number of server crashes. A crashed server can restart
@@ -52,6 +52,10 @@ pub struct Bounds {
     /// Make each write a batch of two transactions. A follower can receive or save only its first
     #[arg(long, default_value_t = false)]
     pub batches: bool,
+    /// Let every status of the election be delayed. Without this flag, a status arrives at once if
+    /// its recipient would only store it
+    #[arg(long, default_value_t = false)]
+    pub late_statuses: bool,
     /// Number of malformed votes that are in the network at the start, each addressed to a
     /// different server (at most half of --servers)
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = budget())]
@@ -64,6 +68,11 @@ pub struct Bounds {
     #[arg(long, value_name = "N", default_value_t = 0,
           value_parser = clap::value_parser!(u32).range(0..=4_000_000_000))]
     pub accepted_epoch: u32,
+    /// Highest epoch that a leader may propose. With the real election, competing leaders can start
+    /// further epochs without a fault [default: no limit]
+    #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    pub max_epoch: u32,
     /// Vote weight of each server, for example `3,1,0` [default: 1 for every server]
     #[arg(long, default_value_t = Weights::EQUAL, hide_default_value = true)]
     pub weights: Weights,
@@ -96,6 +105,8 @@ pub enum BoundsError {
     NoVoter,
     #[error("--por is only for the models zab, production and fresh")]
     PorModel,
+    #[error("--late-statuses is only for the models with the real election, such as ensemble")]
+    LateStatusesModel,
     #[error(
         "--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, \
          --pending-saves and --weights, and with no other bound"
@@ -346,9 +357,11 @@ impl Bounds {
             snapshots: 0,
             pending_saves: false,
             batches: false,
+            late_statuses: false,
             malformed_votes: 0,
             max_counter: u32::MAX,
             accepted_epoch: 0,
+            max_epoch: u32::MAX,
             unreduced: false,
             por: false,
             weights: Weights::EQUAL,
@@ -362,9 +375,21 @@ impl Bounds {
         self
     }
 
+    /// Lets every status be delayed.
+    pub const fn with_late_statuses(mut self) -> Self {
+        self.late_statuses = true;
+        self
+    }
+
     /// Lets every server start with this accepted epoch.
     pub const fn with_accepted_epoch(mut self, epoch: u32) -> Self {
         self.accepted_epoch = epoch;
+        self
+    }
+
+    /// Omits the steps that propose a higher epoch than this one.
+    pub const fn with_max_epoch(mut self, epoch: u32) -> Self {
+        self.max_epoch = epoch;
         self
     }
 
@@ -401,6 +426,8 @@ impl Bounds {
         }
         // Pending saves include instant saves, because a save can be flushed in the next step.
         raised.pending_saves |= self.pending_saves;
+        raised.late_statuses |= self.late_statuses;
+        raised.max_epoch = raised.max_epoch.max(self.max_epoch);
         raised.unreduced |= self.unreduced;
         raised.por = self.por; // The reduction omits runs but does not change verdicts.
         raised == self
@@ -441,6 +468,7 @@ impl Bounds {
         let switch = |is_on: bool| is_on.then(String::new);
         let counter = (self.max_counter != u32::MAX).then(|| format!(" {}", self.max_counter));
         let epoch = (self.accepted_epoch > 0).then(|| format!(" {}", self.accepted_epoch));
+        let max_epoch = (self.max_epoch != u32::MAX).then(|| format!(" {}", self.max_epoch));
         let weights = (self.weights != Weights::EQUAL).then(|| format!(" {}", self.weights));
         let reconfigure = self.reconfigure.map(|change| format!(" {change}"));
         let malformed_votes = budget(self.malformed_votes);
@@ -454,10 +482,12 @@ impl Bounds {
             ("malformed-votes", "malformed votes", malformed_votes),
             ("max-counter", "counter", counter),
             ("accepted-epoch", "epoch", epoch),
+            ("max-epoch", "epochs", max_epoch),
             ("weights", "weights", weights),
             ("reconfigure", "reconfigure", reconfigure),
             ("batches", "batches", switch(self.batches)),
             ("pending-saves", "pending", switch(self.pending_saves)),
+            ("late-statuses", "late", switch(self.late_statuses)),
             ("unreduced", "unreduced", switch(self.unreduced)),
             ("por", "por", switch(self.por)),
         ]

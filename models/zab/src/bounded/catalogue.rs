@@ -45,6 +45,7 @@ const ENSEMBLE: Setting = Setting {
     keeps_obsolete: false,
     symmetry: false,
     bootstrap: None,
+    consultation: false,
     disks: Disks::Intact,
     links: false,
     health: false,
@@ -130,6 +131,7 @@ const PRODUCTION: Setting = Setting {
 
 const FRESH: Setting = Setting {
     name: "fresh",
+    consultation: true,
     bootstrap: Some(bootstrap::BOUNDED),
     disks: Disks::Replaced,
     ..PRODUCTION
@@ -150,7 +152,11 @@ pub const ALL: &[Spec] = &[
         setting: ELECTION,
         subject: "leader election",
         about: "leader election only, with every order of starts, crashes and restarts",
-        bounds: &[Bounds::new(3, 0, 0, 1), Bounds::new(3, 0, 1, 1)],
+        bounds: &[
+            Bounds::new(3, 0, 0, 1),
+            Bounds::new(3, 0, 1, 1),
+            Bounds::new(3, 0, 0, 1).with_late_statuses(),
+        ],
         invariants: &[Group::Election],
     },
     Spec {
@@ -277,12 +283,14 @@ pub const ALL: &[Spec] = &[
         bounds: &[
             Bounds::new(3, 1, 0, 0),
             Bounds::new(3, 0, 0, 1),
-            Bounds::new(3, 2, 1, 0),
+            Bounds::new(3, 1, 1, 0),
             Bounds::new(3, 1, 0, 1),
             Bounds::new(2, 2, 1, 1),
+            Bounds::new(3, 0, 0, 0).with_late_statuses(),
+            Bounds::new(2, 1, 1, 1).with_late_statuses(),
             Bounds::new(2, 2, 1, 1).with(PENDING),
             Bounds::new(2, 1, 0, 0).with(OBSERVER),
-            Bounds::new(2, 1, 2, 0).with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 2, 3),
             Bounds {
                 malformed_votes: 1,
                 ..Bounds::new(2, 1, 1, 1).without_reductions()
@@ -340,6 +348,7 @@ pub const ALL: &[Spec] = &[
                 .with_reconfiguration(1, 1, 3),
             Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG).with(WIPE),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
+            Bounds::new(2, 1, 0, 0).with(WIPE).with(WIPE),
             Bounds::new(2, 1, 0, 1).with(WIPE | PENDING),
             FORGOTTEN_EPOCH.with(WIPE),
         ],
@@ -378,8 +387,10 @@ pub const ALL: &[Spec] = &[
         subject: "hung disks and leadership transfer",
         about: "all four phases, with right or wrong reports about disks and transfers",
         bounds: &[
-            Bounds::new(3, 1, 0, 0).with(LINK_FAILURE),
-            Bounds::new(3, 0, 1, 0),
+            Bounds::new(3, 0, 0, 0).with(LINK_FAILURE).with_max_epoch(2),
+            Bounds::new(2, 1, 1, 0).with(LINK_FAILURE).with_max_epoch(2),
+            Bounds::new(3, 1, 0, 0),
+            Bounds::new(3, 0, 1, 0).with_max_epoch(2),
         ],
         invariants: &[Group::SingleWrite, Group::Election],
     },
@@ -399,10 +410,20 @@ pub const ALL: &[Spec] = &[
         subject: "elections, flow control and batches",
         about: "all four phases, with the real election, flow control and batches",
         bounds: &[
-            Bounds::new(3, 1, 0, 1)
+            Bounds::new(3, 1, 0, 0)
                 .with(BATCHES | LINK_FAILURE)
                 .with_por(),
-            Bounds::new(3, 1, 0, 1).with(BATCHES).with_por(),
+            Bounds::new(3, 1, 0, 1).with_por(),
+            Bounds::new(2, 1, 1, 0)
+                .with(BATCHES | LINK_FAILURE | PENDING)
+                .with_por(),
+            Bounds::new(2, 1, 0, 1)
+                .with(BATCHES | LINK_FAILURE | PENDING)
+                .with_por(),
+            Bounds::new(3, 1, 0, 1)
+                .with(BATCHES)
+                .with_max_epoch(2)
+                .with_por(),
             Bounds::new(2, 1, 1, 1)
                 .with(BATCHES | LINK_FAILURE | PENDING)
                 .with_por(),
@@ -418,8 +439,8 @@ pub const ALL: &[Spec] = &[
         about: "the model production from empty disks, with the bootstrap rule and epoch ids",
         bounds: &[
             Bounds::new(3, 1, 0, 0).with(BATCHES).with_por(),
-            Bounds::new(3, 1, 0, 1).with(BATCHES).with_por(),
-            Bounds::new(3, 0, 1, 0).with_por(),
+            Bounds::new(3, 0, 0, 1).with_max_epoch(2).with_por(),
+            Bounds::new(2, 1, 0, 1).with(BATCHES | LINK_FAILURE),
             Bounds::new(2, 1, 1, 1).with(BATCHES | LINK_FAILURE),
         ],
         invariants: &[Group::DiskFault, Group::ReplacedDisk],
@@ -454,6 +475,9 @@ impl Spec {
         };
         if bounds.por && ![ZAB.name, PRODUCTION.name, FRESH.name].contains(&self.setting.name) {
             return Err(BoundsError::PorModel);
+        }
+        if bounds.late_statuses && self.setting.elections == Elections::External {
+            return Err(BoundsError::LateStatusesModel);
         }
         let of_phases = Bounds {
             observers: bounds.observers,

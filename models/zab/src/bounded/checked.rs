@@ -176,6 +176,9 @@ fn saved(action: &Action) -> Value {
         }
         Action::Restart(server) => json!({ "restart": { "server": server } }),
         Action::Snapshot(server) => json!({ "snapshot": { "server": server } }),
+        Action::Expire { server, timer } => {
+            json!({ "expire": { "server": server, "timer": timer } })
+        }
         Action::Delay(server) => json!({ "delay": { "server": server } }),
         Action::Heartbeat(server) => json!({ "heartbeat": { "server": server } }),
     }

@@ -33,7 +33,7 @@ named! {
     /// A message, timer, local input or fault that a server can experience.
     pub enum Input as &'static str {
         Start => "start",
-        Notification => "Notification",
+        Status => "Status",
         FollowerInfo => "FollowerInfo",
         NewEpoch => "NewEpoch",
         AckEpoch => "AckEpoch",
@@ -83,7 +83,7 @@ named! {
 
 impl Input {
     pub(super) fn of(input: &runtime::Input<'_>) -> Self {
-        use runtime::Input::{Deliver, Local, Timeout};
+        use runtime::Input::{Decline, Deliver, Local, Timeout};
         match input {
             Deliver(envelope) => Self::of_message(&envelope.message),
             Local(Msg::Peer(message)) => Self::of_message(message),
@@ -92,22 +92,28 @@ impl Input {
             Local(Msg::Snapshot(_)) => Self::Snapshot,
             Local(Msg::Contact(_)) => Self::Contact,
             Local(Msg::Elected(_)) => Self::Elected,
-            Local(Msg::Links(_) | Msg::Congested(_) | Msg::Summary(..)) => Self::Links,
-            Local(Msg::Disk(_) | Msg::Transferring(_) | Msg::Yield(_)) => Self::Report,
-            Timeout(Timer::Abandon | Timer::Overdue | Timer::Disk | Timer::Commit) => {
+            Local(Msg::Links(_) | Msg::Congested(_)) => Self::Links,
+            Local(
+                Msg::Disk(_)
+                | Msg::Transferring(_)
+                | Msg::HandOver(_)
+                | Msg::RoundTrips(_)
+                | Msg::Stopping,
+            )
+            | Decline(_) => Self::Report,
+            Timeout(Timer::Discovery | Timer::Penalty | Timer::Handover | Timer::Commit) => {
                 Self::HealthTimeout
             }
             Timeout(Timer::Heartbeat | Timer::Probe | Timer::Fetch) => Self::Heartbeat,
             Timeout(Timer::Finalize) => Self::Finalize,
             Timeout(Timer::Establish) => Self::Establish,
-            Timeout(Timer::Peer(_)) => Self::PeerTimeout,
+            Timeout(Timer::Peer(_) | Timer::Candidate) => Self::PeerTimeout,
         }
     }
 
     fn of_message(message: &Message<Writes>) -> Self {
         match message {
-            // A notice only starts a timer, which does not count as an effect.
-            Message::Notification(_) | Message::Notice(_) => Self::Notification,
+            Message::Status(_) => Self::Status,
             Message::FollowerInfo(_) => Self::FollowerInfo,
             Message::NewEpoch(_) => Self::NewEpoch,
             Message::AckEpoch(_) => Self::AckEpoch,
@@ -121,8 +127,8 @@ impl Input {
             Message::Ack(_) => Self::Ack,
             Message::Commit(_) => Self::Commit,
             Message::Inform(_) => Self::Inform,
-            Message::RepairRequest(_) | Message::RepairResponse(_) => {
-                unreachable!("this model has no corrupt disks")
+            Message::RepairRequest(_) | Message::RepairResponse(_) | Message::DiskReplaced(_) => {
+                unreachable!("this model has no corrupt disks and no disk ids")
             }
             Message::Fetch(_) => Self::Fetch,
             Message::Reject(_) => Self::Reject,
@@ -147,7 +153,7 @@ impl Phase {
             return Self::Down;
         };
         match state.role() {
-            Role::Looking(_) => Self::Looking,
+            Role::Looking => Self::Looking,
             Role::Following(Follower { serving: true, .. }) => Self::FollowsServing,
             Role::Following(Follower { epoch: Some(_), .. }) => Self::FollowsEpoch,
             Role::Following(_) => Self::FollowsUnknown,
@@ -179,7 +185,7 @@ mod tests {
     #[test]
     fn reports_only_unexercised_inputs_as_missing() {
         let missing = coverage_of("zab", Bounds::new(3, 1, 0, 0)).missing();
-        for left_out in ["Notification", "crash", "Trunc", "Inform"] {
+        for left_out in ["Status", "crash", "Trunc", "Inform"] {
             assert!(missing.contains(&left_out), "{left_out}");
         }
         for done in ["start", "elected", "Propose", "saved"] {

@@ -45,8 +45,8 @@ pub fn of_path(model: &Environment, path: &[(World, Option<Action>)]) -> Diagram
         title: model.info().heading(),
         lanes: servers.map(|id| format!("server {id}")).collect(),
         rows,
-        // Omit undelivered votes: servers repeat them, and each vote replaces the previous one.
-        undelivered: messages.undelivered(&["Propose", "Inform"], "Notification"),
+        // Omit undelivered statuses: servers repeat them, and each replaces the previous one.
+        undelivered: messages.undelivered(&["Propose", "Inform"], "Status"),
         violation: trace::violation(model, path),
     }
 }
@@ -68,6 +68,7 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
         Action::Timeout(_)
         | Action::PeerTimeout { .. }
         | Action::Links { .. }
+        | Action::Expire { .. }
         | Action::Delay(_)
         | Action::Report { .. } => Mark::Timeout,
         _ => Mark::Step,
@@ -79,7 +80,7 @@ fn marks(action: Action) -> Vec<(usize, Mark)> {
 pub fn role_label<P: Payload>(role: Option<&Role<P>>) -> LaneState {
     let (kind, label) = match role {
         None => (LaneRole::Down, "down".to_owned()),
-        Some(Role::Looking(_)) => (LaneRole::Idle, "LOOKING".to_owned()),
+        Some(Role::Looking) => (LaneRole::Idle, "LOOKING".to_owned()),
         Some(Role::Following(Follower { leader, epoch, .. })) => {
             let epoch = epoch.map_or(String::new(), |epoch| format!(", epoch {epoch}"));
             (LaneRole::Follows, format!("FOLLOWING {leader}{epoch}"))

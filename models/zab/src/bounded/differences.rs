@@ -4,7 +4,7 @@
 
 use super::model::{Disks, Environment};
 use keepright_engine::explore::differences::Differences;
-use keepright_zab::Config;
+use keepright_zab::{Config, Elections};
 
 impl Environment {
     /// Returns how the model differs from a server with default settings.
@@ -17,6 +17,7 @@ impl Environment {
     /// Returns the simplifications of the environment, which the configuration does not show.
     fn simplifications(&self) -> impl Iterator<Item = &'static str> {
         let setting = self.setting;
+        let has_statuses = setting.elections == Elections::Held;
         let all = [
             (true, "A transaction has one byte."),
             (
@@ -27,6 +28,14 @@ impl Environment {
                 setting.disks == Disks::Intact,
                 "New disks count as intact, and epochs have no ids.",
             ),
+            (
+                has_statuses,
+                "A link holds only its newest status, and statuses omit the progress within a role.",
+            ),
+            (
+                has_statuses,
+                "A status that is only stored arrives at once, unless the bounds include \"late\".",
+            ),
             (true, "Disks have no ids."),
             (
                 true,
@@ -36,10 +45,7 @@ impl Environment {
                 setting.delays,
                 "The timers of flow control fire together, once for each link failure.",
             ),
-            (
-                !setting.links,
-                "No links, congestion or summaries of peers are reported.",
-            ),
+            (!setting.links, "No links or congestion are reported."),
             (!setting.health, "No slow disks or transfers are reported."),
         ];
         all.into_iter()
@@ -74,9 +80,9 @@ mod tests {
     }
 
     #[test]
-    fn model_fresh_lacks_no_feature_except_consultation() {
+    fn model_fresh_lacks_no_feature_except_numbered_statuses() {
         let spec = catalogue::find("fresh").unwrap();
         let found = spec.unmodified(spec.bounds[0]).differences();
-        assert_eq!(found.features, ["consultation_wait=off (1s)"]);
+        assert_eq!(found.features, ["numbers_statuses=off (on)"]);
     }
 }

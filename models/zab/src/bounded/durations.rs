@@ -13,3 +13,9 @@ pub const PEER: Duration = Duration::from_secs(5);
 pub const ESTABLISH: Duration = Duration::from_secs(10);
 /// The time for which an established leader waits for its stalled disk.
 pub const DISK: Duration = Duration::from_secs(2);
+/// The time without a status after which a server withdraws its vote.
+pub const CANDIDATE: Duration = Duration::from_secs(4);
+/// The time limit for the discovery of a leader that has not failed before.
+pub const DISCOVERY: Duration = Duration::from_secs(6);
+/// The unit of the time for which a failed leader ranks last.
+pub const PENALTY: Duration = Duration::from_secs(3);

@@ -9,21 +9,21 @@ use super::faults;
 use super::graph::Links;
 use super::model::Environment;
 use super::state::{Budget, CachedProcess, Envelope, OwnSteps, Process, World, Writes, sort_inbox};
+use super::statuses;
 use super::successors::SuccessorCache;
 use keepright_engine::search::intern::Interned;
 use keepright_properties::Mutant;
 use keepright_properties::invariants::Record;
 use keepright_properties::prelude::*;
 use keepright_properties::refinement::check_initial_message;
-use keepright_types::{Epoch, Round, ServerId, Zxid};
-use keepright_zab::{Elections, Message, Notification, PeerState, Role, State, Storage, Vote};
+use keepright_types::{Epoch, ServerId, Zxid};
+use keepright_zab::{Elections, Handover, Message, PeerRole, Role, State, Status, Storage, Timer};
 use stateright::{Model, Property};
 
 impl Environment {
     fn init_state(&self, disks: &[Storage<Writes>]) -> World {
-        let injected = self.malformed_votes().chain(self.forged()).collect();
-        let mut injected = self.intern_envelopes(injected);
-        sort_inbox(&mut injected);
+        let injected = self.forged().into_iter().collect();
+        let injected = self.intern_envelopes(injected);
         let down = |(id, disk): (ServerId, &Storage<Writes>)| {
             let process = self.intern_process(Process::down(disk.clone()));
             let inbox = injected.iter().copied().filter(|e| e.dst == id);
@@ -43,26 +43,30 @@ impl Environment {
                 world = started.expect("a server can start from its initial disk");
             }
         }
+        for vote in self.intern_envelopes(self.malformed_votes().collect()) {
+            let node = &mut world.nodes[vote.dst.0 as usize - 1];
+            let mut inbox = node.inbox.clone();
+            inbox.retain(|earlier| !statuses::replaces(&vote, earlier));
+            inbox.push(vote);
+            sort_inbox(&mut inbox);
+            *node = self.intern_node(node.id, node.process, inbox);
+        }
+        world.seal();
         world
     }
 
-    /// Returns first-round votes for a server that does not exist. The last server sends one to the
+    /// Returns statuses that vote for a server that does not exist. The last server sends one to the
     /// first, the second last to the second, and so on.
     pub fn malformed_votes(&self) -> impl Iterator<Item = Envelope> {
-        let vote = Vote {
-            leader: ServerId(u64::from(u8::MAX)),
-            current_epoch: Epoch(0),
-            last_zxid: Zxid::ZERO,
-            change: Zxid::ZERO,
-            has_membership: false,
-            penalty: keepright_zab::Penalty::NONE,
+        let mut status = Status {
+            role: PeerRole::Looking(Some(ServerId(u64::from(u8::MAX)))),
+            ..Status::default()
         };
-        let round = Round::first(Epoch(0));
-        let peer_state = PeerState::Looking(vote);
+        status.facts.electorate.now = self.zab.config.membership.clone();
         (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(move |i| Envelope {
             src: ServerId(u64::from(self.bounds.servers - i)),
             dst: ServerId(u64::from(1 + i)),
-            message: Message::Notification(Notification { round, peer_state }),
+            message: Message::Status(status.clone().into()),
         })
     }
 
@@ -127,20 +131,46 @@ impl Environment {
         if !process.unsaved.is_empty() {
             actions.push(Action::Flush(server));
         }
+        // The other models fail a leader only by `Timer::Establish`, which has the same effect.
+        let has_backstop = self.setting.health || self.setting.election_alone;
         match state.role() {
-            Role::Looking(_) if self.setting.elections == Elections::External => {
+            Role::Looking if self.setting.elections == Elections::External => {
                 let joining = self.bounds.reconfigure.map(Reconfiguration::all_voters);
                 let voters = self.zab.config.membership.voters.clone();
                 for leader in voters.union(&joining.unwrap_or_default()).iter() {
                     actions.push(Action::Elect { server, leader });
                 }
             }
-            Role::Looking(election) => {
-                actions.extend((election.supporters.len() > 1).then_some(Action::Finalize(server)));
+            Role::Looking => {
+                actions.extend(
+                    state
+                        .election
+                        .is_finalizing
+                        .then_some(Action::Finalize(server)),
+                );
+                let is_waiting = |candidate| candidate != server || has_backstop;
+                let may_time_out = budget.timeouts > 0 && state.candidate().is_some_and(is_waiting);
+                actions.extend(may_time_out.then_some(Action::Timeout(server)));
             }
             Role::Following(_) | Role::Leading(_) => {
                 actions.extend((budget.timeouts > 0).then_some(Action::Timeout(server)));
             }
+        }
+        let may_fail = has_backstop && budget.timeouts > 0 && state.is_leading();
+        // An offer does not expire here, because failed handovers could start any number of epochs.
+        for (timer, is_enabled) in [
+            (Timer::Penalty, state.election.has_penalty),
+            (
+                Timer::Handover,
+                matches!(
+                    state.election.handover,
+                    Handover::Considered(..) | Handover::CatchingUp(..)
+                ),
+            ),
+            (Timer::Discovery, may_fail),
+            (Timer::Commit, may_fail),
+        ] {
+            actions.extend(is_enabled.then_some(Action::Expire { server, timer }));
         }
         let is_waiting = self.setting.delays && waits_for_transfer(state);
         if self.setting.delays {

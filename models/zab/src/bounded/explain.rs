@@ -83,6 +83,7 @@ pub fn describe_action(action: &Action) -> String {
         }
         Action::Restart(server) => format!("server {server} starts"),
         Action::Snapshot(server) => format!("server {server} takes a snapshot"),
+        Action::Expire { server, timer } => format!("the timer {timer:?} of server {server} fires"),
         Action::Delay(server) => format!("the flow control timers of server {server} fire"),
         Action::Heartbeat(server) => format!("server {server} sends a heartbeat"),
     }
@@ -112,7 +113,14 @@ pub fn server_line(id: ServerId, process: &Process) -> String {
     let storage = state.storage();
     let epochs = describe_epochs(storage);
     let history = describe_history(&storage.history);
-    let mut line = format!("s{id} {}; {epochs}; {history}", state.role());
+    let mut line = format!("s{id} {}", state.role());
+    if let Some(candidate) = state.candidate() {
+        let _ = write!(line, ", votes for {candidate}");
+        for peer in state.supporters(id).iter() {
+            let _ = write!(line, ", has the vote of {peer}");
+        }
+    }
+    let _ = write!(line, "; {epochs}; {history}");
     if state.committed() > Zxid::ZERO {
         let _ = write!(line, "; committed {}", state.committed());
     }

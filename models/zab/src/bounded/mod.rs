@@ -27,6 +27,7 @@ mod phases;
 pub(crate) mod por;
 pub(crate) mod properties;
 pub mod state;
+pub(crate) mod statuses;
 pub(crate) mod successors;
 pub(crate) mod symmetry;
 pub(crate) mod timers;

@@ -50,6 +50,8 @@ pub struct Setting {
     pub symmetry: bool,
     /// The limits of the search for an existing ensemble, if the model covers the bootstrap rule.
     pub bootstrap: Option<Bootstrap>,
+    /// Whether a server that restarts waits for the statuses of its voters, or for one heartbeat.
+    pub consultation: bool,
     /// The faults that can affect the disks of voters.
     pub disks: Disks,
     /// Whether servers receive reports of reachable peers. If so, the link failure budget limits
@@ -199,8 +201,15 @@ impl Environment {
             commit_timeout: durations::PEER,
             establish_timeout: durations::ESTABLISH,
             flow_control: None,
-            // The environment delivers no summaries, so a server must not wait for them.
-            consultation_wait: Duration::ZERO,
+            candidate_timeout: durations::CANDIDATE,
+            discovery_timeout: durations::DISCOVERY,
+            penalty: durations::PENALTY,
+            numbers_statuses: false,
+            consultation_wait: if setting.consultation {
+                durations::HEARTBEAT
+            } else {
+                Duration::ZERO
+            },
             ..Config::new(bounds.membership())
         };
         if setting.flow_control {

@@ -9,12 +9,12 @@ use super::state::{
     Budget, CachedProcess, Effect, Envelope, Inbox, LocalStep, Node, OwnSteps, RemoteEffect, World,
     Writes,
 };
+use super::statuses;
 use keepright_engine::search::intern::{Interned, mix};
 use keepright_engine::search::lossy_cache::Cache;
 use keepright_properties::obsolete::{FaultModel, Peer, Sender};
 use keepright_properties::prelude::*;
 use keepright_types::ServerId;
-use keepright_zab::Message;
 use std::hash::Hash;
 use std::sync::OnceLock;
 
@@ -113,7 +113,8 @@ impl Key {
 }
 
 impl Environment {
-    /// Interns a node. `inbox` must be sorted with [`sort_inbox`](super::state::sort_inbox).
+    /// Interns a node, after delivering its quiet statuses. `inbox` must be sorted with
+    /// [`sort_inbox`](super::state::sort_inbox).
     pub fn intern_node(
         &self,
         id: ServerId,
@@ -122,7 +123,7 @@ impl Environment {
     ) -> Interned<Node> {
         let node = Node {
             id,
-            process,
+            process: self.after_quiet_statuses(process, &inbox),
             inbox,
             deliveries: OnceLock::new(),
         };
@@ -245,6 +246,7 @@ impl Environment {
         let is_obsolete = |envelope: &Envelope| self.is_obsolete(rules, *from, to, envelope);
         inbox.retain(|envelope| envelope.src != from.id || !is_obsolete(envelope));
         for envelope in sent {
+            inbox.retain(|earlier| !statuses::replaces(envelope, earlier));
             let slot = inbox.binary_search_by_key(&envelope.order(), |e| e.order());
             if let Err(slot) = slot
                 && !is_obsolete(envelope)
@@ -252,7 +254,6 @@ impl Environment {
                 inbox.insert(slot, *envelope);
             }
         }
-        self.drop_superseded(rules, to, inbox);
     }
 
     /// Returns the node with the server replaced by `process` and obsolete messages removed.
@@ -270,7 +271,6 @@ impl Environment {
             let from = sender(envelope.src, world.server(envelope.src).get());
             !self.is_obsolete(rules, from, &to, envelope)
         });
-        self.drop_superseded(rules, &to, &mut inbox);
         self.intern_node(node.id, process, inbox)
     }
 
@@ -306,22 +306,6 @@ impl Environment {
             steps_down: rules.steps_down && (!self.setting.delays || self.bounds.timeouts > 0),
         }
     }
-
-    /// Drops messages whose effect is always covered by another message from the same sender. Only
-    /// election messages can be superseded.
-    fn drop_superseded(&self, rules: RemainingFaults, to: &Peer<'_, Writes>, inbox: &mut Inbox) {
-        if self.setting.keeps_obsolete {
-            return;
-        }
-        let is_vote = |e: &Interned<Envelope>| matches!(e.message, Message::Notification(_));
-        let votes: Inbox = inbox.iter().copied().filter(is_vote).collect();
-        let zab = &self.zab;
-        let faults = self.faults(rules);
-        inbox.retain(|envelope| {
-            let mut others = votes.iter().filter(|other| other.src == envelope.src);
-            !others.any(|other| zab.is_superseded(to, &envelope.message, &other.message, faults))
-        });
-    }
 }
 
 /// Returns the view of a sender that the obsolete-message rule needs.
@@ -329,7 +313,6 @@ pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
     Sender {
         id,
         durable: known.mark,
-        follows: known.follows,
     }
 }
 

@@ -146,7 +146,7 @@ mod tests {
     #[test]
     fn states_survive_packing_and_unpacking() {
         let spec = catalogue::find("ensemble").expect("it is in the catalogue");
-        let model = spec.unmodified(spec.bounds[0]);
+        let model = spec.unmodified(spec.bounds[1]);
         let all = Mutex::new(model.init_states());
         let limits = Limits {
             max_states: Some(2_000),
@@ -157,7 +157,7 @@ mod tests {
         let all = all.into_inner().expect("no panic");
         assert!(all.len() > 1_000);
         // A new model has interned nothing yet, like a model in another process.
-        let other = spec.unmodified(spec.bounds[0]);
+        let other = spec.unmodified(spec.bounds[1]);
         let bytes = pack(&all).expect("bytes");
         let again = unpack(&other, &bytes).expect("states");
         let hashes = |worlds: &[World]| {

@@ -192,7 +192,7 @@ impl<'a> Phase<'a> {
     /// Names the `leader` for `server`, and returns the messages that the server then sends. A
     /// server that has a role restarts first. A timeout would not end the role of a sole voter.
     fn join(&mut self, server: ServerId, leader: ServerId) -> &'static [Interned<Envelope>] {
-        if !matches!(self.world.role(server), Some(Role::Looking(_))) {
+        if !matches!(self.world.role(server), Some(Role::Looking)) {
             let left = CrashOutcome::default();
             self.take(Action::Crash { server, left });
             self.take(Action::Restart(server));

@@ -38,7 +38,7 @@ impl Timing {
             },
             _ => false,
         };
-        let has_role = !matches!(after.role(), None | Some(Role::Looking(_)));
+        let has_role = !matches!(after.role(), None | Some(Role::Looking));
         if is_early {
             Self::Early
         } else if action.spends() != 0 && !has_role {
@@ -236,7 +236,7 @@ impl<F: FnMut(&[World])> MacroStep<'_, F> {
     fn is_premature(&self, step: &LocalStep) -> bool {
         let of = |server| self.world().server(server).get().role();
         match (of(step.server), step.after.role()) {
-            (Some(Role::Looking(_)), Some(Role::Following(follower))) => {
+            (Some(Role::Looking), Some(Role::Following(follower))) => {
                 !matches!(of(follower.leader), Some(Role::Leading(_)))
             }
             _ => false,

@@ -27,10 +27,7 @@ pub struct CachedProcess {
     pub process: Process,
     /// A summary of the disk.
     pub mark: DurableMark,
-    /// Whether the server follows another server.
-    pub follows: bool,
-    /// The hash of `mark` and `follows`, which determine whether messages from this server are
-    /// obsolete.
+    /// The hash of `mark`, which determines whether messages from this server are obsolete.
     pub sender_hash: u64,
     /// The cached steps, keyed by action.
     pub steps: Row<Option<&'static LocalStep>>,
@@ -41,11 +38,9 @@ pub struct CachedProcess {
 impl From<Process> for CachedProcess {
     fn from(process: Process) -> Self {
         let mark = process.mark();
-        let follows = process.follows();
         Self {
             mark,
-            sender_hash: fingerprint(&(mark, follows)),
-            follows,
+            sender_hash: fingerprint(&mark),
             process,
             steps: Row::default(),
             own_steps: Row::default(),
@@ -335,7 +330,7 @@ pub struct RemoteEffect {
     /// The recipient.
     pub to: ServerId,
     /// Whether earlier messages of the sender may have become obsolete, because the sender made
-    /// data durable or found a leader.
+    /// data durable.
     pub changes_sender: bool,
     /// The interned number of `effect`, stored here to avoid a memory access.
     pub number: u32,
@@ -391,8 +386,8 @@ pub struct LocalStep {
     pub unrefined: keepright_properties::refinement::Unrefined,
     /// See [`Step::alone`].
     pub alone: Option<Entry<u8>>,
-    /// Whether a LOOKING server becomes a leader with the votes of other servers.
-    pub is_elected: bool,
+    /// Whether the step only stores a status. See `statuses.rs`.
+    pub is_quiet: bool,
     /// Whether the step can change the ghost record.
     pub updates_record: bool,
 }

@@ -10,6 +10,7 @@ use super::node::{Edit, NodeCache, RemainingFaults};
 use super::packed;
 use super::properties::EvaluationCache;
 use super::state::{Budget, CachedProcess, HashSums, LocalStep, World};
+use super::statuses::is_status;
 use keepright_engine::search::collisions;
 use keepright_engine::search::engine::{self, Expand, Successor, touch};
 use keepright_engine::search::intern::Interned;
@@ -79,11 +80,11 @@ impl Environment {
     }
 
     /// Drops all messages from and to a server. The model assumes that no message outlives the
-    /// replacement of a disk.
+    /// replacement of a disk. The statuses of its peers stay, because each heartbeat repeats them.
     fn drop_messages(&self, world: &mut World, server: ServerId) {
         for node in &mut world.nodes {
             let mut inbox = node.inbox.clone();
-            inbox.retain(|envelope| envelope.src != server && envelope.dst != server);
+            inbox.retain(|it| it.src != server && (it.dst != server || is_status(it)));
             *node = self.intern_node(node.id, node.process, inbox);
         }
     }
@@ -157,9 +158,6 @@ impl Environment {
     ) -> Interned<Record<u8>> {
         let old = world.record;
         let find = || self.recorded(old, &|id| world.server(id), step);
-        if step.is_elected {
-            return find(); // The result also depends on the other servers, so it is not cached.
-        }
         let key = u64::from(step.number) << 32 | u64::from(old.number());
         memory.records.get(key, find)
     }
@@ -181,9 +179,8 @@ impl Environment {
         record.sent_before_durable |= step.sent_before_durable;
         record.broke_promise |= step.broke_promise;
         record.left_behind |= step.left_behind;
-        let others = |id| server(id).get().state.as_ref();
         let before = server(step.server).get().state.as_ref();
-        record.observe(step.server, before, state, others);
+        record.observe(step.server, before, state);
         if let Some(before) = before.filter(|_| self.setting.strict_reconfig) {
             record.observe_reconfiguration(before, state);
         }

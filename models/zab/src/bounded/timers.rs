@@ -4,13 +4,13 @@
 //! time. That alone would hide a handler that forgets to set a timer and waits forever, so every
 //! step is checked for this mistake.
 
-use super::durations::{DISK, ESTABLISH, FINALIZE, HEARTBEAT, PEER};
+use super::durations::{CANDIDATE, DISCOVERY, DISK, ESTABLISH, FINALIZE, HEARTBEAT, PEER, PENALTY};
 use super::explain;
 use super::model::Environment;
 use super::state::{Step, Writes};
 use keepright_properties::runtime::Input;
 use keepright_types::ServerId;
-use keepright_zab::{DiskHealth, Elections, Role, State, Timer};
+use keepright_zab::{Decision, Handover, Role, State, Timer};
 use smallvec::SmallVec;
 use std::time::Duration;
 
@@ -22,23 +22,24 @@ pub struct Timers([u8; 24]);
 const LAST_ID: u8 = 8;
 
 impl Timers {
-    fn index(timer: Timer) -> usize {
+    pub(super) fn index(timer: Timer) -> usize {
         match timer {
             Timer::Heartbeat => 0,
             Timer::Finalize => 1,
             Timer::Establish => 2,
-            Timer::Abandon => 3,
-            Timer::Disk => 4,
+            Timer::Candidate => 3,
+            Timer::Handover => 4,
             Timer::Commit => 5,
             Timer::Probe => 6,
             Timer::Fetch => 7,
-            Timer::Overdue => 8,
+            Timer::Discovery => 8,
+            Timer::Penalty => 9,
             Timer::Peer(ServerId(id)) => {
                 assert!(
                     id <= u64::from(LAST_ID),
                     "a model has at most {LAST_ID} servers"
                 );
-                9 + id as usize
+                10 + id as usize
             }
         }
     }
@@ -53,13 +54,9 @@ impl Timers {
         self.0[Self::index(timer)] = value;
     }
 
-    /// Starts a timer, or cancels it if `duration` is `None`.
+    /// Starts a timer, or cancels it if `duration` is `None`. A timer runs for at most 254 rounds.
     pub fn set(&mut self, timer: Timer, duration: Option<Duration>) {
-        let rounds = |duration: Duration| {
-            let rounds =
-                u8::try_from(duration.as_secs()).expect("a timer runs for at most 255 rounds");
-            rounds.saturating_add(1)
-        };
+        let rounds = |duration: Duration| u8::try_from(duration.as_secs() + 1).unwrap_or(u8::MAX);
         self.put(timer, duration.map_or(0, rounds));
     }
 
@@ -81,15 +78,17 @@ impl Timers {
     }
 }
 
-/// Returns the duration of a timer.
+/// Returns the duration of a timer, without backoff.
 pub fn duration(timer: Timer) -> Duration {
     match timer {
         Timer::Heartbeat | Timer::Probe | Timer::Fetch => HEARTBEAT,
-        Timer::Finalize | Timer::Overdue => FINALIZE,
+        Timer::Finalize => FINALIZE,
         Timer::Establish => ESTABLISH,
         Timer::Peer(_) | Timer::Commit => PEER,
-        Timer::Abandon => Duration::ZERO,
-        Timer::Disk => DISK,
+        Timer::Candidate => CANDIDATE,
+        Timer::Discovery => DISCOVERY,
+        Timer::Penalty => PENALTY,
+        Timer::Handover => DISK,
     }
 }
 
@@ -107,13 +106,19 @@ impl Environment {
         if state.inflow.has_gap() && !self.zab.is_disk_behind(state) {
             needed.push(Timer::Fetch);
         }
+        if state.election.handover != Handover::None {
+            needed.push(Timer::Handover);
+        }
+        if state.election.failures > 0 {
+            needed.push(Timer::Penalty);
+        }
         match state.role() {
-            Role::Looking(election) => {
-                let voter_config = self.actor(id).voter_config(state);
-                let decides = self.zab.config.elections == Elections::Held
-                    && (election.vote.leader != id || self.actor(id).may_lead(id, state));
-                if decides && voter_config.is_quorum(&election.supporters) {
+            Role::Looking => {
+                if self.actor(id).decide(id, state) == Decision::Finalize {
                     needed.push(Timer::Finalize);
+                }
+                if state.candidate().is_some() {
+                    needed.push(Timer::Candidate);
                 }
             }
             Role::Following(follower) => {
@@ -127,11 +132,8 @@ impl Environment {
                 if !leader.established() {
                     needed.push(Timer::Establish);
                 }
-                if !leader.is_overdue {
-                    needed.push(Timer::Overdue);
-                }
-                if state.disk_health == DiskHealth::Stalled {
-                    needed.push(Timer::Disk);
+                if state.broadcast().is_none() && !leader.serving {
+                    needed.push(Timer::Discovery);
                 }
             }
         }

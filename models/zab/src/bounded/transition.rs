@@ -11,13 +11,14 @@ use super::model::Environment;
 use super::node::{peer, sender};
 use super::state::{Budget, CachedProcess, Effect, Envelope, LocalStep, Process, RemoteEffect};
 use super::state::{Step, Timing, World, Writes, sort_inbox};
+use super::statuses;
 use keepright_engine::search::intern::{Images, Interned};
 use keepright_properties::prelude::*;
 use keepright_properties::refinement::{self, Unrefined};
 use keepright_properties::runtime::{Input, Runtime};
 use keepright_properties::{Mutant, invariants, transaction};
 use keepright_types::ServerId;
-use keepright_zab::{Message, Msg, Out, Role, Snapshot, State, StepOutcome, Storage, Timer};
+use keepright_zab::{Msg, Out, Role, Snapshot, State, StepOutcome, Storage, Timer};
 use smallvec::{SmallVec, smallvec};
 use std::borrow::Cow;
 use std::sync::atomic::Ordering::Relaxed;
@@ -64,7 +65,6 @@ impl Environment {
             zab: self.actor(id),
             id,
             pending_saves: self.bounds.pending_saves,
-            separates_notices: true,
             checks_refinement: self.checks_refinement,
             on_handled: &|input, before, has_effect| {
                 coverage::Input::of(input).count(&self.coverage, Some(before), has_effect);
@@ -104,7 +104,13 @@ impl Environment {
     /// Computes the effect of an action on its server. `budget` is the remaining budget before the
     /// step.
     pub fn local_step(&self, process: &Process, budget: &Budget, action: Action) -> Option<Step> {
-        let step = self.run_action(process, budget, action)?;
+        let mut step = self.run_action(process, budget, action)?;
+        let exceeds =
+            |state: &State<Writes>| state.storage.accepted_epoch.0 > self.bounds.max_epoch;
+        if process.state.is_some() && step.process.state.as_ref().is_some_and(exceeds) {
+            return None;
+        }
+        statuses::restrict(process.state.as_ref(), &mut step);
         if !self.checks_refinement {
             return Some(step);
         }
@@ -221,9 +227,7 @@ impl Environment {
         let is_flagged = step.sent_before_durable || step.broke_promise || step.left_behind;
         let is_recorded = is_flagged || changes_record(old, new);
         let updates_record = is_recorded && new.is_some() || step.alone.is_some();
-        let has_supporters = matches!(before.role(), Some(Role::Looking(election))
-            if election.supporters.iter().any(|id| id != server));
-        let is_elected = has_supporters && new.is_some_and(State::is_leading);
+        let is_quiet = self.is_quiet(action, before, &step);
         let updates_record = updates_record || step.unrefined.0.is_some();
         let after = self.intern_process(step.process);
         let view_changes = !self
@@ -231,7 +235,7 @@ impl Environment {
             .is_alike(&peer(server, before), &peer(server, &after));
         let mut sent = self.intern_envelopes(step.sent);
         if self.setting.election_alone {
-            sent.retain(|envelope| matches!(envelope.message, Message::Notification(_)));
+            sent.retain(|envelope| statuses::is_status(envelope));
         }
         // A model of whole phases has no network. It passes the messages on by itself.
         let (in_order, recipients) = if self.setting.whole_phases {
@@ -275,7 +279,7 @@ impl Environment {
             left_behind: step.left_behind,
             unrefined: step.unrefined,
             alone: step.alone,
-            is_elected,
+            is_quiet,
             updates_record,
         }
     }
@@ -300,6 +304,7 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Links { links, .. }, _) => Input::Local(Msg::Links(links.servers())),
         (Action::Report { report, .. }, _) => Input::Local(report.input()),
         (Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
+        (Action::Expire { timer, .. }, _) => Input::Timeout(timer),
         (Action::Delay(_), _) => {
             let timers = [Timer::Probe, Timer::Heartbeat, Timer::Fetch];
             return timers.into_iter().map(Input::Timeout).collect();
@@ -315,17 +320,18 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Heartbeat(_), _) => Input::Timeout(Timer::Heartbeat),
         (Action::PeerTimeout { peer, .. }, _) => Input::Timeout(Timer::Peer(peer)),
         // These timers fire when a server receives no messages for a long time.
+        (Action::Timeout(_), Role::Looking) => Input::Timeout(Timer::Candidate),
         (Action::Timeout(_), Role::Following(own)) => Input::Timeout(Timer::Peer(own.leader)),
         (Action::Timeout(_), Role::Leading(leader)) => {
             let peers = leader.active.iter().map(Timer::Peer);
-            // Every timer that ends a role has the same effect. A leader with a pending save may
-            // extend `Establish`, but another of these timers can still fire.
-            let last = match state.pending_saves() {
-                0 => Timer::Establish,
-                _ => Timer::Abandon,
-            };
-            let timers = peers.chain([last]);
-            return timers.map(Input::Timeout).collect();
+            let timers = peers.chain([Timer::Establish]);
+            let mut inputs = SmallVec::from_iter(timers.map(Input::Timeout));
+            // A sole voter with a pending save extends `Establish`, but its service can still end
+            // its role.
+            if state.pending_saves() > 0 && !leader.established() {
+                inputs.extend([true, false].map(Input::Decline));
+            }
+            return inputs;
         }
         _ => return SmallVec::new(),
     };

@@ -37,9 +37,6 @@ pub const REPRODUCED: &[Case] = &[
     case("zk1419", Mutant::VotesCycle)
         .within("election", Bounds::new(3, 0, 0, 0))
         .violates("converges"),
-    case("zk1514", Mutant::JoinInsistsOnRound)
-        .within("ensemble", Bounds::new(3, 0, 0, 0))
-        .violates("converges"),
     case("zk1549", Mutant::LogTakenForCommitted)
         .within("zab", Bounds::new(3, 2, 2, 0))
         .violates("prefix_consistency"),

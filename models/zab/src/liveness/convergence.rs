@@ -72,7 +72,7 @@ const PRINTED_ROUNDS: usize = 16;
 
 /// The models and bounds in which convergence is checked by default.
 pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
-    ("election", Bounds::new(3, 0, 0, 1)),
+    ("election", Bounds::new(3, 0, 0, 0)),
     ("zab", Bounds::new(3, 1, 1, 0)),
     ("zab", Bounds::new(3, 1, 0, 1)),
     (
@@ -98,7 +98,7 @@ pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
     ("ensemble", Bounds::new(2, 1, 1, 0).with(RECONFIG)),
     (
         "ensemble",
-        Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 2, 3),
+        Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 2, 3),
     ),
     (
         "reconfig",
@@ -127,7 +127,11 @@ pub(crate) const DEFAULT: &[(&str, Bounds)] = &[
         Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 1, 3),
     ),
     ("links", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
-    ("health", Bounds::new(3, 0, 0, 0).with(LINK_FAILURE)),
+    ("health", Bounds::new(3, 0, 0, 0)),
+    (
+        "health",
+        Bounds::new(3, 0, 0, 0).with(LINK_FAILURE).with_max_epoch(1),
+    ),
 ];
 
 /// A bounded model with convergence properties.
@@ -366,7 +370,13 @@ impl Scheduler<'_> {
             .worst_faults
             .get(self.key(&self.start_from(world)), || {
                 let faults: Vec<Schedule> = if self.model.setting.health {
-                    let of_server = |id| [Schedule::HungDisk(id), Schedule::DeadSuccessor(id)];
+                    let of_server = |id| {
+                        [
+                            Schedule::HungDisk(id),
+                            Schedule::UnreportedHang(id),
+                            Schedule::DeadSuccessor(id),
+                        ]
+                    };
                     world.ids().flat_map(of_server).collect()
                 } else {
                     LinkGraph::all(self.model.size())
@@ -467,7 +477,9 @@ impl Scheduler<'_> {
         if let Some(faulty) = schedule.faulty() {
             return ensemble.up().any(|(id, state)| {
                 let is_committed = state.committed() == state.storage().history.last_zxid();
-                id != faulty && is_established(state) && has_write(state) && is_committed
+                // The followers can commit without the disk of an established leader.
+                let may_lead = id != faulty || schedule == Schedule::UnreportedHang(id);
+                may_lead && is_established(state) && has_write(state) && is_committed
             });
         }
         let cannot_start = ensemble.servers().any(|(_, process)| {
@@ -631,7 +643,7 @@ fn stable_leader(model: &Environment, ensemble: &RoundState) -> Option<ServerId>
     let epoch = leads.epoch()?;
     let serving = ensemble.those(|id, state| serves_with(state, id, leader, leads));
     let joins = |id: ServerId, state: &State<Writes>| match state.role() {
-        Role::Looking(election) => election.supporters == ServerSet::of(id),
+        Role::Looking => state.supporters(id).is_empty(),
         Role::Following(_) | Role::Leading(_) => false,
     };
     let is_stable = model.zab.voter_config(leads).is_quorum(&serving)

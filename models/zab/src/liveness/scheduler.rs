@@ -10,6 +10,7 @@ use crate::bounded::action::Report;
 use crate::bounded::graph::{LinkGraph, Links};
 use crate::bounded::model::{Environment, Setting};
 use crate::bounded::state::{CachedProcess, Envelope, Process, World, Writes};
+use crate::bounded::statuses::is_status;
 use crate::bounded::timers::{self, Timers};
 use keepright_engine::search::intern::{Images, Interned, Interner, fingerprint};
 use keepright_engine::search::memo::{Key, Memo};
@@ -18,12 +19,13 @@ use keepright_properties::runtime::{Input, Runtime, Step};
 use keepright_properties::transaction;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_zab::{DiskHealth, Elections, Message, Msg, Role, State, Timer};
+use keepright_zab::{DiskHealth, Elections, Msg, Role, State, Timer};
 use smallvec::SmallVec;
+use std::time::Duration;
 
 /// The transaction that a client writes during the schedule. No model uses this number for its own
 /// writes.
-const WRITE: u8 = u8::MAX;
+pub const WRITE: u8 = u8::MAX;
 
 /// Runs an ensemble without faults under one schedule, starting from any state of a model.
 #[derive(Clone, Copy)]
@@ -39,6 +41,8 @@ pub struct RunCache {
     /// The model whose servers run the rounds, if it is not the model that is searched.
     continuation: Option<Environment>,
     inboxes: Interner<Inbox>,
+    /// Most rounds differ only in their timers, so they repeat the same steps.
+    steps: Memo<Option<&'static ServerStep>>,
     server_rounds: Memo<&'static ServerRound>,
     /// The results of the runs from each state, by [`Scheduler::key`].
     pub walks: Memo<Walk>,
@@ -72,6 +76,8 @@ pub enum Schedule {
     Links(LinkGraph),
     /// This server's disk completes no further save, and no long timeout fires.
     HungDisk(ServerId),
+    /// The same, but the server reports a healthy disk, so only the backstop can replace it.
+    UnreportedHang(ServerId),
     /// Leadership is transferred to this server, which has just stopped, and no long timeout fires.
     DeadSuccessor(ServerId),
     /// No client writes.
@@ -92,7 +98,7 @@ impl Schedule {
             Self::Delayed => "delayed",
             Self::VeryLate => "very late",
             Self::Links(_) => "any links",
-            Self::HungDisk(_) | Self::DeadSuccessor(_) => "bad server",
+            Self::HungDisk(_) | Self::UnreportedHang(_) | Self::DeadSuccessor(_) => "bad server",
             Self::Idle => "idle",
             Self::Reconfiguring => "reconfig",
             Self::Only(_) => "quorum",
@@ -103,7 +109,9 @@ impl Schedule {
     /// without waiting for syncLimit or initLimit.
     pub fn faulty(self) -> Option<ServerId> {
         match self {
-            Self::HungDisk(server) | Self::DeadSuccessor(server) => Some(server),
+            Self::HungDisk(server) | Self::UnreportedHang(server) | Self::DeadSuccessor(server) => {
+                Some(server)
+            }
             _ => None,
         }
     }
@@ -143,6 +151,10 @@ impl std::fmt::Display for Schedule {
             Self::VeryLate => f.write_str("all servers start, old messages afterwards"),
             Self::Links(graph) => write!(f, "all servers start, {graph}"),
             Self::HungDisk(id) => write!(f, "the disk of server {id} hangs, no long timeouts"),
+            Self::UnreportedHang(id) => write!(
+                f,
+                "the disk of server {id} hangs unnoticed, no long timeouts"
+            ),
             Self::DeadSuccessor(id) => {
                 write!(f, "the successor {id} has stopped, no long timeouts")
             }
@@ -199,27 +211,38 @@ struct Inputs {
     writes: [Option<u8>; 2],
     /// The reachable peers, if the server does not know them yet.
     links: Option<ServerSet>,
-    /// The facts about its disk, its transfers and a leadership transfer that are new to the
-    /// server.
-    reports: [Option<Report>; 3],
+    /// The facts about its disk and its transfers that are new to the server.
+    reports: [Option<Report>; 2],
+    /// The successor that an operator names before the server notices that it has stopped.
+    successor: Option<ServerId>,
     /// Whether the server's disk completes no save.
     hangs: bool,
     /// Whether the timers that last for syncLimit or initLimit fire.
     has_long_timeouts: bool,
+    /// Whether the timer that limits a discovery fires.
+    has_backstop: bool,
 }
 
 /// One step of a server in a round.
-#[derive(Clone)]
+#[derive(Clone, Hash)]
 enum Event {
     Start,
     Stop,
     Saved,
     Links(ServerSet),
     Report(Report),
+    HandOver(ServerId),
     Elected(ServerId),
     Write(u8),
     Deliver(Interned<Envelope>),
     Fire(Timer),
+}
+
+/// The result of one event at one server.
+struct ServerStep {
+    after: Interned<CachedProcess>,
+    timers: Vec<(Timer, Option<Duration>)>,
+    sent: SmallVec<[Interned<Envelope>; 4]>,
 }
 
 /// The result of one round at one server.
@@ -290,7 +313,9 @@ impl Scheduler<'_> {
         let inbox = self.inbox(Inbox::new());
         let member = |id: ServerId| {
             let mut process = world.server(id);
-            if self.schedule.stops(id) {
+            // A server that is about to exit does so, and then starts again.
+            let exits = world.state(id).is_some_and(|it| it.election.is_stopping);
+            if self.schedule.stops(id) || (exits && !self.schedule.starts_no_server()) {
                 process = self
                     .model
                     .intern_process(Process::down(process.disk.clone()));
@@ -309,10 +334,12 @@ impl Scheduler<'_> {
         RoundState { members }
     }
 
-    /// Adds the messages that are in flight in `world` to the front of each inbox.
+    /// Adds the messages that are in flight in `world` to the front of each inbox. It omits
+    /// statuses, because a real server ignores one that a later status has overtaken.
     pub fn with_old_messages(&self, mut ensemble: RoundState, world: &World) -> RoundState {
         for (node, member) in world.nodes.iter().zip(&mut ensemble.members) {
             let mut inbox = node.inbox.to_vec();
+            inbox.retain(|envelope| !is_status(envelope));
             inbox.sort_by_key(|envelope| envelope.src);
             inbox.extend(member.inbox.iter());
             member.inbox = self.inbox(inbox);
@@ -326,7 +353,7 @@ impl Scheduler<'_> {
         let graph = self.schedule.graph();
         let hung = schedule
             .faulty()
-            .map(|id| (id, schedule == Schedule::HungDisk(id)));
+            .map(|id| (id, std::mem::discriminant(&schedule)));
         let rules = (
             schedule.starts_no_server(),
             schedule == Schedule::Idle,
@@ -365,7 +392,13 @@ impl Scheduler<'_> {
                 .iter()
                 .filter(|(src, _)| graph.is_connected(id, *src));
             for envelope in connected.flat_map(|(_, round)| &round.sent) {
-                if envelope.dst == id && !inbox.contains(envelope) {
+                // A status can return to an earlier value, so its repetition is not a duplicate.
+                if is_status(envelope) {
+                    let mut statuses = inbox.iter().filter(|it| is_status(it));
+                    if envelope.dst == id && statuses.next_back() != Some(envelope) {
+                        inbox.push(*envelope);
+                    }
+                } else if envelope.dst == id && !inbox.contains(envelope) {
                     inbox.push(*envelope);
                 }
             }
@@ -383,7 +416,7 @@ impl Scheduler<'_> {
     /// Describes each step of the next round.
     pub fn describe_round(&self, ensemble: &RoundState) -> impl Iterator<Item = String> {
         self.inputs(ensemble).flat_map(|(id, member, inputs)| {
-            let events = RoundRunner::run(self.model, id, member, inputs).events;
+            let events = RoundRunner::run(*self, id, member, inputs).events;
             events.into_iter().map(move |event| event.describe(id))
         })
     }
@@ -392,11 +425,11 @@ impl Scheduler<'_> {
         let rest = fingerprint(&(id, member.timers, member.inbox.address(), inputs.clone()));
         let key = (member.process.address() as u64, rest);
         self.cache.server_rounds.get(key, || {
-            let runner = RoundRunner::run(self.model, id, member, inputs);
+            let runner = RoundRunner::run(*self, id, member, inputs);
             Box::leak(Box::new(ServerRound {
-                after: self.model.intern_process(runner.process),
+                after: runner.process,
                 timers: runner.timers,
-                sent: self.model.intern_envelopes(runner.sent),
+                sent: runner.sent,
                 steps: runner.events.len() as u16,
             }))
         })
@@ -428,7 +461,14 @@ impl Scheduler<'_> {
                 start: state.is_none() && !stays_down && !is_stranded,
                 stop: state.is_some() && is_stranded,
                 reports: self.reports(id, &member.process),
-                hangs: self.schedule == Schedule::HungDisk(id),
+                successor: faulty.filter(|it| {
+                    self.schedule.stops(*it)
+                        && state.is_some_and(|own| own.status_of(*it).is_some())
+                }),
+                hangs: faulty == Some(id),
+                // The oracle ignores penalties, so it would choose the same leader again.
+                has_backstop: self.model.setting.elections == Elections::Held
+                    && faulty.is_none_or(|it| self.schedule == Schedule::UnreportedHang(it)),
                 has_long_timeouts: faulty.is_none(),
                 elected: elected.filter(|_| state.is_some_and(is_looking)),
                 writes: writer
@@ -479,18 +519,17 @@ impl Scheduler<'_> {
     }
 
     /// Returns the true reports that differ from a server's current state.
-    fn reports(&self, id: ServerId, process: &Process) -> [Option<Report>; 3] {
+    fn reports(&self, id: ServerId, process: &Process) -> [Option<Report>; 2] {
         let Some(state) = &process.state else {
-            return [None; 3];
+            return [None; 2];
         };
         let disk = if self.schedule == Schedule::HungDisk(id) && !process.unsaved.is_empty() {
             (state.disk_health != DiskHealth::Stalled).then_some(Report::DiskStalled)
         } else {
             (state.disk_health != DiskHealth::Healthy).then_some(Report::DiskHealthy)
         };
-        let yields = matches!(self.schedule, Schedule::DeadSuccessor(_)) && !state.yields;
         let transfer = (!state.transferring.is_empty()).then_some(Report::TransferEnded);
-        [disk, transfer, yields.then_some(Report::Yield)]
+        [disk, transfer]
     }
 }
 
@@ -518,7 +557,7 @@ pub fn elect(model: &Environment, up: &[(ServerId, &State<Writes>)]) -> Option<S
 }
 
 fn is_looking(state: &State<Writes>) -> bool {
-    matches!(state.role(), Role::Looking(_))
+    matches!(state.role(), Role::Looking)
 }
 
 /// Returns whether a server is an established leader.
@@ -545,11 +584,12 @@ pub fn has_write(state: &State<Writes>) -> bool {
 /// The state of one server during a round.
 struct RoundRunner<'a> {
     model: &'a Environment,
+    cache: &'a RunCache,
     id: ServerId,
-    process: Process,
+    process: Interned<CachedProcess>,
     hangs: bool,
     timers: Timers,
-    sent: SmallVec<[Envelope; 2]>,
+    sent: SmallVec<[Interned<Envelope>; 4]>,
     /// The steps that the server has taken.
     events: SmallVec<[Event; 8]>,
 }
@@ -557,22 +597,24 @@ struct RoundRunner<'a> {
 impl<'a> RoundRunner<'a> {
     /// Runs one round at one server: it starts if required, its saves become durable, it handles
     /// its inputs and the messages of the previous round, and its due timers fire.
-    fn run(model: &'a Environment, id: ServerId, member: &Member, inputs: Inputs) -> Self {
+    fn run(scheduler: Scheduler<'a>, id: ServerId, member: &Member, inputs: Inputs) -> Self {
+        let Scheduler { model, cache, .. } = scheduler;
         let mut runner = Self {
             model,
+            cache,
             id,
-            process: member.process.process.clone(),
+            process: member.process,
             hangs: inputs.hangs,
             timers: member.timers,
             sent: SmallVec::new(),
             events: SmallVec::new(),
         };
         let short = [
-            Timer::Abandon,
             Timer::Heartbeat,
             Timer::Finalize,
-            Timer::Overdue,
-            Timer::Disk,
+            Timer::Candidate,
+            Timer::Penalty,
+            Timer::Handover,
             Timer::Probe,
             Timer::Fetch,
         ];
@@ -581,6 +623,7 @@ impl<'a> RoundRunner<'a> {
             .into_iter()
             .chain(peer_timers);
         let long = long.filter(|_| inputs.has_long_timeouts);
+        let long = long.chain(inputs.has_backstop.then_some(Timer::Discovery));
         let all_timers: SmallVec<[Timer; 16]> = short.into_iter().chain(long).collect();
         runner.timers.advance(&all_timers);
         if inputs.start {
@@ -596,11 +639,10 @@ impl<'a> RoundRunner<'a> {
             runner.process.unsaved.len()
         };
         for _ in 0..saves {
-            let save = runner.process.unsaved.remove(0);
-            runner.process.persist(model.zab.mutant(), save);
             runner.take(Event::Saved);
         }
-        let events = (inputs.links.map(Event::Links).into_iter())
+        let events = (inputs.successor.map(Event::HandOver).into_iter())
+            .chain(inputs.links.map(Event::Links))
             .chain(inputs.reports.into_iter().flatten().map(Event::Report))
             .chain(inputs.elected.map(Event::Elected))
             .chain(inputs.writes.into_iter().flatten().map(Event::Write))
@@ -619,14 +661,30 @@ impl<'a> RoundRunner<'a> {
 
     /// Runs the handler for an event. Nothing happens if the server is down and does not start.
     fn take(&mut self, event: Event) {
+        let key = (
+            self.process.address() as u64,
+            fingerprint(&(self.id, self.hangs, &event)),
+        );
+        let compute = || Some(&*Box::leak(Box::new(self.step(&event)?)));
+        let Some(step) = self.cache.steps.get(key, compute) else {
+            return;
+        };
+        self.events.push(event);
+        for &(timer, duration) in &step.timers {
+            self.timers.set(timer, duration);
+        }
+        self.process = step.after;
+        self.sent.extend_from_slice(&step.sent);
+    }
+
+    fn step(&self, event: &Event) -> Option<ServerStep> {
         let model = self.model;
         let id = self.id;
-        let process = &self.process;
+        let process = &self.process.process;
         let hung = Runtime {
             zab: &model.zab,
             id,
             pending_saves: true,
-            separates_notices: true,
             checks_refinement: false,
             on_handled: &|_, _, _| {},
         };
@@ -637,27 +695,35 @@ impl<'a> RoundRunner<'a> {
                 Some(model.handle(id, process, &[input])?.0)
             }
         };
-        let step = match event {
+        let mut step = match *event {
             Event::Start => model.start(id, &process.disk),
             Event::Stop => Some(Step::of(Process::down(process.disk.clone()))),
-            Event::Saved => handle(Input::Local(Msg::Saved(1))),
+            Event::Saved => {
+                let mut process = process.clone();
+                let save = process.unsaved.remove(0);
+                process.persist(model.zab.mutant(), save);
+                Some(
+                    model
+                        .handle(id, &process, &[Input::Local(Msg::Saved(1))])?
+                        .0,
+                )
+            }
             Event::Links(ref links) => handle(Input::Local(Msg::Links(links.clone()))),
             Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
             Event::Report(report) => handle(Input::Local(report.input())),
+            Event::HandOver(to) => handle(Input::Local(Msg::HandOver(Some(to)))),
             Event::Write(txn) => handle(Input::Local(Msg::Propose(vec![txn]))),
             Event::Deliver(envelope) => handle(Input::Deliver(envelope.get())),
             Event::Fire(timer) => handle(Input::Timeout(timer)),
-        };
-        let Some(mut step) = step else { return };
+        }?;
         if model.setting.election_alone {
-            step.sent
-                .retain(|sent| matches!(sent.message, Message::Notification(_)));
+            step.sent.retain(|sent| is_status(sent));
         }
-        self.events.push(event);
-        self.timers.follow(&step);
-        self.process = step.process;
-        self.sent.extend(step.sent);
-        self.sent.extend(step.notices);
+        Some(ServerStep {
+            after: model.intern_process(step.process),
+            timers: step.timers.to_vec(),
+            sent: model.intern_envelopes(step.sent),
+        })
     }
 }
 
@@ -672,6 +738,9 @@ impl Event {
             }
             Self::Report(report) => report.describe(id),
             Self::Elected(leader) => format!("server {id} learns that server {leader} is elected"),
+            Self::HandOver(to) => {
+                format!("an operator asks server {id} to hand over to server {to}")
+            }
             Self::Write(WRITE) => format!("a client sends a write to leader {id}"),
             Self::Write(txn) => format!("a client sends {} to leader {id}", transaction::name(txn)),
             Self::Deliver(envelope) => {

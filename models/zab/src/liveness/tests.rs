@@ -12,9 +12,11 @@ use keepright_engine::explore;
 use keepright_engine::search::engine::{self, Limits, Progress};
 use keepright_properties::runtime::Input;
 use keepright_properties::{Mutant, torn};
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_zab::{EpochRecord, History, Msg, Snapshot, Storage};
+use keepright_zab::{
+    Config, Decision, EpochRecord, Fitness, History, Msg, PeerRole, Role, Snapshot, State, Storage,
+};
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
@@ -31,11 +33,11 @@ fn checked(model: &str, bounds: Bounds, mutant: Mutant) -> ConvergenceModel {
 #[test]
 fn every_state_converges_within_the_recorded_rounds() {
     let recorded = [
-        ("zab", Bounds::new(3, 1, 1, 0), 20),
-        ("ensemble", Bounds::new(2, 1, 1, 0), 17),
+        ("zab", Bounds::new(3, 1, 1, 0), 26),
+        ("ensemble", Bounds::new(2, 1, 1, 0), 14),
         // In this configuration, a server waits for a better vote.
-        ("ensemble", Bounds::new(3, 1, 1, 0), 23),
-        ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 25),
+        ("ensemble", Bounds::new(3, 1, 0, 0), 13),
+        ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 21),
     ];
     for (model, bounds, most) in recorded {
         let checked = checked(model, bounds, Mutant::Unmodified);
@@ -168,13 +170,35 @@ fn five_servers_elect_a_leader_whenever_one_is_connected_to_a_quorum() {
 /// The number of graphs on five servers in which some server has at least two neighbours.
 const LED: usize = 1024 - 26;
 
-/// With bidirectional links, the rule against voting for unreachable servers only saves time.
+/// Server 2 votes for server 1. Server 3 has the most recent history, whose quorum needs server 4,
+/// which has another leader. The model `convergence` has too few servers for this.
 #[test]
-fn voting_for_unreachable_servers_does_not_prevent_an_election() {
-    assert_eq!(
-        lead_five(Mutant::VotesForUnreachable).map(|(_, led)| led),
-        Ok(5 * LED)
-    );
+fn candidate_does_not_start_if_the_stop_rule_would_apply() {
+    let majority = |ids: &[u64]| Membership::majority(ids.iter().copied().map(ServerId).collect());
+    let me = ServerId(1);
+    let actor = |mutant| Writes::actor(mutant, Config::new(majority(&[1, 2, 3])));
+    let real = actor(Mutant::Unmodified);
+    let mut state = State::restored(disk(&[1]), Role::Looking);
+    state.links = Some(majority(&[2, 3, 4]).voters);
+    let own = real.status(me, &state);
+    for (peer, counter, voters, role) in [
+        (2, 2, &[1, 2, 3][..], PeerRole::Looking(Some(me))),
+        (3, 3, &[3, 4], PeerRole::Looking(None)),
+        (4, 2, &[1, 2, 3], PeerRole::Following(ServerId(5))),
+    ] {
+        let mut status = own.clone();
+        (status.role, status.fitness) = (role, Fitness::Unable);
+        status.facts.history.last_zxid = Zxid::new(Epoch(1), counter);
+        status.facts.electorate.now = majority(voters);
+        status.facts.electorate.has_membership = true;
+        state
+            .election
+            .statuses
+            .insert(ServerId(peer), status.into());
+    }
+    assert_eq!(real.decide(me, &state), Decision::Stay);
+    let mutant = actor(Mutant::StartIgnoresOtherPeers);
+    assert_eq!(mutant.decide(me, &state), Decision::Lead);
 }
 
 /// Returns a disk with one transaction in each of these epochs. Each epoch extends the previous
@@ -198,9 +222,8 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
     (disk.accepted_epoch, disk.current_epoch) = (epoch, epoch);
 }
 
-/// Server 3 has missed two epochs, and the disk of server 2 is empty. They elect server 3, which
-/// cannot get a quorum. Returns whether a write is committed without a long timeout after server 1
-/// has started.
+/// Server 3 has missed two epochs, and the disk of server 2 is empty. They cannot start an epoch.
+/// Returns whether a write is committed without a long timeout after server 1 has started.
 fn admits_third_server() -> bool {
     let checked = checked("health", Bounds::new(3, 0, 0, 0), Mutant::Unmodified);
     let model = &checked.model;
@@ -217,10 +240,7 @@ fn admits_third_server() -> bool {
             .expect("the disk is complete");
         ensemble.members[id as usize - 1].process = model.intern_process(started.process);
     }
-    while !ensemble
-        .up()
-        .any(|(_, state)| state.follower().is_some_and(|own| own.promised))
-    {
+    for _ in 0..6 {
         ensemble = waiting.round(&ensemble).0;
     }
     // There is no server 4, so this schedule only disables the long timeouts.
@@ -231,7 +251,7 @@ fn admits_third_server() -> bool {
 }
 
 #[test]
-fn leader_that_depends_on_an_empty_disk_gives_way_to_the_third_server() {
+fn servers_that_depend_on_an_empty_disk_admit_the_third_server() {
     assert!(admits_third_server());
 }
 

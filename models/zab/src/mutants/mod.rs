@@ -31,7 +31,7 @@ pub const ALL: &[Case] = &[
         .violates("leadership1"),
     case("half_is_quorum", Mutant::HalfIsQuorum)
         .within("election", Bounds::new(3, 0, 0, 0))
-        .violates("one_leader_per_round"),
+        .violates("elected_by_quorum"),
     case("weights_ignored", Mutant::WeightsIgnored)
         .within(
             "zab",
@@ -101,7 +101,7 @@ pub const ALL: &[Case] = &[
         )
         .violates("converges"),
     case("learner_waits_forever", Mutant::LearnerWaitsForever)
-        .within("ensemble", Bounds::new(3, 0, 0, 0))
+        .within("ensemble", Bounds::new(3, 0, 0, 1))
         .violates("converges"),
     case("no_new_epoch", Mutant::NoNewEpoch)
         .within("zab", Bounds::new(3, 0, 1, 0))
@@ -181,8 +181,14 @@ pub const ALL: &[Case] = &[
     case("stalled_disk_leads", Mutant::StalledDiskLeads)
         .within("health", Bounds::new(3, 0, 0, 0))
         .violates("writes_resume"),
-    case("only_successor_stands", Mutant::OnlySuccessorStands)
+    case("penalty_ignored", Mutant::PenaltyIgnored)
         .within("health", Bounds::new(3, 0, 0, 0))
+        .violates("writes_resume"),
+    case("only_successor_stands", Mutant::OnlySuccessorStands)
+        .within(
+            "health",
+            Bounds::new(3, 0, 0, 0).with(LINK_FAILURE).with_max_epoch(1),
+        )
         .violates("writes_resume"),
     case("truncate_to_committed", Mutant::TruncateToCommitted)
         .within("zab", Bounds::new(3, 1, 1, 0))

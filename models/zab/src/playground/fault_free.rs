@@ -47,7 +47,7 @@ pub fn until(run: &mut Run, is_done: &dyn Fn(&Run) -> bool) -> Vec<Step> {
     run.steps(first)
 }
 
-/// Returns the next step that needs no retry: a save, a delivery, a timeout or an election.
+/// Returns the next step that needs no retry: a save, report, delivery, timeout or election.
 fn next(run: &Run, frame: &Frame) -> Option<Step> {
     let local_actions = run.local_actions(frame);
     let has_effect = |action: &Action| run.has_effect(frame, *action);
@@ -56,10 +56,20 @@ fn next(run: &Run, frame: &Frame) -> Option<Step> {
         wanted.find(has_effect).map(Step::Local)
     };
     find(|action| matches!(action, Action::Flush(_)))
+        .or_else(|| link_report(run, frame))
         .or_else(|| next_delivery(run, frame))
         .or_else(|| failure_timeout(frame))
         .or_else(|| find(|action| matches!(action, Action::Finalize(_))))
         .or_else(|| oracle_decision(run, frame))
+}
+
+/// Returns a report of a server's links. Servers assume that they have all links, which is enough
+/// until a link fails. After its first report, a server receives every change.
+fn link_report(run: &Run, frame: &Frame) -> Option<Step> {
+    running_servers(frame)
+        .filter(|(_, state)| state.links().is_some() || !frame.disconnected.is_empty())
+        .find_map(|(server, _)| run.link_report(frame, server))
+        .map(Step::Local)
 }
 
 /// Returns the delivery of the oldest message in flight that has an effect.
@@ -73,16 +83,20 @@ fn next_delivery(run: &Run, frame: &Frame) -> Option<Step> {
         })
 }
 
-/// Returns the timeout of a server whose leader or follower is unreachable.
+/// Returns the timeout of a server whose candidate, leader or follower is unreachable.
 fn failure_timeout(frame: &Frame) -> Option<Step> {
-    let has_contact = |one, other| frame.is_up(other) && !frame.is_disconnected(one, other);
     let act = running_servers(frame).find_map(|(server, state)| match state.role() {
-        Role::Looking(_) => None,
+        Role::Looking => {
+            (!frame.can_reach(server, state.candidate()?)).then_some(Action::Timeout(server))
+        }
         Role::Following(follower) => {
-            (!has_contact(server, follower.leader)).then_some(Action::Timeout(server))
+            (!frame.can_reach(server, follower.leader)).then_some(Action::Timeout(server))
         }
         Role::Leading(leader) => {
-            let unreachable = leader.active.iter().find(|id| !has_contact(server, *id));
+            let unreachable = leader
+                .active
+                .iter()
+                .find(|id| !frame.can_reach(server, *id));
             unreachable.map(|peer| Action::PeerTimeout { server, peer })
         }
     });
@@ -94,7 +108,7 @@ fn oracle_decision(run: &Run, frame: &Frame) -> Option<Step> {
     let running: Vec<_> = running_servers(frame).collect();
     let leader = scheduler::elect(&run.model, &running)?;
     let mut looking =
-        running_servers(frame).filter(|(_, state)| matches!(state.role(), Role::Looking(_)));
+        running_servers(frame).filter(|(_, state)| matches!(state.role(), Role::Looking));
     let server = looking.find_map(|(id, _)| (!frame.is_disconnected(id, leader)).then_some(id))?;
     Some(Step::Local(Action::Elect { server, leader }))
 }
@@ -110,7 +124,7 @@ fn retry(run: &Run, frame: &Frame) -> Option<Step> {
     let timeout = || {
         let mut waiting = running_servers(frame).filter(|(_, state)| !state.serving());
         waiting.find_map(|(server, state)| match state.role() {
-            Role::Looking(_) => None,
+            Role::Looking => None,
             Role::Following(_) | Role::Leading(_) => Some(Action::Timeout(server)),
         })
     };

@@ -44,6 +44,7 @@ fn weight(action: &Action) -> u64 {
         | Action::Alone(_)
         | Action::Links { .. }
         | Action::Delay(_)
+        | Action::Expire { .. }
         | Action::Report { .. }
         | Action::Heartbeat(_) => 1,
         // These are never local actions.

@@ -3,13 +3,15 @@
 //! The model's network is a set of messages that delivery does not consume. A run also records
 //! whether each message is in flight, delivered or lost, so that the page can show it. A delivered
 //! message can arrive again, and a lost message can still arrive late. A message to a server
-//! that is down counts as lost.
+//! that is down counts as lost, and so does the status of such a server.
 
 use super::error::Error;
 use super::scenario::Scenario;
 use super::step::Step;
+use crate::bounded::graph::Links;
 use crate::bounded::model::{Action, Environment};
 use crate::bounded::state::{Envelope, World, Writes};
+use crate::bounded::statuses::is_status;
 use keepright_engine::explore::checked::Checked as _;
 use keepright_engine::explore::explorer;
 use keepright_engine::search::intern::Interned;
@@ -181,9 +183,10 @@ impl Run {
             next.record_sent(envelope);
         }
         for packet in &mut next.packets {
-            if packet.delivery == Delivery::InFlight
-                && next.world.state(packet.envelope.dst).is_none()
-            {
+            let is_down = |id| next.world.state(id).is_none();
+            let sent = packet.envelope;
+            let is_lost = is_down(sent.dst) || (is_down(sent.src) && is_status(&sent));
+            if packet.delivery == Delivery::InFlight && is_lost {
                 packet.delivery = Delivery::Lost;
             }
         }
@@ -219,7 +222,24 @@ impl Run {
         // dropped.
         let up = frame.world.ids().filter(|id| frame.is_up(*id));
         actions.extend(up.map(Action::Heartbeat));
+        actions.extend(
+            frame
+                .world
+                .ids()
+                .filter_map(|id| self.link_report(frame, id)),
+        );
         actions
+    }
+
+    /// Returns the report of its true links to a server that assumes other ones.
+    pub fn link_report(&self, frame: &Frame, server: ServerId) -> Option<Action> {
+        let is_possible = self.scenario.bug.is_none() && frame.world.budget.link_failures > 0;
+        let state = frame.world.state(server).filter(|_| is_possible)?;
+        let peers = frame.world.ids().filter(|id| *id != server);
+        let peers = peers.filter(|id| frame.can_reach(server, *id)).collect();
+        let links = Links::all(server, self.model.size()).find(|it| it.servers() == peers)?;
+        let is_new = self.model.zab.linked_peers(server, state) != peers;
+        is_new.then_some(Action::Links { server, links })
     }
 
     /// Returns whether an action changes the state of the model.
@@ -331,6 +351,10 @@ impl Frame {
 
     pub fn is_up(&self, server: ServerId) -> bool {
         self.world.state(server).is_some()
+    }
+
+    pub fn can_reach(&self, server: ServerId, peer: ServerId) -> bool {
+        self.is_up(peer) && !self.is_disconnected(server, peer)
     }
 
     pub fn is_disconnected(&self, one: ServerId, other: ServerId) -> bool {

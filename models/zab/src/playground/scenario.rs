@@ -60,9 +60,9 @@ pub fn all() -> &'static [Scenario] {
     &ALL
 }
 
-/// Returns bounds with one write, one timeout and one crash.
+/// Returns bounds with one write, one timeout and one crash. The user delivers every status.
 fn voters(count: u8) -> Bounds {
-    Bounds::new(count, 1, 1, 1)
+    Bounds::new(count, 1, 1, 1).with_late_statuses()
 }
 
 fn unmodified(name: &'static str, title: &'static str, bounds: Bounds) -> Scenario {
@@ -79,6 +79,8 @@ fn unmodified(name: &'static str, title: &'static str, bounds: Bounds) -> Scenar
 fn from_lesson(lesson: &'static Lesson) -> Scenario {
     let bounds = Bounds {
         observers: lesson.observers,
+        // The search for the solution of a challenge would have too many states.
+        late_statuses: lesson.challenge.is_none(),
         ..voters(lesson.voters.unwrap_or(3))
     };
     Scenario {

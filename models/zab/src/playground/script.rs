@@ -6,6 +6,7 @@
 //! | Command | Effect |
 //! | --- | --- |
 //! | `start`, `crash`, `timeout`, `finalize`, `write`, `forward`, `snapshot` | Each listed server takes that step. |
+//! | `links` | Reports the true links to each running server. |
 //! | `deliver PATTERN` | Delivers matching messages until none is in flight. There must be at least one. |
 //! | `lose PATTERN` | Loses the matching messages in flight. There must be at least one. |
 //! | `until CLAIM` | Continues without faults until the claim holds. |
@@ -65,6 +66,14 @@ fn execute(run: &mut Run, command: &str) -> Result<(), Error> {
         "write" => at_servers('w'),
         "forward" => at_servers('u'),
         "snapshot" => at_servers('p'),
+        "links" => {
+            let reports = run.extend(fault_free::MAX_STEPS, |run| {
+                let mut ids = run.last().world.ids();
+                ids.find_map(|id| run.link_report(run.last(), id))
+                    .map(Step::Local)
+            });
+            !reports.is_empty()
+        }
         "deliver" => for_messages(run, argument, Step::Deliver),
         "lose" => for_messages(run, argument, Step::Lose),
         "until" => {

@@ -36,7 +36,7 @@ pub fn find(name: &str) -> Option<Method> {
 pub fn handler(action: Action) -> Option<&'static str> {
     Some(match action {
         Action::Deliver(envelope) => match envelope.message {
-            Message::Notification(_) => "on_notification",
+            Message::Status(_) => "on_status",
             Message::FollowerInfo(_) => "on_follower_info",
             Message::NewEpoch(_) => "on_new_epoch",
             Message::AckEpoch(_) => "on_ack_epoch",
@@ -47,7 +47,7 @@ pub fn handler(action: Action) -> Option<&'static str> {
             Message::Commit(_) => "on_commit",
             Message::Inform(_) => "on_inform",
             Message::Fetch(_) => "on_fetch",
-            Message::Notice(_)
+            Message::DiskReplaced(_)
             | Message::Reject(_)
             | Message::RepairRequest(_)
             | Message::RepairResponse(_) => return None,
@@ -56,6 +56,7 @@ pub fn handler(action: Action) -> Option<&'static str> {
         Action::Flush(_) => "on_saved",
         Action::Elect { .. } => "on_elected",
         Action::Finalize(_) => "on_finalize_timeout",
+        Action::Links { .. } => "on_links",
         Action::Write(_) => "on_propose",
         Action::Timeout(_) | Action::PeerTimeout { .. } => "on_peer_timeout",
         Action::Snapshot(_) => "on_snapshot",

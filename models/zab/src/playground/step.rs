@@ -11,8 +11,17 @@ use crate::bounded::action::CrashOutcome;
 use crate::bounded::graph::Links;
 use crate::bounded::model::Action;
 use keepright_types::ServerId;
+use keepright_zab::Timer;
 use std::fmt;
 use std::str::FromStr;
+
+/// The timers of [`Action::Expire`], in the order of their numbers.
+const TIMERS: [Timer; 4] = [
+    Timer::Penalty,
+    Timer::Handover,
+    Timer::Discovery,
+    Timer::Commit,
+];
 
 /// One step of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,6 +81,10 @@ impl fmt::Display for Step {
                 Action::Restart(server) => write!(f, "r{server}"),
                 Action::Snapshot(server) => write!(f, "p{server}"),
                 Action::Heartbeat(server) => write!(f, "h{server}"),
+                Action::Expire { server, timer } => {
+                    let index = TIMERS.iter().position(|it| *it == timer);
+                    write!(f, "g{server}-{}", index.ok_or(fmt::Error)?)
+                }
                 // These never occur: a run delivers messages by number, and has no outages, health
                 // reports, contacts or whole phases.
                 Action::Deliver(_)
@@ -131,6 +144,10 @@ impl FromStr for Step {
             'a' => Action::Alone(server),
             'r' => Action::Restart(server),
             'p' => Action::Snapshot(server),
+            'g' => Action::Expire {
+                server,
+                timer: *TIMERS.get(usize::from(second)).ok_or_else(unknown)?,
+            },
             'h' => Action::Heartbeat(server),
             _ => return Err(unknown()),
         }))

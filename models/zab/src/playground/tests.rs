@@ -2,8 +2,8 @@
 
 use super::step::Step;
 use super::*;
-use crate::mutants::cases;
 use keepright_engine::search::engine::{self, Limits};
+use keepright_types::ServerId;
 use keepright_zab::State;
 use std::fmt::Write as _;
 
@@ -23,49 +23,40 @@ fn send(playground: &Playground, request: &Value) -> Value {
     serde_json::from_str(&response).expect("JSON")
 }
 
+/// Returns whether the recorded steps of a bug violate its invariant exactly at the last step.
+fn reproduces(scenario: &'static Scenario) -> bool {
+    let steps = step::read(scenario.counterexample()).expect("valid steps");
+    let mut run = Run::of(scenario);
+    run.replay(&steps).is_ok()
+        && run.frames.iter().position(|it| !it.violated.is_empty()) == Some(steps.len())
+}
+
 #[test]
 fn recorded_steps_violate_the_invariant_exactly_at_the_last_step() {
-    for scenario in scenario::all() {
-        let Some(case) = scenario.mutant else {
-            continue;
-        };
-        let name = case.name;
-        let hint = "regenerate the steps: cargo test -p keepright-zab-models --lib playground -- --ignored";
-        let steps = step::read(scenario.counterexample()).expect("valid steps");
-        let mut run = Run::of(scenario);
-        if let Err(error) = run.replay(&steps) {
-            panic!("{name}: {error}; {hint}");
-        }
-        let first = run
-            .frames
-            .iter()
-            .position(|frame| frame.violated.contains(&case.invariant));
-        assert_eq!(first, Some(steps.len()), "{name}; {hint}");
+    for scenario in scenario::all().iter().filter(|it| it.mutant.is_some()) {
+        let name = scenario.name;
+        let hint = "cargo test -p keepright-zab-models --lib playground -- --ignored";
+        assert!(reproduces(scenario), "{name}: regenerate the steps: {hint}");
         let bug = scenario.bug.expect("a mutant belongs to a bug");
         assert!(!bug.happened.is_empty(), "{name}: `happened` is empty");
         assert!(!bug.decision.is_empty(), "{name}: `decision` is empty");
     }
 }
 
-/// Searches for each bug's counterexample and records its steps.
+/// Searches for a new counterexample of each bug whose recorded steps no longer reproduce it.
 #[test]
 #[ignore = "writes models/zab/src/playground/steps.txt"]
 fn regenerate_recorded_steps() {
     let mut text = String::new();
-    for case in cases::all() {
-        let name = case.name;
-        if text
-            .lines()
-            .any(|line| line.split(' ').next() == Some(name))
-        {
-            continue; // Only the first case of a mutant has a scenario.
-        }
-        let Some(scenario) = scenario::all()
-            .iter()
-            .find(|scenario| scenario.mutant.is_some_and(|known| known.name == name))
-        else {
+    for scenario in scenario::all() {
+        let Some(case) = scenario.mutant else {
             continue;
         };
+        let name = case.name;
+        if reproduces(scenario) {
+            let _ = writeln!(text, "{name} {}", scenario.counterexample());
+            continue;
+        }
         let model = case.environment();
         let outcome = engine::search(&model, Limits::none(2), &Progress::default());
         let path = outcome.path(&model, &outcome.discoveries[0]);
@@ -146,6 +137,13 @@ fn search_continues_from_the_end_of_a_run() {
     let view = send(&playground, &request);
     let last = view["steps"].as_array().and_then(|steps| steps.last());
     assert!(last.expect("a step")["violations"][0]["why"].is_string());
+}
+
+#[test]
+fn search_solves_the_last_lesson() {
+    let request = json!({ "type": "search", "scenario": "lose-a-write", "steps": "w3" });
+    let found = send(&playground(), &request);
+    assert!(found["steps"].is_string(), "{found}");
 }
 
 #[test]
@@ -248,6 +246,7 @@ fn lessons_make_true_claims_and_link_to_their_handlers() {
             let mut handlers = Vec::from_iter(actions.filter_map(source::handler));
             // The save of a write completes in the same step.
             handlers.extend(handlers.contains(&"on_propose").then_some("on_saved"));
+            handlers.push("run_election"); // It ends every step.
             for name in handlers.iter().chain([&step.handler.as_str()]) {
                 assert!(source::find(name).is_some(), "the actor has no {name}");
             }
@@ -316,4 +315,35 @@ fn ensembles_of_each_size_recover_from_repeated_restarts() {
             assert!(world.ids().all(serves), "{}: {world:?}", scenario.name);
         }
     }
+}
+
+#[test]
+fn only_server_with_links_to_a_quorum_is_elected() {
+    let mut run = Run::of(scenario("zab-5"));
+    let cuts = step::read("k2-3.k2-4.k2-5.k3-4.k3-5.k4-5").expect("steps");
+    run.replay(&cuts).expect("the links exist");
+    fault_free::steps(&mut run);
+    let world = &run.last().world;
+    assert!(
+        world
+            .ids()
+            .all(|id| world.state(id).is_some_and(State::serving))
+    );
+}
+
+/// The timeout of a prospective leader starts its penalty.
+#[test]
+fn next_steps_of_a_failed_leader_have_an_encoding() {
+    let mut run = Run::of(scenario("zab"));
+    let leads = |run: &Run| {
+        run.last()
+            .world
+            .state(ServerId(3))
+            .is_some_and(State::is_leading)
+    };
+    fault_free::until(&mut run, &leads);
+    let text = format!("{}.t3.g3-0", step::write(&run.steps(1)));
+    run.replay(&step::read(&text).expect("steps"))
+        .expect("the steps are enabled");
+    assert_eq!(step::write(&run.steps(1)), text);
 }

@@ -15,7 +15,7 @@ use keepright_engine::explore::explorer;
 use serde_json::{Value, json};
 
 use keepright_types::{ServerId, Zxid};
-use keepright_zab::{Difference, Message, Payload as _, PeerState, Role, State};
+use keepright_zab::{Difference, Message, Payload as _, PeerRole, State};
 use std::iter;
 
 /// Describes all steps of `run`, and the ensemble after the first `position` of them.
@@ -148,12 +148,12 @@ fn server(run: &Run, frame: &Frame, before: Option<&Frame>, id: ServerId) -> Val
     let LaneState { kind, label } = role_label(run, frame, id);
     let state = process.state.as_ref();
     let storage = state.map_or(&process.disk, State::storage);
-    let vote = state.and_then(|state| match state.role() {
-        // The round stays zero if an oracle elects the leader.
-        Role::Looking(election) if election.round.count > 0 && run.model.always_votes(id) => {
-            Some(json!({ "leader": election.vote.leader.0, "count": election.supporters.len() }))
-        }
-        _ => None,
+    let vote = state.and_then(|state| {
+        let candidate = state.candidate()?;
+        let supporters = state.supporters(candidate);
+        let servers = supporters.iter().chain([id]);
+        let count = servers.filter(|it| run.model.always_votes(*it)).count();
+        Some(json!({ "leader": candidate.0, "count": count }))
     });
     let role = match kind {
         LaneRole::Down => "down",
@@ -219,20 +219,20 @@ fn messages(run: &Run, frame: &Frame) -> Value {
 /// Returns a short label for a message, and a sentence that explains its purpose.
 fn name(message: &Message<Writes>) -> (String, &'static str) {
     match message {
-        Message::Notification(notification) => match notification.peer_state {
-            PeerState::Looking(vote) => (
-                format!("Vote for {}", vote.leader),
-                "A vote names a candidate, with its current epoch and its last zxid.",
+        Message::Status(status) => match status.role {
+            PeerRole::Looking(Some(candidate)) => (
+                format!("Vote for {candidate}"),
+                "A status reports the sender's vote, its current epoch and its last zxid.",
             ),
-            PeerState::Asking => (
-                "Leader?".to_owned(),
-                "A non-voting server asks which server is the leader.",
+            PeerRole::Looking(None) => (
+                "No vote".to_owned(),
+                "The sender knows of no server that could start an epoch.",
             ),
-            PeerState::Following(leader) => (
+            PeerRole::Following(leader) => (
                 format!("Follows {leader}"),
                 "The sender reports the leader that it already follows.",
             ),
-            PeerState::Leading { .. } => (
+            PeerRole::Leading { .. } => (
                 "Leads".to_owned(),
                 "The sender is the leader or the prospective leader.",
             ),
@@ -249,9 +249,9 @@ fn name(message: &Message<Writes>) -> (String, &'static str) {
             format!("AckEpoch {epoch}"),
             "A follower accepts the epoch and reports how recent its history is.",
         ),
-        Message::Notice(_) => (
-            "Notice".to_owned(),
-            "The sender reports its role, so that the receiver need not wait for a timeout.",
+        Message::DiskReplaced(_) => (
+            "DiskReplaced".to_owned(),
+            "The leader has recorded a different disk for this learner.",
         ),
         Message::Reject(_) => (
             "Reject".to_owned(),

@@ -6,7 +6,7 @@ use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{
     Config, Difference, DiskId, DiskState, Elections, Entry, Gap, History, Lineage, Message, Msg,
-    Out, PeerSummary, RepairResponse, Snapshot, State, Storage, Timer, Zab,
+    Out, RepairResponse, Snapshot, State, Status, Storage, Timer, Zab,
 };
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
@@ -623,18 +623,21 @@ impl Ensemble {
     }
 
     fn receive(&mut self, code: &Code, id: ServerId, from: ServerId, input: Msg<Writes>) -> Sent {
-        if code.has_ids && matches!(input, Msg::Peer(Message::RepairResponse(_))) {
-            // A repair reads only this field of a summary.
-            let summary = PeerSummary {
-                disk_id: self.server(from).state.storage.disk_id,
-                ..PeerSummary::default()
-            };
-            self.receive(code, id, id, Msg::Summary(from, Box::new(summary)));
+        let disk_id = self.server(from).state.storage.disk_id;
+        let state = &mut self.server_mut(id).state;
+        let has_status = code.has_ids && matches!(input, Msg::Peer(Message::RepairResponse(_)));
+        if has_status {
+            // A repair reads only this field of a status, and only while it handles the response.
+            let mut status = Status::default();
+            status.facts.disk_id = disk_id;
+            state.to_mut().election.statuses.insert(from, status.into());
         }
         let mut out = Out::new();
-        let state = &mut self.server_mut(id).state;
         code.zab
             .on_msg(id.into(), state, from.into(), input, &mut out);
+        if has_status {
+            state.to_mut().election.statuses.remove(&from);
+        }
         self.execute(code, id, out)
     }
 

@@ -152,7 +152,7 @@ impl State {
         let server = self.ensemble.server(id);
         match server.state.role() {
             _ if server.is_corrupt() => LaneState::new(LaneRole::Down, "corrupt"),
-            Role::Looking(_) => LaneState::new(LaneRole::Idle, "LOOKING"),
+            Role::Looking => LaneState::new(LaneRole::Idle, "LOOKING"),
             Role::Following(_) => LaneState::new(LaneRole::Follows, "FOLLOWING"),
             Role::Leading(_) => LaneState::new(LaneRole::Leads, "LEADING"),
         }

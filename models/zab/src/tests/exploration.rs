@@ -98,7 +98,7 @@ fn estimate_of_remaining_states_is_within_a_factor_of_four() {
         ("zab", Bounds::new(3, 1, 1, 0)),
         ("zab", Bounds::new(3, 1, 0, 1)),
         ("ensemble", Bounds::new(3, 0, 0, 1)),
-        ("ensemble", Bounds::new(3, 1, 1, 0)),
+        ("ensemble", Bounds::new(3, 0, 1, 0)),
     ] {
         let sizes = level_sizes(model, bounds);
         let all: usize = sizes.iter().sum();

@@ -12,7 +12,7 @@ use crate::liveness::convergence;
 use crate::mutants::{self, cases};
 use keepright_engine::search::engine::{self, End, Limits, Outcome, Progress};
 use keepright_properties::Mutant;
-use keepright_zab::State;
+use keepright_zab::{Elections, State};
 use stateright::{Checker, HasDiscoveries, Model};
 use std::collections::{BTreeSet, VecDeque};
 
@@ -44,10 +44,9 @@ fn zab_with(bounds: Bounds, change: impl FnOnce(&mut Setting)) -> Environment {
 #[test]
 fn the_engine_counts_what_stateright_counts() {
     for spec in catalogue::ALL {
-        let bounds = Bounds {
-            servers: 2,
-            ..Bounds::new(2, 1, 1, 1)
-        };
+        // With the real election, each fault starts an epoch, and two would make the test slow.
+        let timeouts = u8::from(spec.setting.elections == Elections::External);
+        let bounds = Bounds::new(2, 1, timeouts, 1);
         let ours = explore(&spec.unmodified(bounds), 2);
         let theirs = spec
             .unmodified(bounds)
@@ -194,7 +193,7 @@ fn invariants_hold_with_weighted_votes() {
     ] {
         let bounds = Bounds {
             weights: Weights::of_three(weights),
-            ..Bounds::new(3, 1, 1, 0)
+            ..Bounds::new(3, u8::from(model == "zab"), 1, 0)
         };
         let spec = catalogue::find(model).expect("it is in the catalogue");
         let outcome = explore(&spec.unmodified(bounds), 2);
@@ -202,8 +201,8 @@ fn invariants_hold_with_weighted_votes() {
         counts += &format!("{model} {bounds} {} {}\n", outcome.distinct, outcome.depth);
     }
     let recorded = "zab (3,1,1,0) weights 1,1,0 12444 32
-ensemble (3,1,1,0) weights 3 29998 31
-ensemble (3,1,1,0) weights 0 3042 27
+ensemble (3,0,1,0) weights 3 23574 37
+ensemble (3,0,1,0) weights 0 31765 34
 ";
     assert_eq!(counts, recorded);
 }
@@ -299,7 +298,7 @@ fn every_witness_is_found_after_as_many_steps_as_recorded() {
         (
             "election",
             Bounds::new(3, 0, 0, 1),
-            "leader_supported 6, leader_elected 6",
+            "leader_supported 6, leader_elected 5",
         ),
         (
             "zab",
@@ -455,9 +454,9 @@ fn found(outcome: &Outcome) -> Vec<&'static str> {
 #[test]
 fn three_searches_have_exact_state_counts() {
     for (model, bounds, distinct) in [
-        ("election", Bounds::new(3, 0, 0, 1), 8_028),
+        ("election", Bounds::new(3, 0, 0, 1), 500),
         ("zab", Bounds::new(3, 1, 1, 0), 5_919),
-        ("ensemble", Bounds::new(2, 2, 1, 1), 3_797),
+        ("ensemble", Bounds::new(2, 2, 1, 1), 28_320),
     ] {
         let outcome = explore(&catalogue::find(model).unwrap().unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{model}");

@@ -331,7 +331,7 @@ fn all_states(model: &Environment) -> Vec<World> {
 #[test]
 fn reductions_with_flow_control_preserve_the_states_of_running_servers() {
     for (name, bounds) in [
-        ("production", Bounds::new(2, 1, 1, 1)),
+        ("production", Bounds::new(2, 1, 1, 0)),
         ("production", Bounds::new(2, 1, 0, 1).with(PENDING)),
         ("fresh", Bounds::new(2, 1, 0, 1)),
     ] {
@@ -360,10 +360,7 @@ fn reductions_with_flow_control_preserve_the_states_of_running_servers() {
 #[test]
 fn one_batch_and_one_delay_exercise_flow_control() {
     let spec = catalogue::find("production").expect("it is in the catalogue");
-    let model = spec.unmodified(Bounds {
-        crashes: 0,
-        ..spec.bounds[0]
-    });
+    let model = spec.unmodified(spec.bounds[0]);
     let worlds = all_states(&model);
     let servers = || {
         worlds

@@ -141,10 +141,7 @@ fn server_of_another_ensemble_is_reported_and_admitted_only_at_the_configured_ad
         let mut net = Net::empty();
         for (host, id) in [(1, 1), (host, 3)] {
             net.start(host, id, keys(&[1]));
-            net.transport(host).own.summary = Some(keepright_zab::PeerSummary {
-                ensemble: ensemble(id.into()),
-                ..Default::default()
-            });
+            net.transport(host).own.ensemble = ensemble(id.into());
         }
         net.run(600);
         assert_eq!(net.links(1).is_empty(), host == 9);
@@ -172,10 +169,7 @@ fn unlisted_servers_are_admitted_unless_they_are_a_majority_of_their_list() {
         let mut net = Net::empty();
         for (id, voters) in [(1, ids([1, 2, 3])), (4, voters)] {
             net.start(id, id, keys(&[1]));
-            net.transport(id).own.summary = Some(keepright_zab::PeerSummary {
-                voters,
-                ..Default::default()
-            });
+            net.transport(id).own.voters = Some(voters);
         }
         net.run(100);
         assert_eq!(net.links(1).contains(ServerId(4)), is_admitted);
@@ -188,12 +182,11 @@ fn link_works_if_heartbeats_list_many_large_ids() {
         let mut net = Net::empty();
         for id in [1, 2] {
             net.start(id, id, keys(&[1]));
-            net.transport(id).own.summary = Some(keepright_zab::PeerSummary {
-                voters: (0..count)
+            net.transport(id).own.voters = Some(
+                (0..count)
                     .map(|it| ServerId(ServerId::MAX.0 - it))
                     .collect(),
-                ..Default::default()
-            });
+            );
         }
         net.run(100);
         assert_eq!(net.links(1), ids([2]));

@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::ids;
 use crate::peer::encoding::encode;
 use crate::peer::transport::links::Heartbeat;
 use crate::peer::versions;
@@ -14,7 +15,7 @@ use keepright_service::requests::classify::{Operation, Submission, Write};
 use keepright_service::requests::forward::{Forward, StreamId};
 use keepright_service::{PeerMsg, ZooKeeper};
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_types::{Epoch, EpochId, Round, ServerId, Zxid};
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_wire::jute::{CreateMode, Reconfiguration};
 use keepright_wire::members;
 use keepright_wire::znode::{
@@ -22,8 +23,8 @@ use keepright_wire::znode::{
 };
 use keepright_zab::lineage::Reason;
 use keepright_zab::{
-    Difference, DiskState, Divergence, Entry, EpochRecord, Lineage, Message, Notification,
-    PeerState, Snapshot, Vote,
+    Difference, DiskState, Divergence, Entry, EpochRecord, Lineage, Message, PeerRole, Snapshot,
+    Status,
 };
 use std::sync::Arc;
 
@@ -160,23 +161,13 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         after: AFTER,
         voters: [1, 2, 3].map(ServerId).into_iter().collect(),
     }]);
-    let vote = Vote {
-        leader: ServerId(2),
-        current_epoch: EPOCH,
-        last_zxid: ZXID,
-        change: AFTER,
-        has_membership: true,
-        penalty: keepright_zab::Penalty::NONE,
-    };
-    let peer_states = [
-        PeerState::Looking(vote),
-        PeerState::Asking,
-        PeerState::Following(ServerId(1)),
-        PeerState::Leading { has_quorum: true },
+    let roles = [
+        PeerRole::Looking(Some(ServerId(2))),
+        PeerRole::Looking(None),
+        PeerRole::Following(ServerId(1)),
+        PeerRole::Leading { after: EPOCH },
     ];
-    let round = Round::first(EPOCH);
-    let notifications =
-        peer_states.map(|peer_state| Message::Notification(Notification { round, peer_state }));
+    let statuses = roles.map(|role| Message::Status(Arc::new(status(role))));
     let steps = [
         Difference::Diff {
             after: AFTER,
@@ -247,16 +238,10 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
                     .collect(),
             ),
         }),
-        Message::Notice(keepright_zab::Notice::NotLeading(Some(EPOCH))),
-        Message::Notice(keepright_zab::Notice::Superseded(EPOCH)),
-        Message::Notice(keepright_zab::Notice::Replaced(
-            EPOCH,
-            keepright_zab::DiskId(9),
-            Zxid(7),
-        )),
-        Message::Notice(keepright_zab::Notice::Leading {
-            round,
-            established: true,
+        Message::DiskReplaced(keepright_zab::DiskReplaced {
+            epoch: EPOCH,
+            disk_id: keepright_zab::DiskId(9),
+            last_zxid: Zxid(7),
         }),
         Message::FollowerInfo(keepright_zab::FollowerInfo::new(EPOCH)),
         Message::NewEpoch(keepright_zab::NewEpoch {
@@ -334,7 +319,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
             }),
         })),
     ];
-    let all = notifications.into_iter().chain(syncs).chain(rejections);
+    let all = statuses.into_iter().chain(syncs).chain(rejections);
     all.chain(others).chain(proposals).collect()
 }
 
@@ -378,7 +363,6 @@ fn messages() -> Vec<PeerMsg> {
         PeerMsg::Renewal(id, RenewalStep::Query),
         PeerMsg::Renewal(id, RenewalStep::Confirm),
         PeerMsg::Renewal(id, RenewalStep::Grant(vec![SessionId(0x10)])),
-        PeerMsg::DeclineLeadership { epoch: EPOCH },
         PeerMsg::Capacity(keepright_service::capacity::Capacity {
             data_bytes: 5,
             sessions: 6,
@@ -404,6 +388,50 @@ fn messages() -> Vec<PeerMsg> {
     zab.chain(forwards).chain(others).collect()
 }
 
+fn status(role: PeerRole) -> Status {
+    let majority = keepright_types::quorum::Membership::majority;
+    let disk_id = keepright_zab::DiskId(9);
+    let facts = keepright_zab::Facts {
+        ensemble: Some(keepright_zab::EnsembleId::NONE),
+        accepted_epoch: Epoch(4),
+        history: keepright_zab::StateSummary {
+            current_epoch: EPOCH,
+            last_zxid: ZXID,
+        },
+        committed: AFTER,
+        electorate: keepright_zab::Electorate {
+            now: majority(ids([1, 2])),
+            next: Some((ZXID, majority(ids([2, 3])))),
+            has_membership: true,
+            has_transactions: false,
+            last_voters: Some(ids([1])),
+            is_forced: true,
+            disks: [(ServerId(2), disk_id)].into_iter().collect(),
+        },
+        disk_state: DiskState::Wiped,
+        disk_id,
+        disk_health: keepright_zab::DiskHealth::Slow,
+        is_corrupt: false,
+        placement: keepright_zab::Placement {
+            priority: 5,
+            round_trip: Some(std::time::Duration::from_millis(3)),
+            reached: ids([1, 2]),
+        },
+    };
+    Status {
+        incarnation: 7,
+        sequence: 6,
+        facts,
+        vetoes: ids([3]),
+        fitness: keepright_zab::Fitness::Able,
+        penalty: 1,
+        successor: Some((ServerId(1), keepright_zab::HandoverReason::Distance)),
+        is_successor: false,
+        role,
+        is_serving: true,
+    }
+}
+
 fn client_address(host: &str) -> members::Address {
     let host = host.to_owned();
     let port = 2181;
@@ -415,22 +443,8 @@ fn envelopes() -> [String; 2] {
     let heartbeat = Heartbeat {
         from: ServerId(2),
         to: Some(ServerId(1)),
-        summary: Some(keepright_zab::PeerSummary {
-            is_corrupt: true,
-            ensemble: Some(keepright_zab::EnsembleId::NONE),
-            history: keepright_zab::StateSummary {
-                current_epoch: EPOCH,
-                last_zxid: Zxid(9),
-            },
-            committed: Zxid(8),
-            last_change: Zxid(6),
-            voters: [1, 2].map(ServerId).into_iter().collect(),
-            disk_state: keepright_zab::DiskState::Wiped,
-            disk_id: keepright_zab::DiskId(9),
-            outdated: [ServerId(3)].into_iter().collect(),
-            disk_health: keepright_zab::DiskHealth::Slow,
-            leader: Some(ServerId(1)),
-        }),
+        ensemble: Some(keepright_zab::EnsembleId::NONE),
+        voters: Some(ids([1, 2])),
         incarnation: 7,
         has_data: true,
         is_admitted: false,
@@ -449,7 +463,8 @@ fn envelopes() -> [String; 2] {
     };
     assert_eq!(Heartbeat::decode(&heartbeat.encode()).unwrap(), heartbeat);
     let heartbeat = heartbeat.encode();
-    let frame = encode(&PeerMsg::DeclineLeadership { epoch: EPOCH }).expect("in memory");
+    let info = Message::FollowerInfo(keepright_zab::FollowerInfo::new(EPOCH));
+    let frame = encode(&PeerMsg::Zab(info)).expect("in memory");
     [
         line("transport heartbeat", &heartbeat),
         line("transport frame", &frame),

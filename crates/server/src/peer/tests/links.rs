@@ -207,7 +207,6 @@ fn one_correct_address_in_one_direction_is_enough() {
 fn actor_learns_its_links_when_all_voters_are_up_or_had_time_to_connect() {
     let role = Role::Following(Follower {
         leader: ServerId(2),
-        round: Default::default(),
         epoch: None,
         promised: false,
         leader_summary: StateSummary::default(),

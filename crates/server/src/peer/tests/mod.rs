@@ -126,6 +126,17 @@ fn ack(counter: u32) -> PeerMsg {
     PeerMsg::Zab(Message::Ack(keepright_zab::Ack::new(Epoch(1), zxid)))
 }
 
+/// Returns the status of a serving server.
+fn status(committed: u64, is_successor: bool) -> PeerMsg {
+    let mut status = keepright_zab::Status {
+        is_serving: true,
+        is_successor,
+        ..Default::default()
+    };
+    status.facts.committed = Zxid(committed);
+    PeerMsg::Zab(Message::Status(status.into()))
+}
+
 impl Net {
     fn empty() -> Self {
         Self {

@@ -133,6 +133,21 @@ fn repeated_status_waits_for_a_report_but_a_new_one_does_not() {
 }
 
 #[test]
+fn election_status_waits_only_if_nothing_but_its_zxids_has_changed() {
+    let mut net = serving(3);
+    for committed in 0..100 {
+        net.host(1).send(ServerId(3), &status(committed, false));
+        net.run(10);
+    }
+    assert_eq!(net.messages(3).len(), 3);
+    net.host(1).send(ServerId(3), &status(100, true));
+    net.run(10);
+    assert_eq!(net.messages(3), [status(100, true)]);
+    net.run(1000);
+    assert_eq!(net.messages(3), []);
+}
+
+#[test]
 fn only_messages_for_which_no_client_waits_are_delayed() {
     // The last column has the numbers of messages that arrive without a delay.
     for (writes, has_client, is_spare, prompt) in [

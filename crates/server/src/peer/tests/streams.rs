@@ -167,6 +167,20 @@ fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
 }
 
 #[test]
+fn status_neither_waits_for_a_backlog_nor_is_abandoned_with_it() {
+    for partners in [ids([1, 2]), ids([])] {
+        let mut net = Net::empty().connect();
+        net.partners = partners;
+        transfer(&mut net, &snapshot(20));
+        net.host(1).send(PEER, &status(1, false));
+        net.host(1).send(PEER, &proposal(1, 500_000));
+        net.host(1).send(PEER, &status(2, false));
+        net.run(10);
+        assert!(net.messages(2) == [status(1, false), status(2, false)]);
+    }
+}
+
+#[test]
 fn repair_reaches_a_server_that_is_not_a_partner() {
     let PeerMsg::Zab(Message::Sync(sync)) = snapshot(3) else {
         unreachable!();

@@ -133,8 +133,6 @@ impl Transport {
         }
         if let Some(link) = &mut self.peers.entry(id).or_default().link {
             let lost = link.on_heartbeat(self.settings.id, heartbeat.clone());
-            self.summaries
-                .extend(link.latest.summary.clone().map(|it| (id, it)));
             for lost in lost.iter() {
                 self.probe(lost);
             }
@@ -207,11 +205,11 @@ impl Transport {
     /// New servers that are a majority of their own list must stay empty, because they could
     /// otherwise elect a second leader. A certificate can be matched only to a listed host.
     fn may_join_early(&self, heartbeat: &Heartbeat) -> bool {
-        let (Some(ours), Some(theirs)) = (&self.own.summary, &heartbeat.summary) else {
+        let (Some(ours), Some(theirs)) = (&self.own.voters, &heartbeat.voters) else {
             return false;
         };
-        let unlisted = theirs.voters.difference(&ours.voters);
-        !unlisted.is_majority_of(&theirs.voters) && !self.identity.verifies_dialing_hosts()
+        let unlisted = theirs.difference(ours);
+        !unlisted.is_majority_of(theirs) && !self.identity.verifies_dialing_hosts()
     }
 
     /// Checks that both servers support the ensemble version, and a common version of the messages.
@@ -228,8 +226,8 @@ impl Transport {
     }
 
     fn compare_ensembles(&self, heartbeat: &Heartbeat) -> Option<Problem> {
-        let ours = self.own.summary.as_ref()?.ensemble?;
-        let theirs = heartbeat.summary.as_ref()?.ensemble?;
+        let ours = self.own.ensemble?;
+        let theirs = heartbeat.ensemble?;
         (ours != theirs).then_some(Problem::WrongEnsemble(ours, theirs))
     }
 

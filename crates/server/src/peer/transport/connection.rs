@@ -267,7 +267,7 @@ impl Connection {
             self.is_resting = own.pace == Pace::Slow && self.is_admitted && self.deadline.is_none();
             let mut bytes = own.encode();
             if bytes.len() > MAX_HEARTBEAT_BYTES {
-                own.summary = None; // A link also works without it.
+                own.voters = None; // A link between members also works without them.
                 bytes = own.encode();
             }
             if bytes.len() > MAX_HEARTBEAT_BYTES {

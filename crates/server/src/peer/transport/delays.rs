@@ -5,14 +5,16 @@
 //! | Commit | writes are frequent, and the follower has no clients | the next proposal |
 //! | Propose | writes are very frequent, and the quorum does not need that follower either | 2 ms |
 //! | a repeated status | there are no writes | the next [report](super::pace) |
+//! | an election status | all servers serve, and only its zxids have changed | the next report |
 //!
-//! Any other message takes the waiting ones along. The actors decide which followers are eligible.
-//! Safety does not depend on these rules, because the network may delay any message.
+//! Any other message takes the first three kinds along. The actors decide which followers are
+//! eligible. Safety does not depend on these rules, because the network may delay any message.
 //!
 //! Spec: `spec/server/server.md`.
 
 use keepright_service::PeerMsg;
 use keepright_zab::Message;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The longest delay of a new commit or proposal.
@@ -46,6 +48,9 @@ pub(crate) struct Delays {
     previous_commits: u32,
     /// The latest Commit or Ack, and the latest status of the service.
     statuses: [Status; 2],
+    /// The latest status of the election, and its frame if it waits.
+    election: Option<Arc<keepright_zab::Status>>,
+    election_frame: Option<Vec<u8>>,
 }
 
 /// A message that the actor repeats periodically.
@@ -69,6 +74,14 @@ impl Delays {
     /// Records a message and its frame. Returns `false` if it is a repetition that waits here
     /// instead of in a queue, which requires `may_hold`.
     pub(super) fn admit(&mut self, message: &PeerMsg, frame: &[u8], may_hold: bool) -> bool {
+        if let PeerMsg::Zab(Message::Status(status)) = message {
+            let previous = self.election.replace(Arc::clone(status));
+            let waits = may_hold && previous.is_some_and(|it| is_routine(&it, status));
+            self.election_frame = waits.then(|| frame.to_vec());
+            if waits {
+                return false;
+            }
+        }
         let [protocol, service] = &mut self.statuses;
         let (urgency, status) = match message {
             PeerMsg::Zab(Message::Commit(_)) => (Urgency::Commit, Some(protocol)),
@@ -94,7 +107,8 @@ impl Delays {
 
     /// Lets the waiting repetitions leave with the next packet.
     pub(super) fn release_repetitions(&mut self) {
-        self.is_released = self.statuses.iter().any(|it| it.is_waiting);
+        self.is_released =
+            self.election_frame.is_some() || self.statuses.iter().any(|it| it.is_waiting);
     }
 
     /// Returns whether the actor has queued messages since the last [`Self::finish`].
@@ -120,6 +134,16 @@ impl Delays {
             && now < *self.deadline.get_or_insert(now + MAX_DELAY)
     }
 
+    /// Returns whether this server has sent many commits in the previous tick.
+    pub(super) fn has_frequent_commits(&self) -> bool {
+        self.previous_commits >= FREQUENT_COMMITS
+    }
+
+    /// Removes the frame of the waiting election status if it is due.
+    pub(super) fn take_election_status(&mut self) -> Option<Vec<u8>> {
+        self.election_frame.take_if(|_| self.is_released)
+    }
+
     /// Ends all delays, and returns the frames of the repetitions.
     pub(super) fn finish(&mut self) -> impl Iterator<Item = &[u8]> {
         self.urgency = None;
@@ -128,4 +152,13 @@ impl Delays {
         let statuses = self.statuses.iter_mut();
         statuses.filter_map(|it| std::mem::take(&mut it.is_waiting).then_some(&it.frame[..]))
     }
+}
+
+/// Returns whether the sender of `next` still serves, and reports nothing new except its zxids.
+fn is_routine(previous: &keepright_zab::Status, next: &keepright_zab::Status) -> bool {
+    let mut advanced = previous.clone();
+    advanced.sequence = next.sequence;
+    advanced.facts.history.last_zxid = next.facts.history.last_zxid;
+    advanced.facts.committed = next.facts.committed;
+    next.is_serving && advanced == *next
 }

@@ -14,11 +14,12 @@
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
+use super::distance::Distance;
 use crate::peer::status::Shutdown;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_zab::PeerSummary;
+use keepright_zab::EnsembleId;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -51,8 +52,10 @@ pub(crate) struct Heartbeat {
     pub(crate) from: ServerId,
     /// The server that the sender has dialed or admitted on this connection.
     pub(crate) to: Option<ServerId>,
-    /// The sender's ensemble, history and voters, once its actor has started.
-    pub(crate) summary: Option<PeerSummary>,
+    /// The sender's ensemble id, if it is binding.
+    pub(crate) ensemble: Option<EnsembleId>,
+    /// The sender's voters, which decide whether an unlisted server is admitted.
+    pub(crate) voters: Option<ServerSet>,
     /// A random number that distinguishes the sender's process from others with the same id.
     pub(crate) incarnation: u64,
     /// Whether the sender has data, which shows an empty recipient that an ensemble exists.
@@ -138,6 +141,7 @@ pub(super) struct Link {
     pub(super) fixed: Option<u32>,
     /// The round-trip time in ticks.
     rtt: u32,
+    pub(super) distance: Distance,
     /// The ticks since the peer's last heartbeat, and since its last packet of any kind.
     silent: u32,
     quiet: u32,

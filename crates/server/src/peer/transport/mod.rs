@@ -15,6 +15,7 @@
 mod admission;
 mod connection;
 mod delays;
+mod distance;
 mod evidence;
 pub(crate) mod links;
 pub(crate) mod outgoing;
@@ -29,7 +30,7 @@ use delays::Urgency;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_zab::{DiskHealth, DiskState, PeerSummary};
+use keepright_zab::RoundTrips;
 pub use links::HEARTBEAT_INTERVAL;
 use links::{Hang, Heartbeat, Link, Pace};
 use quinn_proto::{ConnectionHandle as Handle, DatagramEvent, Endpoint, EndpointConfig};
@@ -42,7 +43,7 @@ pub use upkeep::Resolved;
 
 /// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
 /// heartbeats and frames. The heartbeats then determine the version of the messages.
-pub const PROTOCOL: &[u8] = b"keepright/20";
+pub const PROTOCOL: &[u8] = b"keepright/21";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
@@ -141,8 +142,6 @@ pub struct Transport {
     pub foreign: ServerSet,
     /// The unprocessed reports of whether other servers have data.
     pub(crate) contacts: BTreeMap<ServerId, bool>,
-    /// The unprocessed summaries of admitted servers.
-    pub(crate) summaries: BTreeMap<ServerId, PeerSummary>,
     /// The unprocessed versions of the processes that have been admitted.
     pub(crate) builds: BTreeMap<ServerId, Build>,
     /// The kinds of problem that were logged for each peer in this minute.
@@ -214,7 +213,6 @@ impl Transport {
             partners: ServerSet::EMPTY,
             foreign: ServerSet::EMPTY,
             contacts: BTreeMap::new(),
-            summaries: BTreeMap::new(),
             builds: BTreeMap::new(),
             logged: BTreeSet::new(),
             responses: Vec::new(),
@@ -365,15 +363,11 @@ impl Transport {
         self.up.clone()
     }
 
-    /// Returns the latest summary of each peer whose link works.
-    pub fn linked_summaries(&self) -> BTreeMap<ServerId, PeerSummary> {
-        let summary = |id| {
-            Some((
-                id,
-                self.peers.get(&id)?.link.as_ref()?.latest.summary.clone()?,
-            ))
-        };
-        self.up.iter().filter_map(summary).collect()
+    /// Returns the round trip to this server and to each peer whose link works.
+    pub fn round_trips(&self) -> RoundTrips {
+        let measure = |id| (id, self.link(id).and_then(|it| it.distance.round_trip()));
+        let own = (self.settings.id, Some(Duration::ZERO));
+        self.up.iter().map(measure).chain([own]).collect()
     }
 
     /// Announces a stage of this server's shutdown. The peers respond with new heartbeats.
@@ -382,17 +376,12 @@ impl Transport {
         self.alert();
     }
 
-    /// Returns the availability of each peer whose link works.
-    pub fn availability(&self) -> BTreeMap<ServerId, Availability> {
-        let is_ready = |it: &PeerSummary| {
-            it.leader.is_some()
-                && it.disk_state != DiskState::Wiped
-                && it.disk_health != DiskHealth::Stalled
-        };
+    /// Returns the availability of each peer whose link works, given the peers that are `ready`.
+    pub fn availability(&self, ready: &ServerSet) -> BTreeMap<ServerId, Availability> {
         let describe = |id| {
             let latest = &self.link(id)?.latest;
             let availability = Availability {
-                is_ready: latest.summary.as_ref().is_some_and(is_ready),
+                is_ready: ready.contains(id),
                 receives_from: latest.receives_from.clone(),
                 shutdown: latest.shutdown,
             };

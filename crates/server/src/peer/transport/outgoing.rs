@@ -2,11 +2,11 @@
 //!
 //! | stream | carries | priority |
 //! | --- | --- | --- |
-//! | control | short repair messages, and those without transactions if the log is congested | highest |
+//! | control | statuses, short repair messages, and those without transactions if the log is congested | highest |
 //! | log | all other messages, in the order in which the actor sent them | middle |
 //! | transfer | one long synchronization message at a time | lowest |
 //!
-//! Votes, acknowledgements and commits thus wait behind at most [`CONGESTED_BYTES`] in this server.
+//! Acknowledgements and commits thus wait behind at most [`CONGESTED_BYTES`] in this server.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -103,7 +103,9 @@ impl Outgoing {
                 | PeerMsg::Zab(Message::Propose(_) | Message::Inform(_) | Message::Sync(_))
         );
         let Self { log, control, .. } = self;
-        let is_in_order = has_payload || (log.bytes <= CONGESTED_BYTES && !is_repair(message));
+        // Statuses stay in order, because the control stream is never abandoned.
+        let is_control = is_repair(message) || matches!(message, PeerMsg::Zab(Message::Status(_)));
+        let is_in_order = has_payload || (log.bytes <= CONGESTED_BYTES && !is_control);
         if is_in_order { log } else { control }
     }
 
@@ -147,6 +149,11 @@ impl Outgoing {
         self.control.released + self.log.released + self.transfer.released
     }
 
+    /// Returns whether the traffic is heavy enough to lengthen round trips.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.has_backlog() || self.delays.has_frequent_commits()
+    }
+
     /// Returns whether [`Self::flush`] may have an effect.
     pub(super) fn has_work(&self) -> bool {
         self.delays.has_work() || self.has_backlog()
@@ -170,6 +177,10 @@ impl Outgoing {
     /// abandons the transfer, and the log stream if it is congested.
     pub(super) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {
         let is_congested = self.log.bytes > CONGESTED_BYTES;
+        if let Some(frame) = self.delays.take_election_status() {
+            self.control.open.extend_from_slice(&frame);
+            self.control.bytes += frame.len();
+        }
         let queue = if is_congested {
             &mut self.control
         } else {
@@ -193,6 +204,9 @@ impl Outgoing {
             self.transfer.bytes += chunk.len();
             self.transfer.push(chunk);
         }
+        // The peer reads the streams in the order of their creation. It should apply a leader's last
+        // commits before the status with which that leader steps down.
+        self.log.open_stream(quic, 1);
         self.control.flush(quic, 2);
         self.log.flush(quic, 1);
         self.transfer.flush(quic, 0);
@@ -264,14 +278,20 @@ impl Queue {
         }
     }
 
+    fn open_stream(&mut self, quic: &mut Connection, priority: i32) {
+        self.stream = self.stream.or_else(|| {
+            let id = quic.streams().open(Dir::Uni)?;
+            let _ = quic.send_stream(id).set_priority(priority);
+            Some(id)
+        });
+    }
+
     fn flush(&mut self, quic: &mut Connection, priority: i32) {
         self.push_open();
+        if !self.unsent.is_empty() {
+            self.open_stream(quic, priority);
+        }
         while let Some(chunk) = self.unsent.front_mut() {
-            self.stream = self.stream.or_else(|| {
-                let id = quic.streams().open(Dir::Uni)?;
-                let _ = quic.send_stream(id).set_priority(priority);
-                Some(id)
-            });
             let Some(id) = self.stream else { return };
             let mut stream = quic.send_stream(id);
             // This removes the written bytes from the chunk.

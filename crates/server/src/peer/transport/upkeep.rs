@@ -95,6 +95,7 @@ impl Transport {
             }
             self.remove(handle);
         }
+        let is_loaded = self.connections.values().any(|it| it.outgoing.is_loaded());
         for (id, peer) in &mut self.peers {
             let serving = || self.connections.values().filter(|it| it.serves(*id));
             let least = match (self.partners.contains(*id), self.schedule.is_prompted) {
@@ -106,6 +107,10 @@ impl Transport {
             let rtt = serving().map(|it| it.rtt).min();
             if let (Some(link), Some(rtt)) = (&mut peer.link, rtt) {
                 link.tick(self.own.tick, activity, rtt);
+                if let Some(primary) = peer.primary.and_then(|it| self.connections.get(&it)) {
+                    link.distance
+                        .tick(primary.rtt, primary.quic.min_rtt(), is_loaded);
+                }
             }
         }
         let links = self.peers.values_mut().filter_map(|it| it.link.as_mut());

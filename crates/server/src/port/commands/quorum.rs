@@ -24,6 +24,9 @@ pub(crate) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
     }
     line("Role", &role(&quorum.role));
     line("Quorum", if quorum.has_quorum() { "yes" } else { "no" });
+    if let Some(reason) = &quorum.last_election {
+        line("Last election", &reason.to_string());
+    }
     let accepted = quorum.accepted_epoch;
     let current = quorum.current_epoch;
     line("Epoch", &format!("{current}, accepted {accepted}"));
@@ -101,9 +104,10 @@ pub(crate) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
 fn role(role: &ServerRole) -> String {
     match role {
         ServerRole::Looking {
-            candidate,
+            candidate: Some(candidate),
             supporters,
         } => format!("LOOKING, votes for {candidate} with {}", list(supporters)),
+        ServerRole::Looking { .. } => "LOOKING, has no candidate".to_owned(),
         ServerRole::Following {
             leader,
             serving: true,
@@ -149,6 +153,7 @@ mod tests {
             version: keepright_types::version::EnsembleVersion(1),
             latest_version: keepright_types::version::EnsembleVersion(2),
             sid: one,
+            last_election: Some(keepright_zab::ElectionReason::LeaderSteppedDown(two)),
             ensemble: Some(keepright_zab::EnsembleId {
                 epoch: Epoch(1),
                 founder: "1-9f0c".parse().unwrap(),
@@ -185,6 +190,7 @@ Server: 1
 Ensemble: 0000000000009f0c
 Role: LEADING
 Quorum: yes
+Last election: server 2 is no longer the leader
 Epoch: 2, accepted 2
 History: up to 0x200000001, durable 0x200000001, committed 0x0
 Digest: 0xabc at 0x7, DIFFERS since 0x5

@@ -3,7 +3,7 @@
 use super::bench::{Bench, ME, Outcome};
 use super::grammar::{self, Flaw, List};
 use super::random::{Random, some_servers};
-use keepright_service::{PeerMsg, Service};
+use keepright_service::Service;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::jute::{Request, Response};
@@ -191,7 +191,6 @@ pub fn check_transfer(random: &mut Random) -> Outcome {
     let (mut bench, now, is_permitted) = leader(random);
     let to = (!random.one_in(3)).then(|| ServerId(random.below(7) as u64));
     let status = bench.log.status.clone();
-    let epoch = bench.log.epoch;
     let followers = now.voters().difference(&ServerSet::of(ME));
     let candidates = to.map_or(followers.clone(), ServerSet::of);
     let error = first_error(&[
@@ -205,14 +204,12 @@ pub fn check_transfer(random: &mut Random) -> Outcome {
         ),
     ]);
     bench.request(Request::MoveLeader { to });
-    let others = followers
-        .difference(&candidates)
-        .iter()
-        .filter(|_| error.is_none());
-    let asked = Vec::from_iter(others.map(|id| (id, PeerMsg::DeclineLeadership { epoch })));
-    let yields = bench.service.yields_leadership();
-    let found = (bench.response().map(Result::err), bench.sent(), yields);
-    let expected = (Some(error), asked, error.is_none());
+    let response = bench.response().map(Result::err);
+    let found = (
+        response,
+        bench.service.take_committed_transfer().map(|it| it.to),
+    );
+    let expected = (Some(error), error.is_none().then_some(to));
     let text = now.text();
     same!(
         found,

@@ -107,7 +107,8 @@ pub fn short(message: &str) -> String {
         field.filter(|part| !part.starts_with("epoch ") && !part.starts_with("round "));
     let field = fields.next().unwrap_or_default();
     let both = match (name, fields.next()) {
-        ("Notification", _) => field.replace("votes for", "Vote for"),
+        ("Status", Some(history)) if field.starts_with("votes") => format!("{field}, {history}"),
+        ("Status", _) => field.to_owned(),
         ("AckEpoch", Some(history)) => format!("{name} {field}, {history}"),
         ("NewLeader", Some(start)) => {
             format!("{name} {field} {}", start.replace("begins with", "at"))
@@ -145,11 +146,8 @@ mod tests {
             ("Propose(epoch 1, 1.2=w2 after 1.1)", "Propose 1.2=w2"),
             ("Ack(epoch 1, up to 1.2)", "Ack up to 1.2"),
             ("NewEpoch(1, leader has 0/0)", "NewEpoch 1"),
-            (
-                "Notification(round 0.1, votes for 3 with 0/0)",
-                "Vote for 3 with 0/0",
-            ),
-            ("Notification(round 0.1, follows 3)", "follows 3"),
+            ("Status(votes for 3, has 0/0)", "votes for 3, has 0/0"),
+            ("Status(follows 3, has 0/0)", "follows 3"),
             ("FollowerInfo(accepted 1)", "FollowerInfo accepted 1"),
             ("AckEpoch(2, has 1/1.1)", "AckEpoch 2, has 1/1.1"),
             ("TRUNC(from 1.2 to 1.1) of epoch 2", "TRUNC from 1.2 to 1.1"),

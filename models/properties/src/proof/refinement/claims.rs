@@ -99,12 +99,12 @@ pub fn of_message<P: Payload>(
         Message::RepairRequest(_) | Message::RepairResponse(_) => {}
         // Safety depends on none of these.
         Message::AckEpoch(_)
-        | Message::Notification(_)
+        | Message::Status(_)
         | Message::FollowerInfo(_)
         | Message::NewEpoch(_)
         | Message::Reject(_)
         | Message::Fetch(_)
-        | Message::Notice(_) => {}
+        | Message::DiskReplaced(_) => {}
     }
 }
 
@@ -177,7 +177,7 @@ pub fn of_state<P: Payload>(
                 &[me, epoch(accepted), server(follower.leader)],
             );
         }
-        Role::Looking(_) | Role::Following(_) => return,
+        Role::Looking | Role::Following(_) => return,
         Role::Leading(leader) => &leader.stage,
     };
     match stage {

@@ -33,7 +33,7 @@ pub(super) fn check_repair<P: Payload>(
     for (_, message) in sent {
         let is_passive = matches!(
             message,
-            Message::RepairRequest(_) | Message::RepairResponse(_) | Message::Notice(_)
+            Message::RepairRequest(_) | Message::RepairResponse(_) | Message::Status(_)
         );
         ensure(id, is_passive, || {
             format!("sends {message} before it has repaired its history")

@@ -5,7 +5,7 @@
 //! which servers run ZooKeeper. The invariants apply to every step.
 
 use super::keepright::Stimulus;
-use super::world::{Internal, Item, Run, Server, Setup, Timer, World};
+use super::world::{Internal, Item, Lane, Run, Server, Setup, Timer, World};
 use crate::mixed::zookeeper::{Disk, ZooKeeper};
 use keepright_service::migration::{Event, Link, Notification, POLL_INTERVAL, PeerState};
 use keepright_types::quorum::ServerSet;
@@ -36,7 +36,17 @@ struct Simulation {
     /// Whether the end of a connection arrives after everything else. A real ZooKeeper follower
     /// needs about 100 ms to shut down, and reports its old leader meanwhile.
     notices_late: bool,
+    defect: Option<Defect>,
     log: Vec<String>,
+}
+
+/// The reason why a ZooKeeper server can follow, but cannot lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Defect {
+    RefusesConnections,
+    IgnoresLearners,
+    DiskHangs,
+    Restarts,
 }
 
 impl Simulation {
@@ -64,6 +74,7 @@ impl Simulation {
             now: Duration::ZERO,
             timers: VecMap::new(),
             notices_late: seed % 4 < 2,
+            defect: None,
             log: vec![format!("seed {seed}")],
         }
     }
@@ -133,6 +144,7 @@ impl Simulation {
             let next = self.timers.iter().min_by_key(|(_, at)| **at);
             let (key, at) = next.map_or((None, end), |(key, at)| (Some(*key), end.min(*at)));
             let mut steps = Vec::from_iter(self.world.internal_steps());
+            steps.retain(|it| !self.is_blocked(*it));
             if self.notices_late && !steps.iter().all(|it| self.is_end(it)) {
                 steps.retain(|it| !self.is_end(it));
             }
@@ -147,6 +159,25 @@ impl Simulation {
                 self.now = end;
             }
         }
+    }
+
+    /// Returns whether the defect of a ZooKeeper leader prevents `step`.
+    fn is_blocked(&self, step: Internal) -> bool {
+        use Defect::{DiskHangs, IgnoresLearners, RefusesConnections, Restarts};
+        let id = match (self.defect, step) {
+            (Some(RefusesConnections | Restarts), Internal::Connect(id)) => self.world.dialing[&id],
+            (Some(IgnoresLearners), Internal::Deliver((_, id, Lane::ToLeader)))
+            | (Some(DiskHangs), Internal::Work(id)) => id,
+            _ => return false,
+        };
+        let server = &self.world.servers[&id];
+        server.is_leading() && !server.is_keepright()
+    }
+
+    fn crash(&mut self, id: ServerId) {
+        self.log.push(format!("{:?} crash {id}", self.now));
+        self.timers.retain(|(owner, _), _| *owner != id);
+        self.act(|run| drop(run.crash(id)));
     }
 
     fn is_end(&self, step: &Internal) -> bool {
@@ -192,11 +223,7 @@ impl Simulation {
         let id = self.any_server();
         let other = self.any_server();
         match self.below(6) {
-            0 => {
-                self.log.push(format!("{:?} crash {id}", self.now));
-                self.timers.retain(|(owner, _), _| *owner != id);
-                self.act(|run| drop(run.crash(id)));
-            }
+            0 => self.crash(id),
             1 if self.world.is_open(id, other) => {
                 self.log
                     .push(format!("{:?} disconnect {id} from {other}", self.now));
@@ -338,5 +365,46 @@ fn lagging_server_does_not_stall_the_election_while_zookeeper_is_frozen() {
             let served = it.world.servers[&id].served().unwrap_or_default();
             it.ensure(served.starts_with(&recent.log), "the quorum does not serve");
         }
+        let has_adopted = it.world.servers[&behind].is_leading();
+        it.ensure(has_adopted != reconfig, "the wrong server leads");
+    }
+}
+
+#[test]
+fn zookeeper_server_that_cannot_lead_causes_short_and_ever_rarer_outages() {
+    use Defect::{DiskHangs, IgnoresLearners, RefusesConnections, Restarts};
+    let defects = [RefusesConnections, IgnoresLearners, DiskHangs, Restarts];
+    for (defect, seed) in defects.into_iter().flat_map(|it| [(it, 1), (it, 2)]) {
+        let returning = ServerId(seed);
+        let mut it = Simulation::new(seed);
+        it.defect = Some(defect);
+        it.log.push(format!("{defect:?}"));
+        it.setup.zab.config.establish_timeout = Duration::from_secs(600);
+        it.setup.zab.config.peer_timeout = Duration::from_secs(300);
+        for id in it.setup.zookeeper.voters.clone().iter() {
+            it.start_from(id, it.world.servers[&id].disk().clone(), true);
+            it.advance(ROUND);
+        }
+        it.crash(returning);
+        let mut last_served = it.now;
+        let mut outages = 0;
+        while it.now < Duration::from_secs(200) {
+            match (*it.world.servers[&returning]).clone() {
+                Server::Down(disk) => it.start_from(returning, disk, false),
+                server if server.is_leading() && defect == Restarts => it.crash(returning),
+                _ => {}
+            }
+            it.advance(ROUND);
+            let outage = it.now - last_served;
+            it.ensure(outage.as_secs() < 17, "the outage is too long");
+            if it.world.servers.values().any(|it| it.can_propose()) {
+                outages += usize::from(outage > ROUND.mul_f32(1.5));
+                last_served = it.now;
+            }
+        }
+        it.ensure((3..=5).contains(&outages), &format!("{outages} outages"));
+        it.defect = None;
+        it.advance(Duration::from_secs(200));
+        it.ensure(it.converged().is_some(), "ZooKeeper does not take over");
     }
 }

@@ -5,9 +5,7 @@ use crate::mixed::zookeeper::Disk;
 use keepright_service::migration::{Event, Gateway, Host, Input, Output};
 use keepright_service::replica::Restriction;
 use keepright_types::{ServerId, Zxid};
-use keepright_zab::{
-    Contact, History, Message, Msg, Notification, PeerState, Snapshot, State, Storage, Timer, Zab,
-};
+use keepright_zab::{Contact, History, Msg, Snapshot, State, Storage, Timer, Zab};
 use stateright::actor::{Actor, Command, Out};
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -163,20 +161,18 @@ impl Host<Zxids> for Server<'_> {
 
     fn run(&mut self, input: Input<Zxids>) {
         match input {
-            Input::Follow(leader) => {
-                let leading = Notification {
-                    round: self.state.role().round(),
-                    peer_state: PeerState::Leading { has_quorum: true },
-                };
-                self.receive(leader, Msg::Peer(Message::Notification(leading)));
-            }
-            Input::Leave => self.time_out(Timer::Abandon),
+            Input::RunsZooKeeper(_) => {}
             Input::Receive(peer, message) => self.receive(peer, Msg::Peer(message)),
             Input::HasData(peer) => {
                 let has_data = true;
                 self.receive(self.id, Msg::Contact(Contact { peer, has_data }));
             }
             Input::Members(_) => unreachable!("these tests never change the member list"),
+            Input::ForbidAdoption(forbids) => {
+                let mut out = Out::new();
+                let _ = (self.zab).forbid_adoption(self.id, self.state, forbids, &mut out);
+                self.collect(out);
+            }
             Input::Restrict(restriction) => {
                 *self.restriction = restriction;
                 self.decline(restriction == Restriction::Declines);

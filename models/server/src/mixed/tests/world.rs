@@ -148,7 +148,7 @@ pub struct World {
     pub servers: VecMap<ServerId, Rc<Server>>,
     pub channels: VecMap<Channel, VecDeque<Item>>,
     /// The leader that each learner dials.
-    dialing: VecMap<ServerId, ServerId>,
+    pub dialing: VecMap<ServerId, ServerId>,
     /// The open connections, as learner and leader.
     open: VecSet<(ServerId, ServerId)>,
     pub ghost: Ghost,

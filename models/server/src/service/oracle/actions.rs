@@ -216,7 +216,6 @@ impl Model {
             PeerMsg::DigestMismatch { .. }
             | PeerMsg::Capacity(_)
             | PeerMsg::LeaderAddress { .. }
-            | PeerMsg::DeclineLeadership { .. }
             | PeerMsg::ReadIndex(..)
             | PeerMsg::Renewal(..)
             | PeerMsg::Zab(_) => true,

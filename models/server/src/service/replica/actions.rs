@@ -94,7 +94,7 @@ impl Model {
         // Flow control counts heartbeats, so they need a budget. Otherwise they only repeat facts.
         let config = &self.actor(id, server.starts).replica.zab().config;
         let resend = Some(Fault::Retransmit);
-        let is_looking = matches!(state.zab().role(), Role::Looking(_));
+        let is_looking = matches!(state.zab().role(), Role::Looking);
         let heartbeat = config.flow_control.and(resend).filter(|_| !is_looking);
         fire(true, Timer::Zab(keepright_zab::Timer::Heartbeat), heartbeat);
         fire(is_looking, Timer::Zab(keepright_zab::Timer::Finalize), None);
@@ -165,15 +165,8 @@ impl Model {
                 let is_useful = |envelope: &Interned<Envelope>| match zab_message(envelope) {
                     None | Some((_, Message::Commit(_))) => true,
                     Some((from, message)) => {
-                        let mut others = inbox.iter().filter_map(|other| zab_message(other));
-                        !zab.is_obsolete(
-                            *servers[index(from)].replica().sender,
-                            &to,
-                            message,
-                            faults,
-                        ) && !others.any(|(sender, other)| {
-                            sender == from && zab.is_superseded(&to, message, other, faults)
-                        })
+                        let sender = *servers[index(from)].replica().sender;
+                        !zab.is_obsolete(sender, &to, message, faults)
                     }
                 };
                 let useful = inbox.iter().copied().filter(is_useful).collect();
@@ -204,7 +197,12 @@ pub fn timeouts(
         return all;
     };
     match zab.role() {
-        Role::Looking(_) => {}
+        Role::Looking => {
+            let is_gone = |it| world.replica(it).is_none() || world.is_separated(id, it);
+            if zab.candidate().is_some_and(|it| it != id && is_gone(it)) {
+                all.push(keepright_zab::Timer::Candidate);
+            }
+        }
         Role::Following(follower) => {
             let leader = world.replica(follower.leader).map(State::zab);
             let leads = leader.is_some_and(|it| it.is_leading() && it.epoch() == follower.epoch);

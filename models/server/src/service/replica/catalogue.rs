@@ -1,8 +1,8 @@
 //! The scenarios on Zab, and their recorded bounds.
 //!
-//! The first three have a fully unreliable network. Each other scenario makes only those messages
-//! unreliable that matter to its subject, which keeps it small. Unless a scenario starts empty, the
-//! server with the highest id leads at first.
+//! The first three make all messages unreliable, except for statuses. Each other scenario does that
+//! only for the messages that matter to its subject, which keeps it small. Unless a scenario starts
+//! empty, the server with the highest id leads at first.
 //!
 //! Spec: `spec/verification/service-model.md`.
 
@@ -76,7 +76,7 @@ const PAIR: Scenario = Scenario { servers: 2, ..BASE };
 pub static ALL: &[Scenario] = &[
     Scenario {
         name: "failover",
-        about: "a write, a crash and an election; all messages are unreliable",
+        about: "a write, a crash and an election; only statuses are reliable",
         clients: &[client(1, 1).sends(&[WRITE])],
         unreliable: kinds::ALL,
         drops_obsolete: true,
@@ -84,7 +84,7 @@ pub static ALL: &[Scenario] = &[
     },
     Scenario {
         name: "suspicion",
-        about: "a server times out a peer that works; all messages are unreliable",
+        about: "a server times out a peer that works; only statuses are reliable",
         clients: &[client(1, 1).sends(&[WRITE])],
         unreliable: kinds::ALL,
         drops_obsolete: true,

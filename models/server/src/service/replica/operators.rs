@@ -12,6 +12,7 @@ use crate::service::state::World;
 use keepright_types::Zxid;
 use keepright_wire::members::Members;
 use keepright_wire::znode::{CONFIG, ErrorCode, Tree, TxnBody};
+use keepright_zab::Fitness;
 
 /// Returns the member list that clients can read in `tree`.
 pub fn shown_members(tree: &Tree) -> Option<Members> {
@@ -104,7 +105,11 @@ pub fn transfer_as_requested(model: &Model, world: &World) -> Option<String> {
             .filter(|(_, it)| it.zab().is_leading() && it.serving());
         leaders.find_map(|(id, state)| {
             let epoch = state.zab().storage().current_epoch;
-            if epoch == zxid.epoch() && state.service().applied() >= *zxid {
+            // A successor that has not received its promotion yet cannot lead.
+            let successor = state.zab().successor();
+            let status = successor.and_then(|(it, _)| state.zab().status_of(it));
+            let must_wait = status.is_some_and(|it| it.fitness == Fitness::Unable);
+            if epoch == zxid.epoch() && state.service().applied() >= *zxid && !must_wait {
                 return Some(format!(
                     "server {id} has committed the transfer {zxid}, but still leads"
                 ));

@@ -74,7 +74,7 @@ impl Model {
             let record = self.zab.protocol.records.get(pack(numbers), || {
                 let mut record = world.protocol.get().clone();
                 if let Some(after) = &after.state {
-                    record.observe(id, before.state.as_ref(), after, |_| None);
+                    record.observe(id, before.state.as_ref(), after);
                 }
                 self.protocols.intern(record)
             });

@@ -7,7 +7,7 @@ use crate::service::log::Transaction;
 use crate::service::monitor::{ReplicaStep, Transition};
 use crate::service::scenario::Layer;
 use crate::service::steps::{self, Output};
-use crate::service::transition::Run;
+use crate::service::transition::{Run, without_progress};
 use keepright_engine::explore::differences::Differences;
 use keepright_engine::search::intern::Interned;
 use keepright_engine::search::memo::Memo;
@@ -18,7 +18,8 @@ use keepright_service::replica::{State, Timer};
 use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_wire::members::Members;
-use keepright_zab::{Bootstrap, DiskState, DurableMark, Snapshot, Storage, Zab};
+use keepright_zab::{Bootstrap, DiskState, DurableMark, Message, Snapshot, Storage, Zab};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The interned senders, and the actor of each incarnation of each server.
@@ -37,6 +38,8 @@ impl Model {
             let members = self.members();
             let mut zab = keepright_zab::Config {
                 peer_timeout: Duration::from_millis(SYNC_LIMIT_TICKS.into()),
+                numbers_statuses: false,
+                handover_wait: None,
                 bootstrap: Some(Bootstrap {
                     listen: Duration::ZERO,
                     wait: None,
@@ -93,23 +96,17 @@ impl Model {
             ..Storage::default()
         };
         Node {
-            sender: self.sender(id, &disk, None),
+            sender: self.sender(id, &disk),
             disk,
             unsaved: Vec::new(),
             state: None,
         }
     }
 
-    fn sender(
-        &self,
-        id: ServerId,
-        disk: &Storage<ZooKeeper>,
-        state: Option<&State>,
-    ) -> Interned<Sender> {
+    fn sender(&self, id: ServerId, disk: &Storage<ZooKeeper>) -> Interned<Sender> {
         let sender = Sender {
             id,
             durable: DurableMark::from(disk),
-            follows: state.is_some_and(|state| state.zab().following().is_some()),
         };
         self.zab.steps.senders.intern(sender)
     }
@@ -118,6 +115,7 @@ impl Model {
 impl Run<'_> {
     /// Passes an input to a replica, and then the inputs that follow at once in this scenario.
     pub fn on_zab(&mut self, node: &mut Node, input: steps::Input) {
+        let announced = (node.state.as_ref()).and_then(|it| it.zab().election.sent.clone());
         match input {
             steps::Input::Crashes => {
                 node.state = None;
@@ -139,7 +137,18 @@ impl Run<'_> {
         if !scenario.batches && std::mem::take(&mut self.timers.accept) {
             self.handle(node, &Input::Timeout(Timer::Accept));
         }
-        node.sender = self.model.sender(self.id, &node.disk, node.state.as_ref());
+        node.sender = self.model.sender(self.id, &node.disk);
+        // Each change is announced at once, so that states do not differ in the age of statuses.
+        if let Some(state) = &mut node.state {
+            let zab = self.model.actor(self.id, self.starts).replica.zab();
+            let status = Arc::new(without_progress(zab.status(self.id, state.zab())));
+            if announced.as_ref() != Some(&status) && status.leader(self.id).is_some() {
+                for peer in zab.linked_peers(self.id, state.zab()).iter() {
+                    self.send(peer, PeerMsg::Zab(Message::Status(status.clone())));
+                }
+            }
+            state.set_sent_status(status);
+        }
     }
 
     /// Starts the server as its runtime does, which also computes the tree at the end of the log.

@@ -7,15 +7,16 @@
 
 use crate::bounded::model::{Action, Environment};
 use crate::bounded::state::{Budget, CachedProcess, Envelope, Inbox, Process, World, Writes};
+use crate::bounded::statuses::is_status;
 use keepright_engine::search::fair::{Branching, Class, Step};
 use keepright_engine::search::intern::Interned;
 use keepright_engine::search::memo::Memo;
 use keepright_engine::search::panics::{Panic, catch};
 use keepright_properties::invariants::Record;
 use keepright_properties::runtime::Input;
+use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_types::{Round, ServerId};
-use keepright_zab::{Election, Follower, Leader, Message, Role, State, Storage, Timer};
+use keepright_zab::{Message, Role, State, Storage, Timer};
 
 /// The number of epochs that a suffix may add, apart from those that its writes need. A run that
 /// proposes more ends there as a violation, which keeps the graph finite.
@@ -31,8 +32,6 @@ pub struct Suffix<'a> {
     max_epoch: u32,
     /// The panics, by the fingerprint of the state whose steps have caused them.
     panics: Memo<&'static Panic>,
-    /// The servers with another round, by the number of the original and the count of the round.
-    renumbered: Memo<Interned<CachedProcess>>,
 }
 
 impl Branching for Suffix<'_> {
@@ -58,7 +57,6 @@ impl<'a> Suffix<'a> {
             stopped: model.intern_process(Process::down(Storage::default())),
             max_epoch: latest + MAX_NEW_EPOCHS + u32::from(model.bounds.writes),
             panics: Memo::default(),
-            renumbered: Memo::default(),
         }
     }
 
@@ -89,31 +87,24 @@ impl<'a> Suffix<'a> {
         if self.has_too_many_epochs(world) {
             return all;
         }
-        // A state has only the order of its rounds. A server's next round can equal that of another
-        // server or lie in a gap before it, so the steps are taken both without and with gaps.
-        let servers: Vec<_> = world.ids().map(|id| world.server(id)).collect();
-        let spread = self.with_rounds(&servers, world.budget.writes, |round| 2 * round.count - 1);
-        let spread = (spread != *world).then_some(&spread);
-        for world in [world].into_iter().chain(spread) {
-            for action in self.enabled(world) {
-                let Some(taken) = self.model.step_of(world, action) else {
-                    continue;
-                };
-                let server = |id| {
-                    if id == taken.server {
-                        taken.after
-                    } else {
-                        world.server(id)
-                    }
-                };
-                let writes = world.budget.writes - u8::from(matches!(action, Action::Write(_)));
-                let step = Step {
-                    to: self.state(&Vec::from_iter(world.ids().map(server)), writes),
-                    class: class(action),
-                };
-                if all.iter().all(|(_, known)| *known != step) {
-                    all.push((action, step));
+        for action in self.enabled(world) {
+            let Some(taken) = self.model.step_of(world, action) else {
+                continue;
+            };
+            let server = |id| {
+                if id == taken.server {
+                    taken.after
+                } else {
+                    world.server(id)
                 }
+            };
+            let writes = world.budget.writes - u8::from(matches!(action, Action::Write(_)));
+            let step = Step {
+                to: self.state(&Vec::from_iter(world.ids().map(server)), writes),
+                class: class(action),
+            };
+            if all.iter().all(|(_, known)| *known != step) {
+                all.push((action, step));
             }
         }
         all
@@ -143,6 +134,14 @@ impl<'a> Suffix<'a> {
             .filter(|id| !world.server(*id).unsaved.is_empty());
         enabled.extend(saving.map(Action::Flush));
         enabled.retain(changes_server);
+        // The model `convergence` covers all delays of statuses. Here they would multiply the
+        // states of the later phases.
+        let delivers_status =
+            |it: &Action| matches!(it, Action::Deliver(envelope) if is_status(envelope));
+        if enabled.iter().any(delivers_status) {
+            enabled.retain(delivers_status);
+            return enabled;
+        }
         // The wait for a better vote is longer than any of those steps takes, and all other
         // timeouts are longer still.
         if enabled.is_empty() {
@@ -195,7 +194,11 @@ impl<'a> Suffix<'a> {
         let senders = received.filter(resets_timer).map(|envelope| envelope.src);
         let contacts: ServerSet = senders.chain([id]).collect();
         match world.role(id) {
-            None | Some(Role::Looking(_)) => false,
+            None => false,
+            Some(Role::Looking) => {
+                let candidate = world.state(id).and_then(State::candidate);
+                candidate.is_some_and(|it| world.state(it).is_none())
+            }
             Some(Role::Following(own)) => !own.serving || !contacts.contains(own.leader),
             Some(Role::Leading(own)) => {
                 !own.established() || !self.model.zab.config.membership.is_quorum(&contacts)
@@ -203,52 +206,16 @@ impl<'a> Suffix<'a> {
         }
     }
 
-    /// Returns the state with these servers and remaining writes. The first round of an epoch stays
-    /// 1, and later ones become 2, 3 and 4 in their order, so that endless elections form a cycle.
+    /// Returns the state with these servers and remaining writes.
     fn state(&self, servers: &[Interned<CachedProcess>], writes: u8) -> World {
-        let rounds = servers.iter().filter_map(|it| it.role().map(Role::round));
-        let mut later: Vec<_> = rounds.filter(|round| round.count > 1).collect();
-        later.sort_unstable();
-        later.dedup();
-        self.with_rounds(servers, writes, |round| {
-            let is_earlier = |other: &&Round| other.epoch == round.epoch && **other < round;
-            round.count.min(2) + later.iter().filter(is_earlier).count() as u32
-        })
-    }
-
-    /// Builds a state in which `count` gives the count of each server's election round.
-    fn with_rounds(
-        &self,
-        servers: &[Interned<CachedProcess>],
-        writes: u8,
-        count: impl Fn(Round) -> u32,
-    ) -> World {
         let node = |(id, server): (u64, &Interned<CachedProcess>)| {
-            let server = match server.role().map(Role::round) {
-                Some(round) if count(round) != round.count => self.renumber(*server, count(round)),
-                Some(_) | None => *server,
-            };
-            self.model.intern_node(ServerId(id), server, Inbox::new())
+            self.model.intern_node(ServerId(id), *server, Inbox::new())
         };
         let budget = Budget {
             writes,
             ..Budget::default()
         };
         World::new((1..).zip(servers).map(node).collect(), self.record, budget)
-    }
-
-    fn renumber(&self, server: Interned<CachedProcess>, count: u32) -> Interned<CachedProcess> {
-        self.renumbered
-            .get((server.number().into(), count.into()), || {
-                let mut process = server.process.clone();
-                if let Some(state) = &mut process.state {
-                    let (Role::Looking(Election { round, .. })
-                    | Role::Following(Follower { round, .. })
-                    | Role::Leading(Leader { round, .. })) = &mut state.role;
-                    round.count = count;
-                }
-                self.model.intern_process(process)
-            })
     }
 }
 
@@ -278,7 +245,7 @@ fn class(action: Action) -> Option<Class> {
 
 fn message_kind(message: &Message<Writes>) -> u8 {
     match message {
-        Message::Notification(_) => 0,
+        Message::Status(_) => 0,
         Message::FollowerInfo(_) => 1,
         Message::NewEpoch(_) => 2,
         Message::AckEpoch(_) => 3,
@@ -288,9 +255,9 @@ fn message_kind(message: &Message<Writes>) -> u8 {
         Message::Ack(_) => 7,
         Message::Commit(_) => 8,
         Message::Fetch(_) => 9,
-        // The model has no diverged histories, notices, observers or corruption.
+        // The model has no diverged histories, replaced disks, observers or corruption.
         Message::Reject(_)
-        | Message::Notice(_)
+        | Message::DiskReplaced(_)
         | Message::Inform(_)
         | Message::RepairRequest(_)
         | Message::RepairResponse(_) => 10,

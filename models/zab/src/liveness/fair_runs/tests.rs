@@ -41,12 +41,11 @@ fn catches_a_write_that_is_never_committed() {
     assert_caught(Mutant::CommitWaitsForAll, Bounds::new(3, 1, 0, 0), &phrases);
 }
 
-/// Covers ZOOKEEPER-1514 and ZOOKEEPER-3769.
+/// Covers ZOOKEEPER-3769.
 #[test]
 fn catches_elections_that_never_end() {
     let phrases = ["eventually_serves", "no fair step"];
     let mut bounds = Bounds::new(3, 0, 0, 0);
-    assert_caught(Mutant::JoinInsistsOnRound, bounds, &phrases);
     bounds.malformed_votes = 1;
     assert_caught(Mutant::MalformedVoteHaltsElection, bounds, &phrases);
 }

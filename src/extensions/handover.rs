@@ -1,0 +1,291 @@
+//! Handover: a leader passes its role to a better server.
+//!
+//! The [election](crate::election) chooses by history, and one rule improves that choice
+//! afterwards. If a [reason](HandoverReason) lasts, the leader names a *successor* in its status.
+//! The successor confirms this in its own status, which raises its rank. The leader then steps
+//! down, and an ordinary election follows.
+//!
+//! A leader that works compares servers by [one strict order](Facts::advantage_over), so constant
+//! measurements cannot move the leadership in a circle. Each such move doubles its next wait, so
+//! changing measurements move it less and less often.
+//!
+//! The measurements may be late or wrong. They affect only who leads, so safety does not depend on
+//! them.
+//!
+//! Spec: `spec/extensions/handover.md`. Departs from ZooKeeper: D88, D140 in
+//! `spec/deviations.toml`.
+
+use crate::actor::{Timer, Zab};
+use crate::history::Payload;
+use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::state::State;
+use crate::status::{
+    DiskHealth, Facts, Fitness, Handover, HandoverReason, Placement, RoundTrips, Status,
+};
+use crate::step::Step;
+use HandoverReason::{Behind, Distance, Priority, Requested, SlowDisk, StalledDisk, Stopping};
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
+use std::cmp::Reverse;
+use std::time::Duration;
+
+/// A round trip is much longer than another if it exceeds twice that one by this margin. The zones
+/// of one region differ by less.
+const DISTANCE_MARGIN: Duration = Duration::from_millis(10);
+/// The number of moves after which the wait stops growing.
+const MAX_DOUBLINGS: u8 = 8;
+/// The additional wait for a slow disk, in units of the disk timeout. It is twice the time for
+/// which one slow save marks an idle disk as slow.
+const SLOW_DISK_TIMEOUTS: u32 = 40;
+/// The time within which the successor of a working leader must save what is committed.
+const MAX_LAG: Duration = Duration::from_secs(1);
+
+impl Facts {
+    /// Returns the reason why this server would be a better leader than `other`. The disk takes
+    /// precedence over the priority, and the priority over the distance to a quorum.
+    pub fn advantage_over(&self, other: &Self) -> Option<HandoverReason> {
+        let is_healthy = self.disk_health == DiskHealth::Healthy;
+        if is_healthy != (other.disk_health == DiskHealth::Healthy) {
+            return is_healthy.then_some(SlowDisk);
+        }
+        if self.placement.priority != other.placement.priority {
+            return (self.placement.priority > other.placement.priority).then_some(Priority);
+        }
+        let doubled = self.placement.round_trip?.saturating_mul(2);
+        (doubled.saturating_add(DISTANCE_MARGIN) < other.placement.round_trip?).then_some(Distance)
+    }
+}
+
+impl<P: Payload> Zab<P> {
+    /// Returns the priority of a server and its distance to a quorum.
+    pub(crate) fn placement(&self, state: &State<P>) -> Placement {
+        let all = &state.election.round_trips;
+        let has_quorum = |limit: &Duration| {
+            let near = all.iter().filter(|(_, time)| **time <= Some(*limit));
+            let near: ServerSet = near.map(|(id, _)| *id).collect();
+            self.voter_config(state).is_quorum(&near)
+        };
+        let times: Option<Vec<Duration>> = all.values().copied().collect();
+        Placement {
+            priority: self.config.priority,
+            round_trip: times.and_then(|it| it.into_iter().filter(has_quorum).min()),
+            reached: all.keys().copied().collect(),
+        }
+    }
+}
+
+/// The stages of a handover.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Returns the reason to step down if the successor has confirmed the offer. A leader that is
+    /// itself still named as a successor waits, because it could win again.
+    pub(crate) fn confirmed_handover(&self) -> Option<ElectionReason> {
+        let (peer, reason) = self.state.successor()?;
+        let is_due = self.state.is_leading()
+            && self.state.status_of(peer)?.is_successor
+            && !self.state.is_successor(self.me)
+            && self.would_win(peer);
+        is_due.then_some(ElectionReason::Handover(peer, reason))
+    }
+
+    /// Ends a stage whose reason has ended, and looks for a better server.
+    pub(crate) fn review_handover(&mut self) {
+        let is_valid = match self.state.election.handover {
+            Handover::None => !self.state.is_leading(),
+            Handover::Considered(peer, reason) | Handover::CatchingUp(peer, reason, _) => {
+                self.reason_for(peer) == Some(reason)
+            }
+            // The operator's choice suspends its penalty when it receives the offer.
+            Handover::Offered(peer, Requested) => self.is_able(peer) || self.may_become_able(peer),
+            Handover::Offered(peer, _) => self.would_win(peer),
+        };
+        if is_valid {
+            return;
+        }
+        let best = self.best_successor(|peer| self.reason_for(peer).is_some());
+        self.set_handover(match best.and_then(|it| Some((it, self.reason_for(it)?))) {
+            None => Handover::None,
+            // Nothing is committed during discovery, so waiting would only prolong the outage.
+            Some((peer, reason)) if reason == Stopping || self.state.broadcast().is_none() => {
+                Handover::Offered(peer, reason)
+            }
+            Some((peer, reason)) => Handover::Considered(peer, reason),
+        });
+    }
+
+    /// Ends the current stage, which has lasted for [`Self::handover_wait`].
+    pub(crate) fn on_handover_timeout(&mut self) -> StepOutcome {
+        let moves = self.state.election.moves;
+        let next = match self.state.election.handover {
+            Handover::None if moves == 0 => return StepOutcome::Ignored(Ignored::Obsolete),
+            Handover::None => {
+                self.state.to_mut().election.moves = 0;
+                Handover::None
+            }
+            Handover::Considered(peer, StalledDisk) => Handover::Offered(peer, StalledDisk),
+            Handover::Considered(peer, reason) => {
+                Handover::CatchingUp(peer, reason, self.state.committed)
+            }
+            Handover::CatchingUp(peer, reason, zxid)
+                if !self.state.servers_behind(self.me, zxid).contains(peer) =>
+            {
+                self.state.to_mut().election.moves = MAX_DOUBLINGS.min(moves + 1);
+                Handover::Offered(peer, reason)
+            }
+            Handover::CatchingUp(..) | Handover::Offered(..) => Handover::None,
+        };
+        self.set_handover(next);
+        StepOutcome::Handled
+    }
+
+    /// Returns the duration of the current stage.
+    pub(crate) fn handover_wait(&self) -> Duration {
+        let config = &self.zab.config;
+        let wait = config.handover_wait.unwrap_or_default();
+        let backoff = 1 << self.state.election.moves;
+        match self.state.election.handover {
+            // The server forgets its moves after four times the longest wait without a reason.
+            Handover::None => wait * (4 << MAX_DOUBLINGS),
+            Handover::Considered(_, StalledDisk) => config.disk_timeout,
+            Handover::Considered(_, SlowDisk) => {
+                wait * backoff + config.disk_timeout * SLOW_DISK_TIMEOUTS
+            }
+            Handover::Considered(..) => wait * backoff,
+            Handover::CatchingUp(..) => MAX_LAG,
+            Handover::Offered(..) => config.discovery_timeout,
+        }
+    }
+
+    /// Leader: names the successor `to`, or the best one, at an operator's request.
+    pub(crate) fn on_handover_request(&mut self, to: Option<ServerId>) -> StepOutcome {
+        let successor = to.or_else(|| self.best_successor(|_| true));
+        let is_valid = |peer: &ServerId| self.may_become_able(*peer);
+        let Some(successor) = successor.filter(is_valid) else {
+            return StepOutcome::Ignored(Ignored::Obsolete);
+        };
+        self.set_handover(Handover::Offered(successor, Requested));
+        StepOutcome::Handled
+    }
+
+    /// Records that this server is about to exit.
+    pub(crate) fn on_stopping(&mut self) -> StepOutcome {
+        self.state.to_mut().election.is_stopping = true;
+        StepOutcome::Handled
+    }
+
+    /// Handles new measurements of the network.
+    pub(crate) fn on_round_trips(&mut self, round_trips: RoundTrips) -> StepOutcome {
+        self.state.to_mut().election.round_trips = round_trips;
+        StepOutcome::Handled
+    }
+
+    /// Ends any handover, because an election has ended.
+    pub(crate) fn end_handover(&mut self) {
+        self.state.to_mut().election.is_pinned = self.state.is_operators_choice(self.me);
+        self.set_handover(Handover::None);
+    }
+
+    fn set_handover(&mut self, next: Handover) {
+        if self.state.election.handover == next {
+            return;
+        }
+        self.state.to_mut().election.handover = next;
+        if next == Handover::None && self.state.election.moves == 0 {
+            self.out.cancel_timer(Timer::Handover);
+        } else {
+            self.set_timer(Timer::Handover);
+        }
+    }
+}
+
+/// The choice of a successor.
+impl<P: Payload> Step<'_, '_, P> {
+    /// Returns the reason why `peer` should replace this leader.
+    fn reason_for(&self, peer: ServerId) -> Option<HandoverReason> {
+        let state = &**self.state;
+        state.leading()?;
+        let status = state.status_of(peer)?;
+        let has_stalls = !state.stalled_servers(self.me).is_empty();
+        let reason = if state.election.is_stopping {
+            let mut others = self.zab.up_to_date_servers(state, self.me);
+            others.remove(self.me);
+            (others.contains(peer) && self.is_quorum(&others)).then_some(Stopping)
+        } else if has_stalls && self.zab.fitness(self.me, state) == Fitness::Stalled {
+            // A peer that is still receiving the history would have to download it as the leader.
+            (!state.transferring.contains(peer)).then_some(StalledDisk)
+        } else if state.broadcast().is_some() {
+            self.improvement(peer, status)
+        } else if !self.transfer_peers().is_empty() {
+            (status.facts.committed > state.summary().last_zxid).then_some(Behind)
+        } else {
+            let is_faster = state.disk_health == DiskHealth::Slow
+                && status.facts.disk_health == DiskHealth::Healthy;
+            (is_faster && self.has_all_commits(status)).then_some(SlowDisk)
+        };
+        reason.filter(|_| self.would_win(peer))
+    }
+
+    /// Returns the advantage of `peer` over this working leader, unless a move could do harm.
+    fn improvement(&self, peer: ServerId, status: &Status) -> Option<HandoverReason> {
+        self.zab.config.handover_wait?;
+        let state = &**self.state;
+        let own = self.zab.facts(state);
+        let reason = status.facts.advantage_over(&own)?;
+        let healthy = state.servers_with_disk(self.me, |it| it == DiskHealth::Healthy);
+        let ready = self.zab.up_to_date_servers(state, self.me);
+        let ready = ready.intersection(&healthy);
+        // The successor must reach every server that works with this leader.
+        let stranded = own.placement.reached.intersection(&state.partners());
+        let stranded = stranded.difference(&status.facts.placement.reached);
+        let is_harmless = status.is_serving
+            && ready.contains(peer)
+            && self.is_quorum(&ready)
+            && stranded.is_empty()
+            && state.transferring.difference(&state.learners()).is_empty()
+            && self.voter_config().next.is_none();
+        (is_harmless && (reason == SlowDisk || !state.election.is_pinned)).then_some(reason)
+    }
+
+    /// Returns whether a quorum is not ahead of the sender of `status`, which therefore has every
+    /// committed transaction.
+    fn has_all_commits(&self, status: &Status) -> bool {
+        let history = status.facts.history;
+        let behind = self.state.peers_with(|_, it| it.facts.history <= history);
+        history >= self.state.summary() || self.is_quorum(&behind)
+    }
+
+    /// Returns the best of the possible successors that pass `filter`. Servers that have the
+    /// commits up to this leader's last status count as equally up to date.
+    fn best_successor(&self, filter: impl Fn(ServerId) -> bool) -> Option<ServerId> {
+        let state = &**self.state;
+        let recent = state.election.sent.as_ref().map(|it| it.facts.committed);
+        let peers = state.statuses();
+        let peers = Vec::from_iter(peers.filter(|(id, _)| filter(*id) && self.would_win(*id)));
+        let best = peers.iter().max_by_key(|(id, status)| {
+            let acked = state.broadcast().and_then(|it| it.acked.get(id).copied());
+            let others = peers.iter().map(|(_, it)| &it.facts);
+            let better = others.filter_map(|it| it.advantage_over(&status.facts));
+            let merit = acked.map(|_| Reverse(better.count()));
+            (acked.min(recent), merit, acked, self.zab.rank(*id, status))
+        });
+        best.map(|(id, _)| *id)
+    }
+
+    /// Returns whether `peer` would beat this server in an election as its successor.
+    fn would_win(&self, peer: ServerId) -> bool {
+        let has_penalty = self.state.status_of(peer).is_some_and(|it| it.penalty > 0);
+        let is_unfit = || self.zab.fitness(self.me, self.state) < Fitness::Able;
+        self.is_able(peer) && (!has_penalty || is_unfit())
+    }
+
+    /// Returns whether this leader waits for the operator's choice. The status of a voter that has
+    /// just been added or promoted does not show yet that it can lead.
+    fn may_become_able(&self, peer: ServerId) -> bool {
+        self.state.is_leading() && self.is_voter(peer) && self.state.status_of(peer).is_some()
+    }
+
+    fn is_able(&self, peer: ServerId) -> bool {
+        let status = self.state.status_of(peer);
+        status.is_some_and(|it| it.fitness == Fitness::Able)
+            && !self.zab.vetoes(self.me, self.state).contains(peer)
+    }
+}
