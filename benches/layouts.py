@@ -26,7 +26,7 @@ CLIENT = 100
 SOURCE, DESTINATION = 19, 23
 # The round trip between two servers of one site.
 LOCAL_MS = 2
-# This exceeds the wait for a handover.
+# This exceeds the wait for a leader transfer.
 SETTLE_SECONDS = 15
 
 

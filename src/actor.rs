@@ -59,8 +59,8 @@ pub enum Timer {
     Discovery,
     /// Fires when the [`Config::penalty`] of a failed leader ends.
     Penalty,
-    /// Fires at the end of each stage of a [handover](crate::extensions::handover).
-    Handover,
+    /// Fires at the end of each stage of a [leader transfer](crate::extensions::leader_transfer).
+    LeaderTransfer,
     /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
     Commit,
     /// Fires [`probe_delay`](crate::FlowControl::probe_delay) after the last broadcast message of a

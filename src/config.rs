@@ -46,11 +46,11 @@ pub struct Config {
     /// The time for which a leader waits for the next commit before it steps down.
     pub commit_timeout: Duration,
     /// The operator's preference for this server as the leader. A higher value wins among equal
-    /// histories, and is a reason for a [handover](crate::extensions::handover).
+    /// histories, and is a reason for a [leader transfer](crate::extensions::leader_transfer).
     pub priority: u16,
     /// The time for which another server must be better before a working leader hands over. It
     /// doubles with each such move. With `None`, a working leader stays.
-    pub handover_wait: Option<Duration>,
+    pub leader_transfer_wait: Option<Duration>,
     /// The highest zxid counter of an epoch. When the leader has used it, it starts a new epoch
     /// without an election.
     pub max_counter: u32,
@@ -130,7 +130,7 @@ impl Config {
             } else {
                 settings.priority
             },
-            handover_wait: (!settings.is_migrating).then_some(Duration::from_secs(10)),
+            leader_transfer_wait: (!settings.is_migrating).then_some(Duration::from_secs(10)),
             max_counter: u32::MAX,
             retain: 500,
             bootstrap: settings.search_limits(&membership),

@@ -387,7 +387,7 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
                 state: report.disk_state,
                 history: report.summary(),
             },
-            newer: history.map(|it| self.zab.electorate(&it, &report.lineage)),
+            newer: history.map(|it| self.zab.voter_info(&it, &report.lineage)),
         }
     }
 

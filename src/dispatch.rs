@@ -84,7 +84,7 @@ impl<P: Payload> Zab<P> {
             Msg::Transferring(peers) => step.on_transferring(peers),
             Msg::RoundTrips(all) => step.on_round_trips(all),
             Msg::Stopping => step.on_stopping(),
-            Msg::HandOver(to) => step.on_handover_request(to),
+            Msg::TransferLeader(to) => step.on_leader_transfer_request(to),
             Msg::Congested(peers) => step.on_congested(peers),
         };
         if is_routine && step.state.serving() {
@@ -114,7 +114,7 @@ impl<P: Payload> Zab<P> {
             Timer::Candidate => step.on_candidate_timeout(),
             Timer::Discovery => step.on_discovery_timeout(),
             Timer::Penalty => step.on_penalty_timeout(),
-            Timer::Handover => step.on_handover_timeout(),
+            Timer::LeaderTransfer => step.on_leader_transfer_timeout(),
             Timer::Commit => match step.as_broadcaster() {
                 Some(leader) => leader.on_commit_timeout(),
                 None => StepOutcome::Ignored(Ignored::Obsolete),

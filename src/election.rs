@@ -128,7 +128,7 @@ impl<P: Payload> Zab<P> {
                 Decision::Stay
             }
             _ => Decision::StepDown(match status.and_then(|it| it.successor) {
-                Some((successor, reason)) => ElectionReason::Handover(successor, reason),
+                Some((successor, reason)) => ElectionReason::LeaderTransfer(successor, reason),
                 None => ElectionReason::LeaderSteppedDown(follower.leader),
             }),
         }
@@ -167,8 +167,8 @@ impl<P: Payload> Zab<P> {
 impl<P: Payload> Step<'_, '_, P> {
     /// Ends a step with this `outcome`: applies the rules, and sends the status if it has changed.
     pub(crate) fn run_election(&mut self, mut outcome: StepOutcome) -> StepOutcome {
-        self.review_handover();
-        if let Some(reason) = self.confirmed_handover() {
+        self.review_leader_transfer();
+        if let Some(reason) = self.confirmed_leader_transfer() {
             outcome = self.step_down(reason);
         }
         let mut decision = self.zab.decide(self.me, self.state);
@@ -182,7 +182,7 @@ impl<P: Payload> Step<'_, '_, P> {
             Decision::Follow(leader) => self.conclude_election(leader),
             Decision::Stay | Decision::Finalize | Decision::StepDown(_) => {}
         }
-        self.review_handover(); // The role may have changed.
+        self.review_leader_transfer(); // The role may have changed.
         self.announce_changes();
         outcome
     }
@@ -220,7 +220,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Becomes the prospective leader or its learner, and starts discovery.
     fn conclude_election(&mut self, leader: ServerId) {
-        self.end_handover();
+        self.end_leader_transfer();
         self.set_timer(Timer::Establish);
         if leader == self.me {
             self.lead();

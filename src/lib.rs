@@ -202,8 +202,8 @@ pub use extensions::readiness::Readiness;
 pub use handler::{BroadcastHandler, Handler, LeaderHandler, Leads, LearnerHandler};
 pub use history::{
     Batch, Change, Corruption, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
-    Electorate, EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload,
-    Run, Serializable, Snapshot, StateSummary, Storage, VoterConfig, lineage, retained,
+    EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload, Run,
+    Serializable, Snapshot, StateSummary, Storage, VoterConfig, VoterInfo, lineage, retained,
 };
 pub use inflow::{Early, Inflow};
 pub use keepright_types::mutant;
@@ -216,7 +216,7 @@ pub use state::{
     Broadcast, Diverged, Follower, Leader, Progress, Repair, Report, Role, Search, Stage, State,
 };
 pub use status::{
-    DiskHealth, Election, Facts, Fitness, Handover, HandoverReason, PeerRole, Placement, Rank,
-    RoundTrips, Status,
+    DiskHealth, Election, Facts, Fitness, LeaderTransfer, PeerRole, Placement, Rank, RoundTrips,
+    Status, TransferReason,
 };
 pub use step::Step;

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/verification/reports.md`.
 
-use crate::status::HandoverReason;
+use crate::status::TransferReason;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use std::fmt::{self, Display, Formatter};
@@ -113,7 +113,7 @@ pub enum ElectionReason {
     CannotCommit(ServerSet),
     /// The leader has named this successor, which has confirmed it.
     #[error("server {0} takes over, because {1}")]
-    Handover(ServerId, HandoverReason),
+    LeaderTransfer(ServerId, TransferReason),
 }
 
 impl ElectionReason {

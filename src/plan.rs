@@ -9,7 +9,7 @@
 use crate::actor::Zab;
 use crate::extensions::disk_identity::Disk;
 use crate::extensions::recovering::DiskGroups;
-use crate::history::{DiskId, Electorate, History, Lineage, Payload, VoterConfig};
+use crate::history::{DiskId, History, Lineage, Payload, VoterConfig, VoterInfo};
 use crate::mutant;
 use crate::state::State;
 use crate::step::Step;
@@ -19,8 +19,8 @@ use keepright_types::quorum::ServerSet;
 /// The promise of a learner.
 pub(crate) struct Promise {
     pub(crate) disk: Disk,
-    /// The electorate of the learner's history, if that is more recent than the leader's.
-    pub(crate) newer: Option<Electorate>,
+    /// The voter configuration of the learner's history, if that is more recent than the leader's.
+    pub(crate) newer: Option<VoterInfo>,
 }
 
 /// A way to start an epoch.
@@ -49,7 +49,7 @@ impl<P: Payload> Zab<P> {
         may_follow: impl Fn(ServerId, ServerId) -> bool,
     ) -> Option<Plan> {
         let own_disk = state.own_disk(me);
-        let own = self.electorate(&state.storage.history, &state.storage.lineage);
+        let own = self.voter_info(&state.storage.history, &state.storage.lineage);
         let voters = own.voter_config().voters();
         let observers = observers(&own, promises);
         let promises = (promises.iter()).filter(|it| !observers.contains(it.disk.server));
@@ -59,14 +59,14 @@ impl<P: Payload> Zab<P> {
         sources.extend(adoptable.filter_map(|it| Some((&it.disk, it.newer.as_ref()?))));
         sources.sort_by_key(|(disk, _)| disk.history);
 
-        let mut newest: Option<&Electorate> = None;
+        let mut newest: Option<&VoterInfo> = None;
         for (source, reported) in sources.into_iter().rev() {
-            let older = newest.map(|newest| Electorate {
+            let older = newest.map(|newest| VoterInfo {
                 has_transactions: newest.has_transactions,
                 disks: newest.disks.clone(),
                 ..reported.clone()
             });
-            let electorate = older.as_ref().unwrap_or(reported);
+            let voter_info = older.as_ref().unwrap_or(reported);
             let behind = promises.clone().map(|it| it.disk).filter(|disk| {
                 let is_not_newer = disk.history <= source.history;
                 mutant!(self.hooks, is_not_newer = accepts_leader_history());
@@ -75,8 +75,8 @@ impl<P: Payload> Zab<P> {
             let (mut disks, diverged): (Vec<_>, Vec<_>) =
                 behind.partition(|disk| may_follow(disk.server, source.server));
             disks.push(own_disk);
-            let disks = DiskGroups::of(&disks, &electorate.disks, &voters);
-            if let Some(plan) = self.count_promises(source.server, electorate, disks) {
+            let disks = DiskGroups::of(&disks, &voter_info.disks, &voters);
+            if let Some(plan) = self.count_promises(source.server, voter_info, disks) {
                 return Some(plan);
             }
             if diverged.is_empty() {
@@ -87,17 +87,17 @@ impl<P: Payload> Zab<P> {
         None
     }
 
-    /// Plans to start with the history of `source`, if `disks` are a quorum of its `electorate`.
+    /// Plans to start with the history of `source`, if `disks` are a quorum of its `voter_info`.
     /// The leader's own history may lack a reconfiguration, whose voters may have committed more.
     fn count_promises(
         &self,
         source: ServerId,
-        electorate: &Electorate,
+        voter_info: &VoterInfo,
         disks: DiskGroups,
     ) -> Option<Plan> {
         let empty = disks.empty();
-        let counted = self.counted_disks(electorate, disks);
-        let is_quorum = self.is_quorum(electorate.voter_config(), &counted);
+        let counted = self.counted_disks(voter_info, disks);
+        let is_quorum = self.is_quorum(voter_info.voter_config(), &counted);
         is_quorum.then(|| Plan {
             source,
             recovering: empty.difference(&counted),
@@ -109,8 +109,8 @@ impl<P: Payload> Zab<P> {
     /// the leader's membership or in its own, and the history must determine its voters.
     fn may_adopt(&self, state: &State<P>, promise: &Promise) -> bool {
         let peer = promise.disk.server;
-        let may_adopt = promise.newer.as_ref().is_some_and(|electorate| {
-            (self.voter_config(state).votes(peer) || electorate.voter_config().votes(peer))
+        let may_adopt = promise.newer.as_ref().is_some_and(|voter_info| {
+            (self.voter_config(state).votes(peer) || voter_info.voter_config().votes(peer))
                 && !state.forbids_adoption
         });
         mutant!(self.hooks, may_adopt = adopts_newer_history());
@@ -169,17 +169,17 @@ impl<P: Payload> Zab<P> {
             state: facts.disk_state,
             history: facts.history,
         };
-        let mut newer = (facts.history > state.summary()).then(|| facts.electorate.clone());
-        if let Some(electorate) = newer.as_mut().filter(|it| !it.has_membership) {
+        let mut newer = (facts.history > state.summary()).then(|| facts.voter_info.clone());
+        if let Some(voter_info) = newer.as_mut().filter(|it| !it.has_membership) {
             // The leader would adopt the history, but not the peer's configuration file.
-            electorate.now = self.config.membership.clone();
+            voter_info.now = self.config.membership.clone();
         }
         Promise { disk, newer }
     }
 
     /// Returns the voters and disks that count for an epoch that starts with `history`.
-    pub(crate) fn electorate(&self, history: &History<P>, lineage: &Lineage) -> Electorate {
-        Electorate::of(self.voter_config_of(history), history, lineage)
+    pub(crate) fn voter_info(&self, history: &History<P>, lineage: &Lineage) -> VoterInfo {
+        VoterInfo::of(self.voter_config_of(history), history, lineage)
     }
 
     /// Returns whether `servers` are a quorum of each membership in `voters`. Any two quorums share
@@ -203,9 +203,9 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 }
 
-/// Returns the observers of the leader's `own` electorate, whose promises do not count. A more
+/// Returns the observers of the leader's `own` voter configuration, whose promises do not count. A more
 /// recent history may have promoted an observer, and then needs its promise.
-fn observers(own: &Electorate, promises: &[Promise]) -> ServerSet {
+fn observers(own: &VoterInfo, promises: &[Promise]) -> ServerSet {
     let newer = promises.iter().filter_map(|it| it.newer.as_ref());
     newer.fold(own.voter_config().observers(), |observers, it| {
         observers.difference(&it.voter_config().voters())

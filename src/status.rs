@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/protocol/election.md`.
 
-use crate::history::{DiskId, DiskState, Electorate, EnsembleId, StateSummary};
+use crate::history::{DiskId, DiskState, EnsembleId, StateSummary, VoterInfo};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -29,8 +29,8 @@ pub struct Status {
     /// [penalty](crate::extensions::backstop) lasts. It is the maximum if the sender is about to
     /// exit, and zero otherwise.
     pub penalty: u8,
-    /// The peer to which the sender [hands over](crate::extensions::handover) its leadership.
-    pub successor: Option<(ServerId, HandoverReason)>,
+    /// The peer to which the sender [hands over](crate::extensions::leader_transfer) its leadership.
+    pub successor: Option<(ServerId, TransferReason)>,
     /// Whether a peer has named the sender as its successor.
     pub is_successor: bool,
     /// The sender's vote or role.
@@ -51,7 +51,7 @@ pub struct Facts {
     /// The highest zxid that the server knows to be committed.
     pub committed: Zxid,
     /// The voters and disks that count for an epoch that starts with the server's history.
-    pub electorate: Electorate,
+    pub voter_info: VoterInfo,
     /// Whether the server's disk holds all its promises.
     pub disk_state: DiskState,
     /// The identity of the server's disk.
@@ -190,8 +190,8 @@ pub struct Election {
     /// Whether those failures still lower this server's rank.
     pub has_penalty: bool,
     /// The transfer of this server's leadership.
-    pub handover: Handover,
-    /// The number of recent handovers that this server has offered although it could lead.
+    pub leader_transfer: LeaderTransfer,
+    /// The number of recent leader transfers that this server has offered although it could lead.
     pub moves: u8,
     /// Whether an operator chose this server in the last election.
     pub is_pinned: bool,
@@ -201,23 +201,23 @@ pub struct Election {
     pub round_trips: RoundTrips,
 }
 
-/// The progress of a [handover](crate::extensions::handover).
+/// The progress of a [leader transfer](crate::extensions::leader_transfer).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Handover {
+pub enum LeaderTransfer {
     /// No better server is known.
     #[default]
     None,
     /// The leader waits to see whether this reason lasts.
-    Considered(ServerId, HandoverReason),
+    Considered(ServerId, TransferReason),
     /// The reason has lasted, and the peer must now save this committed transaction in time.
-    CatchingUp(ServerId, HandoverReason, Zxid),
+    CatchingUp(ServerId, TransferReason, Zxid),
     /// The server has named this successor.
-    Offered(ServerId, HandoverReason),
+    Offered(ServerId, TransferReason),
 }
 
 /// The reason why another server should lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, thiserror::Error)]
-pub enum HandoverReason {
+pub enum TransferReason {
     /// An operator has asked for it.
     #[error("an operator has requested it")]
     Requested,

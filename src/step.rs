@@ -82,7 +82,7 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
             Timer::Candidate => config.candidate_timeout,
             Timer::Discovery => self.with_backoff(config.discovery_timeout),
             Timer::Penalty => self.with_backoff(config.penalty),
-            Timer::Handover => self.handover_wait(),
+            Timer::LeaderTransfer => self.leader_transfer_wait(),
             Timer::Commit => config.commit_timeout,
             Timer::Probe => flow().probe_delay,
             Timer::Fetch => flow().fetch_tick,

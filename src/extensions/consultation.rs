@@ -39,7 +39,7 @@ impl Facts {
 
     /// Returns the voters of the server's active membership and of any proposed one.
     pub fn voters(&self) -> ServerSet {
-        self.electorate.voter_config().voters()
+        self.voter_info.voter_config().voters()
     }
 
     /// Returns whether these facts show that `other` is outdated.
@@ -98,7 +98,7 @@ impl<P: Payload> Zab<P> {
     /// non-voter accepts every peer, and the peer decides whether that vote counts.
     fn may_be_voter(&self, me: ServerId, state: &State<P>, peer: ServerId, facts: &Facts) -> bool {
         let voters = self.voter_config(state);
-        let may_be_added = facts.electorate.has_membership && facts.history > state.summary();
+        let may_be_added = facts.voter_info.has_membership && facts.history > state.summary();
         let is_valid = voters.votes(peer) || may_be_added || !voters.votes(me);
         mutant!(self.hooks, is_valid = vote_is_valid(voters.votes(me)));
         is_valid

@@ -17,7 +17,7 @@ use crate::message::Message;
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Role, State};
-use crate::status::{DiskHealth, Facts, Handover, HandoverReason, PeerRole, Status};
+use crate::status::{DiskHealth, Facts, LeaderTransfer, PeerRole, Status, TransferReason};
 use crate::step::Step;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -86,10 +86,12 @@ impl<P: Payload> State<P> {
     }
 
     /// Returns the peer to which this server hands over its leadership, and the reason.
-    pub fn successor(&self) -> Option<(ServerId, HandoverReason)> {
-        match self.election.handover {
-            Handover::Offered(successor, reason) => Some((successor, reason)),
-            Handover::None | Handover::Considered(..) | Handover::CatchingUp(..) => None,
+    pub fn successor(&self) -> Option<(ServerId, TransferReason)> {
+        match self.election.leader_transfer {
+            LeaderTransfer::Offered(successor, reason) => Some((successor, reason)),
+            LeaderTransfer::None
+            | LeaderTransfer::Considered(..)
+            | LeaderTransfer::CatchingUp(..) => None,
         }
     }
 
@@ -99,7 +101,7 @@ impl<P: Payload> State<P> {
     }
 
     pub(crate) fn is_operators_choice(&self, me: ServerId) -> bool {
-        let offer = Some((me, HandoverReason::Requested));
+        let offer = Some((me, TransferReason::Requested));
         self.statuses().any(|(_, it)| it.successor == offer)
     }
 }
@@ -113,7 +115,7 @@ impl<P: Payload> Zab<P> {
             accepted_epoch: storage.accepted_epoch,
             history: storage.summary(),
             committed: state.committed.max(state.evidently_committed()),
-            electorate: self.electorate(&storage.history, &storage.lineage),
+            voter_info: self.voter_info(&storage.history, &storage.lineage),
             disk_state: storage.disk_state,
             disk_id: storage.disk_id,
             disk_health: state.disk_health,
@@ -177,7 +179,7 @@ impl<P: Payload> Zab<P> {
     /// Returns the linked peers that may be voters. The server may have missed the addition of a
     /// server or the promotion of an observer.
     pub(crate) fn linked_voters(&self, me: ServerId, state: &State<P>) -> ServerSet {
-        let voting = state.peers_with(|id, it| it.facts.electorate.voter_config().votes(id));
+        let voting = state.peers_with(|id, it| it.facts.voter_info.voter_config().votes(id));
         let observers = self.voter_config(state).observers().difference(&voting);
         self.linked_peers(me, state).difference(&observers)
     }

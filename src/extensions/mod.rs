@@ -14,7 +14,7 @@
 //! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
 //! | A server has missed a change of the membership. | [`consultation`] |
 //! | Only some servers can reach each other. | [`links`] |
-//! | Another server would be a better leader. | [`handover`] |
+//! | Another server would be a better leader. | [`leader_transfer`] |
 //! | A leader fails for an unknown reason. | [`backstop`] |
 //! | Synchronization takes longer than initLimit. | [`state_transfer`] |
 //! | A read must see every committed transaction. | [`read_index`] |
@@ -24,7 +24,7 @@ pub mod bootstrap;
 pub mod consultation;
 pub mod disk_identity;
 pub mod divergence;
-pub mod handover;
+pub mod leader_transfer;
 pub mod links;
 pub mod read_index;
 pub mod readiness;

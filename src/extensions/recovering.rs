@@ -17,7 +17,7 @@
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};
 use crate::handler::{BroadcastHandler, Handler, LearnerHandler};
-use crate::history::{DiskState, DiskTable, Electorate, Payload};
+use crate::history::{DiskState, DiskTable, Payload, VoterInfo};
 use crate::message::{AckEpoch, Message};
 use crate::mutant;
 use crate::state::{Report, State};
@@ -77,26 +77,26 @@ impl DiskGroups {
 
 impl<P: Payload> Zab<P> {
     /// Returns the servers in `disks` whose promises count for an epoch that starts with this
-    /// electorate. The epoch starts only if they are a quorum. The others are recovering voters.
-    pub(crate) fn counted_disks(&self, electorate: &Electorate, disks: DiskGroups) -> ServerSet {
-        let voter_config = electorate.voter_config();
+    /// voter configuration. The epoch starts only if they are a quorum. The others are recovering voters.
+    pub(crate) fn counted_disks(&self, voter_info: &VoterInfo, disks: DiskGroups) -> ServerSet {
+        let voter_config = voter_info.voter_config();
         let voters = voter_config.voters();
         let trusted = disks.intact.union(&disks.bootstrapping);
         let all = trusted.union(&disks.empty());
 
         // When an ensemble starts for the first time, all disks are new, so they must count.
-        let is_bootstrap = !electorate.has_transactions && disks.intact.is_empty();
+        let is_bootstrap = !voter_info.has_transactions && disks.intact.is_empty();
         // If all voters take part in the first start, no other quorum can exist, and even wiped
         // disks may count. At least one disk must not be wiped: with `db.autocreate=false`, the
         // operator has to declare a server as new.
         let is_complete = voters.difference(&all).is_empty() && all != disks.wiped;
         // New disks also count if the configured voters have changed and a majority of the previous
         // voters takes part with their data. This lets a single server grow into an ensemble.
-        let previous = electorate.last_voters.as_ref().filter(|it| **it != voters);
+        let previous = voter_info.last_voters.as_ref().filter(|it| **it != voters);
         let resized = previous.filter(|previous| trusted.is_majority_of(previous));
         // An operator has just created this ensemble from the data of another one, and has reset
         // the other servers. They have made no promise to this ensemble.
-        let is_forced = resized.is_some() && electorate.is_forced;
+        let is_forced = resized.is_some() && voter_info.is_forced;
         let may_be_new = is_bootstrap || resized.is_some();
         let mut counted = if (may_be_new && is_complete) || is_forced {
             all.clone()

@@ -15,18 +15,18 @@
 mod batch;
 mod corruption;
 mod disks;
-mod electorate;
 mod entries;
 pub mod lineage;
 mod log;
 mod membership;
 mod storage;
+mod voter_info;
 
 pub use batch::Batch;
 pub use corruption::{Corruption, Gap, Run};
 pub use disks::{DiskId, DiskTable};
-pub use electorate::Electorate;
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
 pub use membership::{Change, ExternalConfig, VoterConfig};
 pub use storage::{DiskState, DurableMark, StateSummary, Storage};
+pub use voter_info::VoterInfo;

@@ -11,8 +11,8 @@ use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::lineage::Reason;
 use keepright_zab::{
-    Difference, DiskHealth, Elections, Electorate, Entry, Facts, Fitness, Message, Msg, Out,
-    PeerRole, Snapshot, State, Status, Timer,
+    Difference, DiskHealth, Elections, Entry, Facts, Fitness, Message, Msg, Out, PeerRole,
+    Snapshot, State, Status, Timer, VoterInfo,
 };
 use keepright_zab::{DiskState, Divergence, EpochRecord, Lineage};
 use proptest::prelude::*;
@@ -112,14 +112,14 @@ impl Forger<'_> {
                 last_zxid: self.zxid(),
             },
             committed: self.zxid(),
-            electorate: Electorate {
+            voter_info: VoterInfo {
                 now: Membership::majority(self.servers()),
                 next: self.random.chance(20).then_some(next),
                 has_membership: self.random.chance(50),
                 has_transactions: self.random.chance(50),
                 last_voters: self.random.chance(50).then(|| self.servers()),
                 is_forced: self.random.chance(20),
-                ..Electorate::default()
+                ..VoterInfo::default()
             },
             disk_state: self.disk_state(),
             disk_health: healths[self.random.below(3)],
@@ -138,7 +138,7 @@ impl Forger<'_> {
             successor: self
                 .random
                 .chance(20)
-                .then(|| (self.sid(), keepright_zab::HandoverReason::Requested)),
+                .then(|| (self.sid(), keepright_zab::TransferReason::Requested)),
             is_successor: self.random.chance(20),
             role: match self.random.below(3) {
                 0 => PeerRole::Looking(self.random.chance(80).then(|| self.sid())),
@@ -296,7 +296,7 @@ fn feed_forged_inputs(walk: &Walk, random: &mut Random, steps: usize) {
                     Timer::Candidate,
                     Timer::Discovery,
                     Timer::Penalty,
-                    Timer::Handover,
+                    Timer::LeaderTransfer,
                     Timer::Commit,
                 ];
                 Input::Timeout(timers[random.below(timers.len())])

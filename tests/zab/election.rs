@@ -299,7 +299,7 @@ fn obsolete_timers_change_nothing() {
         (1, Timer::Candidate),
         (3, Timer::Discovery),
         (3, Timer::Penalty),
-        (3, Timer::Handover),
+        (3, Timer::LeaderTransfer),
         (1, Timer::Peer(s(2))),
         (3, Timer::Peer(s(9))),
     ] {

@@ -1,4 +1,4 @@
-//! Tests of disk health, handovers, the backstop and long state transfers.
+//! Tests of disk health, leader transfers, the backstop and long state transfers.
 //! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s, set};
@@ -136,7 +136,7 @@ fn returning_voter_does_not_interrupt_a_rollover() {
 fn requested_successor_takes_over_without_a_timeout() {
     for (request, successor) in [(None, 2), (Some(1), 1), (Some(9), 3)] {
         let mut cluster = established();
-        cluster.input(s(3), Msg::HandOver(request.map(s)));
+        cluster.input(s(3), Msg::TransferLeader(request.map(s)));
         assert_eq!(working_leader(&mut cluster, 30), Some(successor));
     }
 }

@@ -56,7 +56,7 @@ fn rename(timer: Timer, names: &dyn Fn(ServerId) -> ServerId) -> Timer {
         | Timer::Candidate
         | Timer::Discovery
         | Timer::Penalty
-        | Timer::Handover
+        | Timer::LeaderTransfer
         | Timer::Commit
         | Timer::Probe
         | Timer::Fetch => timer,
@@ -68,7 +68,7 @@ fn rename_input(msg: &Msg<Writes>, names: &dyn Fn(ServerId) -> ServerId) -> Msg<
         Msg::Peer(message) => Msg::Peer(message.renamed(names)),
         Msg::Elected(leader) => Msg::Elected(names(*leader)),
         Msg::Congested(peers) => Msg::Congested(peers.renamed(names)),
-        Msg::HandOver(to) => Msg::HandOver(to.map(names)),
+        Msg::TransferLeader(to) => Msg::TransferLeader(to.map(names)),
         Msg::Contact(_) | Msg::RoundTrips(_) | Msg::Stopping => {
             unreachable!("this input needs the real election")
         }

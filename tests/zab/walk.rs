@@ -155,7 +155,7 @@ impl Walk {
                 {
                     let disks = [DiskHealth::Healthy, DiskHealth::Slow, DiskHealth::Stalled];
                     let report = match self.random.below(5) {
-                        3 => Msg::HandOver(None),
+                        3 => Msg::TransferLeader(None),
                         4 => Msg::Transferring(
                             ids.iter()
                                 .copied()
@@ -243,7 +243,7 @@ impl Walk {
             Role::Following(follower) => vec![Timer::Peer(follower.leader), Timer::Establish],
             Role::Leading(leader) => {
                 let peers = leader.active.iter().filter(|_| self.faults.drops_learners);
-                let others = [Timer::Discovery, Timer::Handover, Timer::Commit];
+                let others = [Timer::Discovery, Timer::LeaderTransfer, Timer::Commit];
                 let other = self.random.pick(&others);
                 peers
                     .map(Timer::Peer)

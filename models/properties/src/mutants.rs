@@ -139,7 +139,7 @@ mutants! {
         SuccessorNotPreferred,
         /// A server never confirms that a leader has named it as the successor.
         SuccessorNeverConfirms,
-        /// During a handover, only the successor is a candidate, even if it has stopped.
+        /// During a leader transfer, only the successor is a candidate, even if it has stopped.
         OnlySuccessorStands,
         /// A server that leaves its role truncates its history to its commit point.
         TruncateToCommitted,

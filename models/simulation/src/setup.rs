@@ -338,7 +338,7 @@ impl Setup {
             vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
         }
         vary(rng, &mut service.job_budget, &[1, 1, 10]);
-        if let Some(wait) = &mut zab.handover_wait {
+        if let Some(wait) = &mut zab.leader_transfer_wait {
             vary(rng, wait, &[Duration::from_secs(3)]);
         }
         if rng.one_in(4) && !self.is_mixed() {

@@ -1,7 +1,7 @@
 //! The situations that a large simulation must reach. Otherwise a check could pass without effect.
 
 use crate::promises::Promise;
-use keepright_zab::{ElectionReason, HandoverReason, Ignored, StepOutcome};
+use keepright_zab::{ElectionReason, Ignored, StepOutcome, TransferReason};
 use serde::{Deserialize, Serialize};
 
 macro_rules! witnesses {
@@ -39,7 +39,7 @@ witnesses! {
     Divergence: "messages of a diverged server",
     NotEstablished: "epochs that were not established in time",
     StalledLeader: "leaders with a stalled disk",
-    BetterLeader: "handovers to a closer or preferred server",
+    BetterLeader: "leader transfers to a closer or preferred server",
     RemovedLeader: "removed leaders",
     CleanExit: "clean exits",
     FatalDiskError: "exits after a disk error",
@@ -82,13 +82,13 @@ impl Witness {
             StepOutcome::Ignored(Ignored::StaleEpoch) => Self::StaleEpoch,
             StepOutcome::Ignored(Ignored::Diverged) => Self::Divergence,
             StepOutcome::StartedElection(ElectionReason::NotEstablished) => Self::NotEstablished,
-            StepOutcome::StartedElection(ElectionReason::Handover(
+            StepOutcome::StartedElection(ElectionReason::LeaderTransfer(
                 _,
-                HandoverReason::StalledDisk,
+                TransferReason::StalledDisk,
             )) => Self::StalledLeader,
-            StepOutcome::StartedElection(ElectionReason::Handover(
+            StepOutcome::StartedElection(ElectionReason::LeaderTransfer(
                 _,
-                HandoverReason::Distance | HandoverReason::Priority,
+                TransferReason::Distance | TransferReason::Priority,
             )) => Self::BetterLeader,
             StepOutcome::StartedElection(ElectionReason::Removed) => Self::RemovedLeader,
             _ => return None,

@@ -24,7 +24,7 @@ fn recovering_voters(
     lineage: &Lineage,
     disks: DiskGroups,
 ) -> Option<ServerSet> {
-    let counted = zab.counted_disks(&zab.electorate(history, lineage), disks.clone());
+    let counted = zab.counted_disks(&zab.voter_info(history, lineage), disks.clone());
     let is_quorum = zab.is_quorum(zab.voter_config_of(history), &counted);
     is_quorum.then(|| disks.empty().difference(&counted))
 }

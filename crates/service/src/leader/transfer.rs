@@ -1,7 +1,7 @@
 //! Leadership transfer at an operator's request.
 //!
 //! The leader orders the request like a write. When its transaction is committed, the replica starts
-//! a [handover](keepright_zab::extensions::handover).
+//! a [leader transfer](keepright_zab::extensions::leader_transfer).
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D88 in `spec/deviations.toml`.
 

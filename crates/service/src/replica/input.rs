@@ -14,8 +14,8 @@ use keepright_types::version::Build;
 use keepright_wire::members;
 use keepright_wire::znode::SessionId;
 use keepright_zab::Timer::{
-    Candidate, Commit, Discovery, Establish, Fetch, Finalize, Handover, Heartbeat, Peer, Penalty,
-    Probe,
+    Candidate, Commit, Discovery, Establish, Fetch, Finalize, Heartbeat, LeaderTransfer, Peer,
+    Penalty, Probe,
 };
 use keepright_zab::{DiskHealth, Storage};
 use serde::{Deserialize, Serialize};
@@ -226,7 +226,9 @@ impl Input {
                 Timer::Zab(Candidate) => format!("server {server} has waited for its candidate"),
                 Timer::Zab(Discovery) => format!("server {server} has waited for promises"),
                 Timer::Zab(Penalty) => format!("server {server} ends its penalty"),
-                Timer::Zab(Handover) => format!("server {server} reviews its handover"),
+                Timer::Zab(LeaderTransfer) => {
+                    format!("server {server} reviews its leader transfer")
+                }
                 Timer::Zab(Commit) => format!("server {server} has waited for a commit"),
                 Timer::Zab(Peer(peer)) => {
                     format!("server {server} times out waiting for server {peer}")

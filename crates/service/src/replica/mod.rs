@@ -657,7 +657,10 @@ impl<'a> ActorStep<'a> {
         replication::settle(service, env, replication, since_snapshot);
         replication.decline_leadership(service.must_not_lead());
         if let Some(transfer) = service.take_committed_transfer() {
-            replication.on_msg(replication.id, keepright_zab::Msg::HandOver(transfer.to));
+            replication.on_msg(
+                replication.id,
+                keepright_zab::Msg::TransferLeader(transfer.to),
+            );
             // If the leader has stepped down, its serving period must end in the same step.
             replication::settle(service, env, replication, since_snapshot);
         }

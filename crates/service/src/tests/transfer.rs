@@ -26,8 +26,8 @@ fn to(id: u64) -> Request {
 
 const ANY: Request = Request::MoveLeader { to: None };
 
-/// Returns the successors of the handovers that the leader starts.
-fn handovers(harness: &mut Harness) -> Vec<Option<ServerId>> {
+/// Returns the successors of the leader transfers that the leader starts.
+fn leader_transfers(harness: &mut Harness) -> Vec<Option<ServerId>> {
     let (_, leader) = harness.servers.get_mut(&1).unwrap();
     Vec::from_iter(leader.take_committed_transfer().map(|it| it.to))
 }
@@ -39,11 +39,11 @@ fn leader_hands_over_once_when_the_request_is_committed() {
         harness.commits = false;
         harness.send(client.id, 1, request);
         harness.settle();
-        assert!(handovers(&mut harness).is_empty());
+        assert!(leader_transfers(&mut harness).is_empty());
         harness.commits = true;
         harness.settle();
-        assert_eq!(handovers(&mut harness), [successor]);
-        assert!(handovers(&mut harness).is_empty());
+        assert_eq!(leader_transfers(&mut harness), [successor]);
+        assert!(leader_transfers(&mut harness).is_empty());
         assert_eq!(harness.receive(client.id).len(), 1);
     }
 }
@@ -69,7 +69,7 @@ fn transfer_fails_without_a_successor_or_permission() {
     assert_eq!(harness.call(&client, 4, to(2)), missing);
     harness.ensemble.synchronized = ServerSet::of(ServerId(1));
     assert_eq!(harness.call(&client, 5, ANY), missing);
-    assert!(handovers(&mut harness).is_empty());
+    assert!(leader_transfers(&mut harness).is_empty());
     for (config, _) in harness.servers.values_mut() {
         config.members = None;
     }

@@ -22,7 +22,7 @@ pub fn leader_supported<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// Invariant: among the equally fit candidates that the winner of an election knows, it has the
-/// most recent history, and then the highest id. A handover is exempt.
+/// most recent history, and then the highest id. A leader transfer is exempt.
 pub fn highest_vote_wins<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     unless_flagged(e.record.lower_vote_won)
 }
@@ -41,7 +41,7 @@ pub(super) fn votes<P: Payload>(winner: ServerId, state: &State<P>) -> ServerSet
 /// Returns whether the votes for a server that has just started to lead are not a quorum.
 pub(super) fn lacks_votes<P: Payload>(winner: ServerId, state: &State<P>) -> bool {
     state.election.sent.as_ref().is_some_and(|own| {
-        let voters = own.facts.electorate.voter_config();
+        let voters = own.facts.voter_info.voter_config();
         !voters.is_quorum(&votes(winner, state))
     })
 }

@@ -93,7 +93,7 @@ impl Code {
             let members = Members::parse(&lines).expect("the member list is valid");
             let mut zab = keepright_zab::Config {
                 numbers_statuses: false,
-                handover_wait: None,
+                leader_transfer_wait: None,
                 ..keepright_zab::Config::new(members.membership().clone())
             };
             if self.bounds.budget.allows(Fault::Rollover) {

@@ -27,7 +27,7 @@ pub enum Action {
     /// A leader or follower times out on all its peers and goes LOOKING, or a LOOKING server times
     /// out on its candidate.
     Timeout(ServerId),
-    /// A `timer` of the backstop or of a handover fires at `server`.
+    /// A `timer` of the backstop or of a leader transfer fires at `server`.
     Expire { server: ServerId, timer: Timer },
     /// A leader times out on the learner `peer` and disconnects it.
     PeerTimeout { server: ServerId, peer: ServerId },
@@ -102,7 +102,7 @@ impl Action {
             Self::Write(_) => spent.writes = 1,
             // An earlier fault has started these timers.
             Self::Expire {
-                timer: Timer::Penalty | Timer::Handover,
+                timer: Timer::Penalty | Timer::LeaderTransfer,
                 ..
             } => {}
             Self::Timeout(_) | Self::Expire { .. } => spent.timeouts = 1,
@@ -178,7 +178,7 @@ pub enum Report {
     /// No large message is making progress.
     TransferEnded,
     /// The server should hand over its leadership.
-    HandOver,
+    TransferLeader,
     /// The server is about to exit.
     Stopping,
 }
@@ -191,7 +191,7 @@ impl Report {
         Self::DiskStalled,
         Self::TransferStarted,
         Self::TransferEnded,
-        Self::HandOver,
+        Self::TransferLeader,
         Self::Stopping,
     ];
 
@@ -203,7 +203,7 @@ impl Report {
             Self::DiskStalled => Msg::Disk(DiskHealth::Stalled),
             Self::TransferStarted => Msg::Transferring(Links(u8::MAX).servers()),
             Self::TransferEnded => Msg::Transferring(Links(0).servers()),
-            Self::HandOver => Msg::HandOver(None),
+            Self::TransferLeader => Msg::TransferLeader(None),
             Self::Stopping => Msg::Stopping,
         }
     }
@@ -216,7 +216,7 @@ impl Report {
             Self::DiskStalled => "its disk is stalled",
             Self::TransferStarted => "a state transfer makes progress",
             Self::TransferEnded => "no state transfer makes progress",
-            Self::HandOver => "another server should lead",
+            Self::TransferLeader => "another server should lead",
             Self::Stopping => "it is about to exit",
         };
         format!("server {server} learns that {fact}")

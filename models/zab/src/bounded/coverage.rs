@@ -96,12 +96,12 @@ impl Input {
             Local(
                 Msg::Disk(_)
                 | Msg::Transferring(_)
-                | Msg::HandOver(_)
+                | Msg::TransferLeader(_)
                 | Msg::RoundTrips(_)
                 | Msg::Stopping,
             )
             | Decline(_) => Self::Report,
-            Timeout(Timer::Discovery | Timer::Penalty | Timer::Handover | Timer::Commit) => {
+            Timeout(Timer::Discovery | Timer::Penalty | Timer::LeaderTransfer | Timer::Commit) => {
                 Self::HealthTimeout
             }
             Timeout(Timer::Heartbeat | Timer::Probe | Timer::Fetch) => Self::Heartbeat,

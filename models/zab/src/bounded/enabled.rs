@@ -17,7 +17,9 @@ use keepright_properties::invariants::Record;
 use keepright_properties::prelude::*;
 use keepright_properties::refinement::check_initial_message;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{Elections, Handover, Message, PeerRole, Role, State, Status, Storage, Timer};
+use keepright_zab::{
+    Elections, LeaderTransfer, Message, PeerRole, Role, State, Status, Storage, Timer,
+};
 use stateright::{Model, Property};
 
 impl Environment {
@@ -62,7 +64,7 @@ impl Environment {
             role: PeerRole::Looking(Some(ServerId(u64::from(u8::MAX)))),
             ..Status::default()
         };
-        status.facts.electorate.now = self.zab.config.membership.clone();
+        status.facts.voter_info.now = self.zab.config.membership.clone();
         (0..self.bounds.malformed_votes.min(self.bounds.servers / 2)).map(move |i| Envelope {
             src: ServerId(u64::from(self.bounds.servers - i)),
             dst: ServerId(u64::from(1 + i)),
@@ -157,14 +159,14 @@ impl Environment {
             }
         }
         let may_fail = has_backstop && budget.timeouts > 0 && state.is_leading();
-        // An offer does not expire here, because failed handovers could start any number of epochs.
+        // An offer does not expire here, because failed leader transfers could start any number of epochs.
         for (timer, is_enabled) in [
             (Timer::Penalty, state.election.has_penalty),
             (
-                Timer::Handover,
+                Timer::LeaderTransfer,
                 matches!(
-                    state.election.handover,
-                    Handover::Considered(..) | Handover::CatchingUp(..)
+                    state.election.leader_transfer,
+                    LeaderTransfer::Considered(..) | LeaderTransfer::CatchingUp(..)
                 ),
             ),
             (Timer::Discovery, may_fail),

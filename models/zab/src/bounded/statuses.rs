@@ -52,8 +52,13 @@ pub fn restrict(before: Option<&State<Writes>>, step: &mut Step) {
 fn reports_only_progress(old: &Status, new: &Status) -> bool {
     let announced = |it: &Status| {
         let is_established = it.is_leading() && it.is_serving;
-        let handover = (it.successor, it.is_successor);
-        (it.role, is_established, it.facts.disk_health, handover)
+        let leader_transfer = (it.successor, it.is_successor);
+        (
+            it.role,
+            is_established,
+            it.facts.disk_health,
+            leader_transfer,
+        )
     };
     !matches!(new.role, PeerRole::Looking(_)) && announced(old) == announced(new)
 }

@@ -10,7 +10,7 @@ use super::model::Environment;
 use super::state::{Step, Writes};
 use keepright_properties::runtime::Input;
 use keepright_types::ServerId;
-use keepright_zab::{Decision, Handover, Role, State, Timer};
+use keepright_zab::{Decision, LeaderTransfer, Role, State, Timer};
 use smallvec::SmallVec;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Timers {
             Timer::Finalize => 1,
             Timer::Establish => 2,
             Timer::Candidate => 3,
-            Timer::Handover => 4,
+            Timer::LeaderTransfer => 4,
             Timer::Commit => 5,
             Timer::Probe => 6,
             Timer::Fetch => 7,
@@ -88,7 +88,7 @@ pub fn duration(timer: Timer) -> Duration {
         Timer::Candidate => CANDIDATE,
         Timer::Discovery => DISCOVERY,
         Timer::Penalty => PENALTY,
-        Timer::Handover => DISK,
+        Timer::LeaderTransfer => DISK,
     }
 }
 
@@ -106,8 +106,8 @@ impl Environment {
         if state.inflow.has_gap() && !self.zab.is_disk_behind(state) {
             needed.push(Timer::Fetch);
         }
-        if state.election.handover != Handover::None {
-            needed.push(Timer::Handover);
+        if state.election.leader_transfer != LeaderTransfer::None {
+            needed.push(Timer::LeaderTransfer);
         }
         if state.election.failures > 0 {
             needed.push(Timer::Penalty);

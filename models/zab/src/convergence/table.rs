@@ -6,8 +6,8 @@ use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{ServerId, Zxid};
 use keepright_zab::{
-    Broadcast, Follower, Handover, HandoverReason, Leader, Out, PeerRole, Role, Stage, State,
-    StateSummary, Status, StepOutcome, Timer,
+    Broadcast, Follower, Leader, LeaderTransfer, Out, PeerRole, Role, Stage, State, StateSummary,
+    Status, StepOutcome, Timer, TransferReason,
 };
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -30,7 +30,7 @@ pub struct Mode {
     /// Whether the server still serves in the epoch before the election.
     is_serving: bool,
     is_finalizing: bool,
-    handover: Handover,
+    leader_transfer: LeaderTransfer,
 }
 
 /// For each linked peer, its position and an index into its [`Table::statuses`].
@@ -52,7 +52,7 @@ pub struct Step {
 }
 
 /// Builds the table of each server. It starts with all roles and votes, and adds the modes and
-/// statuses that the steps produce. With `any_successor`, it also starts with all handovers.
+/// statuses that the steps produce. With `any_successor`, it also starts with all leader transfers.
 pub fn tabulate(servers: &[Server], any_successor: bool) -> Vec<Table> {
     let table = |(server, status): (&Server, _)| Table {
         server: server.clone(),
@@ -94,7 +94,7 @@ pub fn state(tables: &[Table], own: usize, from: usize, cache: &Cache) -> State<
     }
     state.role = modes[from].role(server);
     state.election.is_finalizing = modes[from].is_finalizing;
-    state.election.handover = modes[from].handover;
+    state.election.leader_transfer = modes[from].leader_transfer;
     state
 }
 
@@ -198,8 +198,11 @@ fn initial_modes(server: &Server, servers: &[Server], any_successor: bool) -> Ve
         {
             let offers = server
                 .peers()
-                .map(|it| Handover::Offered(it, HandoverReason::Requested));
-            modes.extend(offers.map(|handover| Mode { handover, ..mode }));
+                .map(|it| LeaderTransfer::Offered(it, TransferReason::Requested));
+            modes.extend(offers.map(|leader_transfer| Mode {
+                leader_transfer,
+                ..mode
+            }));
         }
     }
     modes
@@ -212,18 +215,20 @@ impl Mode {
             leader: state.leader(id),
             is_serving: state.serving(),
             is_finalizing: state.election.is_finalizing,
-            handover: state.election.handover,
+            leader_transfer: state.election.leader_transfer,
         }
     }
 
     /// Returns the timer that must fire if the server stays in this mode. The timers that detect
     /// failures never fire, so the election cannot rely on them.
     pub fn timer(self) -> Option<Timer> {
-        match self.handover {
-            Handover::Considered(..)
-            | Handover::CatchingUp(..)
-            | Handover::Offered(_, HandoverReason::Requested) => Some(Timer::Handover),
-            Handover::None | Handover::Offered(..) => self.is_finalizing.then_some(Timer::Finalize),
+        match self.leader_transfer {
+            LeaderTransfer::Considered(..)
+            | LeaderTransfer::CatchingUp(..)
+            | LeaderTransfer::Offered(_, TransferReason::Requested) => Some(Timer::LeaderTransfer),
+            LeaderTransfer::None | LeaderTransfer::Offered(..) => {
+                self.is_finalizing.then_some(Timer::Finalize)
+            }
         }
     }
 

@@ -231,7 +231,7 @@ enum Event {
     Saved,
     Links(ServerSet),
     Report(Report),
-    HandOver(ServerId),
+    TransferLeader(ServerId),
     Elected(ServerId),
     Write(u8),
     Deliver(Interned<Envelope>),
@@ -614,7 +614,7 @@ impl<'a> RoundRunner<'a> {
             Timer::Finalize,
             Timer::Candidate,
             Timer::Penalty,
-            Timer::Handover,
+            Timer::LeaderTransfer,
             Timer::Probe,
             Timer::Fetch,
         ];
@@ -641,7 +641,7 @@ impl<'a> RoundRunner<'a> {
         for _ in 0..saves {
             runner.take(Event::Saved);
         }
-        let events = (inputs.successor.map(Event::HandOver).into_iter())
+        let events = (inputs.successor.map(Event::TransferLeader).into_iter())
             .chain(inputs.links.map(Event::Links))
             .chain(inputs.reports.into_iter().flatten().map(Event::Report))
             .chain(inputs.elected.map(Event::Elected))
@@ -711,7 +711,7 @@ impl<'a> RoundRunner<'a> {
             Event::Links(ref links) => handle(Input::Local(Msg::Links(links.clone()))),
             Event::Elected(leader) => handle(Input::Local(Msg::Elected(leader))),
             Event::Report(report) => handle(Input::Local(report.input())),
-            Event::HandOver(to) => handle(Input::Local(Msg::HandOver(Some(to)))),
+            Event::TransferLeader(to) => handle(Input::Local(Msg::TransferLeader(Some(to)))),
             Event::Write(txn) => handle(Input::Local(Msg::Propose(vec![txn]))),
             Event::Deliver(envelope) => handle(Input::Deliver(envelope.get())),
             Event::Fire(timer) => handle(Input::Timeout(timer)),
@@ -738,7 +738,7 @@ impl Event {
             }
             Self::Report(report) => report.describe(id),
             Self::Elected(leader) => format!("server {id} learns that server {leader} is elected"),
-            Self::HandOver(to) => {
+            Self::TransferLeader(to) => {
                 format!("an operator asks server {id} to hand over to server {to}")
             }
             Self::Write(WRITE) => format!("a client sends a write to leader {id}"),

@@ -189,8 +189,8 @@ fn candidate_does_not_start_if_the_stop_rule_would_apply() {
         let mut status = own.clone();
         (status.role, status.fitness) = (role, Fitness::Unable);
         status.facts.history.last_zxid = Zxid::new(Epoch(1), counter);
-        status.facts.electorate.now = majority(voters);
-        status.facts.electorate.has_membership = true;
+        status.facts.voter_info.now = majority(voters);
+        status.facts.voter_info.has_membership = true;
         state
             .election
             .statuses

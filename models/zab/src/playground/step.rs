@@ -18,7 +18,7 @@ use std::str::FromStr;
 /// The timers of [`Action::Expire`], in the order of their numbers.
 const TIMERS: [Timer; 4] = [
     Timer::Penalty,
-    Timer::Handover,
+    Timer::LeaderTransfer,
     Timer::Discovery,
     Timer::Commit,
 ];

@@ -399,7 +399,7 @@ fn status(role: PeerRole) -> Status {
             last_zxid: ZXID,
         },
         committed: AFTER,
-        electorate: keepright_zab::Electorate {
+        voter_info: keepright_zab::VoterInfo {
             now: majority(ids([1, 2])),
             next: Some((ZXID, majority(ids([2, 3])))),
             has_membership: true,
@@ -425,7 +425,7 @@ fn status(role: PeerRole) -> Status {
         vetoes: ids([3]),
         fitness: keepright_zab::Fitness::Able,
         penalty: 1,
-        successor: Some((ServerId(1), keepright_zab::HandoverReason::Distance)),
+        successor: Some((ServerId(1), keepright_zab::TransferReason::Distance)),
         is_successor: false,
         role,
         is_serving: true,

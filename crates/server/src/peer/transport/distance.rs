@@ -5,7 +5,7 @@
 //! link has been much slower for a long time although this server had little to send, and if that
 //! delay was steady. The delays of an overloaded machine vary.
 //!
-//! Spec: `spec/extensions/handover.md`.
+//! Spec: `spec/extensions/leader-transfer.md`.
 
 use super::links::ticks;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// A sample contradicts the estimate if it exceeds twice the estimate by this margin.
 const MARGIN: Duration = Duration::from_millis(5);
 /// The time for which all samples must contradict the estimate until it is withdrawn. This is
-/// shorter than the wait for a handover, so an outdated estimate cannot cause one.
+/// shorter than the wait for a leader transfer, so an outdated estimate cannot cause one.
 const DOUBT_TICKS: u32 = ticks(Duration::from_secs(5));
 /// The time without load for which they must also be steady until they replace it.
 const REPLACE_TICKS: u32 = ticks(Duration::from_secs(30));

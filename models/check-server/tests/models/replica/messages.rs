@@ -126,7 +126,7 @@ pub fn check_acks(random: &mut Random, (actor, first): (&Actor, &State)) -> Outc
     same!(
         send(Input::Stopping).successor().is_some(),
         lost < 2,
-        "a handover with {lost} followers lost"
+        "a leader transfer with {lost} followers lost"
     );
     Ok(())
 }

@@ -39,7 +39,7 @@ impl Model {
             let mut zab = keepright_zab::Config {
                 peer_timeout: Duration::from_millis(SYNC_LIMIT_TICKS.into()),
                 numbers_statuses: false,
-                handover_wait: None,
+                leader_transfer_wait: None,
                 bootstrap: Some(Bootstrap {
                     listen: Duration::ZERO,
                     wait: None,

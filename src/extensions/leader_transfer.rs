@@ -1,7 +1,7 @@
-//! Handover: a leader passes its role to a better server.
+//! Leader transfer: a leader passes its role to a better server.
 //!
 //! The [election](crate::election) chooses by history, and one rule improves that choice
-//! afterwards. If a [reason](HandoverReason) lasts, the leader names a *successor* in its status.
+//! afterwards. If a [reason](TransferReason) lasts, the leader names a *successor* in its status.
 //! The successor confirms this in its own status, which raises its rank. The leader then steps
 //! down, and an ordinary election follows.
 //!
@@ -12,7 +12,7 @@
 //! The measurements may be late or wrong. They affect only who leads, so safety does not depend on
 //! them.
 //!
-//! Spec: `spec/extensions/handover.md`. Departs from ZooKeeper: D88, D140 in
+//! Spec: `spec/extensions/leader-transfer.md`. Departs from ZooKeeper: D88, D140 in
 //! `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
@@ -20,10 +20,10 @@ use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::status::{
-    DiskHealth, Facts, Fitness, Handover, HandoverReason, Placement, RoundTrips, Status,
+    DiskHealth, Facts, Fitness, LeaderTransfer, Placement, RoundTrips, Status, TransferReason,
 };
 use crate::step::Step;
-use HandoverReason::{Behind, Distance, Priority, Requested, SlowDisk, StalledDisk, Stopping};
+use TransferReason::{Behind, Distance, Priority, Requested, SlowDisk, StalledDisk, Stopping};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use std::cmp::Reverse;
@@ -43,7 +43,7 @@ const MAX_LAG: Duration = Duration::from_secs(1);
 impl Facts {
     /// Returns the reason why this server would be a better leader than `other`. The disk takes
     /// precedence over the priority, and the priority over the distance to a quorum.
-    pub fn advantage_over(&self, other: &Self) -> Option<HandoverReason> {
+    pub fn advantage_over(&self, other: &Self) -> Option<TransferReason> {
         let is_healthy = self.disk_health == DiskHealth::Healthy;
         if is_healthy != (other.disk_health == DiskHealth::Healthy) {
             return is_healthy.then_some(SlowDisk);
@@ -74,95 +74,98 @@ impl<P: Payload> Zab<P> {
     }
 }
 
-/// The stages of a handover.
+/// The stages of a leader transfer.
 impl<P: Payload> Step<'_, '_, P> {
     /// Returns the reason to step down if the successor has confirmed the offer. A leader that is
     /// itself still named as a successor waits, because it could win again.
-    pub(crate) fn confirmed_handover(&self) -> Option<ElectionReason> {
+    pub(crate) fn confirmed_leader_transfer(&self) -> Option<ElectionReason> {
         let (peer, reason) = self.state.successor()?;
         let is_due = self.state.is_leading()
             && self.state.status_of(peer)?.is_successor
             && !self.state.is_successor(self.me)
             && self.would_win(peer);
-        is_due.then_some(ElectionReason::Handover(peer, reason))
+        is_due.then_some(ElectionReason::LeaderTransfer(peer, reason))
     }
 
     /// Ends a stage whose reason has ended, and looks for a better server.
-    pub(crate) fn review_handover(&mut self) {
-        let is_valid = match self.state.election.handover {
-            Handover::None => !self.state.is_leading(),
-            Handover::Considered(peer, reason) | Handover::CatchingUp(peer, reason, _) => {
-                self.reason_for(peer) == Some(reason)
-            }
+    pub(crate) fn review_leader_transfer(&mut self) {
+        let is_valid = match self.state.election.leader_transfer {
+            LeaderTransfer::None => !self.state.is_leading(),
+            LeaderTransfer::Considered(peer, reason)
+            | LeaderTransfer::CatchingUp(peer, reason, _) => self.reason_for(peer) == Some(reason),
             // The operator's choice suspends its penalty when it receives the offer.
-            Handover::Offered(peer, Requested) => self.is_able(peer) || self.may_become_able(peer),
-            Handover::Offered(peer, _) => self.would_win(peer),
+            LeaderTransfer::Offered(peer, Requested) => {
+                self.is_able(peer) || self.may_become_able(peer)
+            }
+            LeaderTransfer::Offered(peer, _) => self.would_win(peer),
         };
         if is_valid {
             return;
         }
         let best = self.best_successor(|peer| self.reason_for(peer).is_some());
-        self.set_handover(match best.and_then(|it| Some((it, self.reason_for(it)?))) {
-            None => Handover::None,
+        self.set_leader_transfer(match best.and_then(|it| Some((it, self.reason_for(it)?))) {
+            None => LeaderTransfer::None,
             // Nothing is committed during discovery, so waiting would only prolong the outage.
             Some((peer, reason)) if reason == Stopping || self.state.broadcast().is_none() => {
-                Handover::Offered(peer, reason)
+                LeaderTransfer::Offered(peer, reason)
             }
-            Some((peer, reason)) => Handover::Considered(peer, reason),
+            Some((peer, reason)) => LeaderTransfer::Considered(peer, reason),
         });
     }
 
-    /// Ends the current stage, which has lasted for [`Self::handover_wait`].
-    pub(crate) fn on_handover_timeout(&mut self) -> StepOutcome {
+    /// Ends the current stage, which has lasted for [`Self::leader_transfer_wait`].
+    pub(crate) fn on_leader_transfer_timeout(&mut self) -> StepOutcome {
         let moves = self.state.election.moves;
-        let next = match self.state.election.handover {
-            Handover::None if moves == 0 => return StepOutcome::Ignored(Ignored::Obsolete),
-            Handover::None => {
+        let next = match self.state.election.leader_transfer {
+            LeaderTransfer::None if moves == 0 => return StepOutcome::Ignored(Ignored::Obsolete),
+            LeaderTransfer::None => {
                 self.state.to_mut().election.moves = 0;
-                Handover::None
+                LeaderTransfer::None
             }
-            Handover::Considered(peer, StalledDisk) => Handover::Offered(peer, StalledDisk),
-            Handover::Considered(peer, reason) => {
-                Handover::CatchingUp(peer, reason, self.state.committed)
+            LeaderTransfer::Considered(peer, StalledDisk) => {
+                LeaderTransfer::Offered(peer, StalledDisk)
             }
-            Handover::CatchingUp(peer, reason, zxid)
+            LeaderTransfer::Considered(peer, reason) => {
+                LeaderTransfer::CatchingUp(peer, reason, self.state.committed)
+            }
+            LeaderTransfer::CatchingUp(peer, reason, zxid)
                 if !self.state.servers_behind(self.me, zxid).contains(peer) =>
             {
                 self.state.to_mut().election.moves = MAX_DOUBLINGS.min(moves + 1);
-                Handover::Offered(peer, reason)
+                LeaderTransfer::Offered(peer, reason)
             }
-            Handover::CatchingUp(..) | Handover::Offered(..) => Handover::None,
+            LeaderTransfer::CatchingUp(..) | LeaderTransfer::Offered(..) => LeaderTransfer::None,
         };
-        self.set_handover(next);
+        self.set_leader_transfer(next);
         StepOutcome::Handled
     }
 
     /// Returns the duration of the current stage.
-    pub(crate) fn handover_wait(&self) -> Duration {
+    pub(crate) fn leader_transfer_wait(&self) -> Duration {
         let config = &self.zab.config;
-        let wait = config.handover_wait.unwrap_or_default();
+        let wait = config.leader_transfer_wait.unwrap_or_default();
         let backoff = 1 << self.state.election.moves;
-        match self.state.election.handover {
+        match self.state.election.leader_transfer {
             // The server forgets its moves after four times the longest wait without a reason.
-            Handover::None => wait * (4 << MAX_DOUBLINGS),
-            Handover::Considered(_, StalledDisk) => config.disk_timeout,
-            Handover::Considered(_, SlowDisk) => {
+            LeaderTransfer::None => wait * (4 << MAX_DOUBLINGS),
+            LeaderTransfer::Considered(_, StalledDisk) => config.disk_timeout,
+            LeaderTransfer::Considered(_, SlowDisk) => {
                 wait * backoff + config.disk_timeout * SLOW_DISK_TIMEOUTS
             }
-            Handover::Considered(..) => wait * backoff,
-            Handover::CatchingUp(..) => MAX_LAG,
-            Handover::Offered(..) => config.discovery_timeout,
+            LeaderTransfer::Considered(..) => wait * backoff,
+            LeaderTransfer::CatchingUp(..) => MAX_LAG,
+            LeaderTransfer::Offered(..) => config.discovery_timeout,
         }
     }
 
     /// Leader: names the successor `to`, or the best one, at an operator's request.
-    pub(crate) fn on_handover_request(&mut self, to: Option<ServerId>) -> StepOutcome {
+    pub(crate) fn on_leader_transfer_request(&mut self, to: Option<ServerId>) -> StepOutcome {
         let successor = to.or_else(|| self.best_successor(|_| true));
         let is_valid = |peer: &ServerId| self.may_become_able(*peer);
         let Some(successor) = successor.filter(is_valid) else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
-        self.set_handover(Handover::Offered(successor, Requested));
+        self.set_leader_transfer(LeaderTransfer::Offered(successor, Requested));
         StepOutcome::Handled
     }
 
@@ -178,21 +181,21 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Ends any handover, because an election has ended.
-    pub(crate) fn end_handover(&mut self) {
+    /// Ends any leader transfer, because an election has ended.
+    pub(crate) fn end_leader_transfer(&mut self) {
         self.state.to_mut().election.is_pinned = self.state.is_operators_choice(self.me);
-        self.set_handover(Handover::None);
+        self.set_leader_transfer(LeaderTransfer::None);
     }
 
-    fn set_handover(&mut self, next: Handover) {
-        if self.state.election.handover == next {
+    fn set_leader_transfer(&mut self, next: LeaderTransfer) {
+        if self.state.election.leader_transfer == next {
             return;
         }
-        self.state.to_mut().election.handover = next;
-        if next == Handover::None && self.state.election.moves == 0 {
-            self.out.cancel_timer(Timer::Handover);
+        self.state.to_mut().election.leader_transfer = next;
+        if next == LeaderTransfer::None && self.state.election.moves == 0 {
+            self.out.cancel_timer(Timer::LeaderTransfer);
         } else {
-            self.set_timer(Timer::Handover);
+            self.set_timer(Timer::LeaderTransfer);
         }
     }
 }
@@ -200,7 +203,7 @@ impl<P: Payload> Step<'_, '_, P> {
 /// The choice of a successor.
 impl<P: Payload> Step<'_, '_, P> {
     /// Returns the reason why `peer` should replace this leader.
-    fn reason_for(&self, peer: ServerId) -> Option<HandoverReason> {
+    fn reason_for(&self, peer: ServerId) -> Option<TransferReason> {
         let state = &**self.state;
         state.leading()?;
         let status = state.status_of(peer)?;
@@ -225,8 +228,8 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Returns the advantage of `peer` over this working leader, unless a move could do harm.
-    fn improvement(&self, peer: ServerId, status: &Status) -> Option<HandoverReason> {
-        self.zab.config.handover_wait?;
+    fn improvement(&self, peer: ServerId, status: &Status) -> Option<TransferReason> {
+        self.zab.config.leader_transfer_wait?;
         let state = &**self.state;
         let own = self.zab.facts(state);
         let reason = status.facts.advantage_over(&own)?;

@@ -1,5 +1,5 @@
 //! Tests of the rule that moves the leadership to a better server.
-//! Spec: `spec/extensions/handover.md`.
+//! Spec: `spec/extensions/leader-transfer.md`.
 
 use crate::cluster::{Cluster, config, s};
 use crate::seeds::{Random, with_seeds};
@@ -13,7 +13,7 @@ const MOVE_MS: u64 = 3000;
 /// Returns serving voters with these priorities.
 fn ensemble(priorities: &[u16]) -> Cluster {
     let mut cluster = Cluster::new(Config {
-        handover_wait: Some(Duration::from_millis(WAIT_MS)),
+        leader_transfer_wait: Some(Duration::from_millis(WAIT_MS)),
         disk_timeout: Duration::from_millis(10),
         peer_timeout: Duration::from_secs(5),
         ..config(priorities.len() as u64, 0)
@@ -125,7 +125,7 @@ fn only_a_large_and_lasting_difference_in_distance_moves_the_leader() {
 #[test]
 fn priority_breaks_a_tie_but_does_not_undo_an_operators_choice() {
     let mut cluster = ensemble(&[2, 1, 0]);
-    cluster.input(s(1), Msg::HandOver(Some(s(3))));
+    cluster.input(s(1), Msg::TransferLeader(Some(s(3))));
     assert_eq!(leaders(&mut cluster, 2 * MOVE_MS), [1, 3]);
     cluster.input(s(3), Msg::Disk(DiskHealth::Slow));
     assert_eq!(leaders(&mut cluster, MOVE_MS), [3, 1]);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 /// The voters of a history, and the facts that decide which of their disks count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Electorate {
+pub struct VoterInfo {
     /// The active membership.
     pub now: Membership,
     /// The proposed membership, with the zxid of the transaction that proposes it.
@@ -30,7 +30,7 @@ pub struct Electorate {
     pub disks: DiskTable,
 }
 
-impl Electorate {
+impl VoterInfo {
     /// Describes a history that has these voters and this lineage.
     pub(crate) fn of<P: Payload>(
         voters: VoterConfig<'_>,
