@@ -9,6 +9,8 @@ pub enum Fault {
     Partition,
     /// The messages to one server wait
     Delay,
+    /// The messages of Zab to one server are lost, but those of renewals arrive
+    Loss,
     /// One server handles no input, but its clock runs
     Pause,
     /// The jobs of one server pause after each item
@@ -35,6 +37,13 @@ pub enum Fault {
     Revoke,
     /// The session is local until the client acquires its lock
     Upgrade,
+}
+
+impl Fault {
+    /// Returns whether a server runs no jobs during this fault.
+    pub fn stops_jobs(self) -> bool {
+        matches!(self, Self::Pause | Self::Backlog)
+    }
 }
 
 /// The number of times that each fault can occur.

@@ -59,9 +59,8 @@ impl stateright::Model for Model {
         }
         for id in self.code.ids() {
             if world.slow.is_none() {
-                steps.extend(
-                    [Fault::Delay, Fault::Pause, Fault::Backlog].map(|it| Step::Slow(id, it)),
-                );
+                let faults = [Fault::Delay, Fault::Loss, Fault::Pause, Fault::Backlog];
+                steps.extend(faults.map(|it| Step::Slow(id, it)));
             }
             if world.spare.is_none_or(|it| it.id == id) {
                 steps.push(Step::Swap(id));
@@ -99,9 +98,10 @@ impl stateright::Model for Model {
             Step::Partition(group) => format!("a partition separates the servers {group:?}"),
             Step::Heal => "the partition ends".to_owned(),
             Step::Slow(id, Fault::Delay) => format!("the messages to server {id} are delayed"),
+            Step::Slow(id, Fault::Loss) => format!("the messages of Zab to server {id} are lost"),
             Step::Slow(id, Fault::Pause) => format!("server {id} pauses"),
             Step::Slow(id, _) => format!("the jobs of server {id} pause"),
-            Step::Resume => "the delay or pause ends".to_owned(),
+            Step::Resume => "the delay, loss or pause ends".to_owned(),
             Step::Receive((id, input)) => format!("late: {}", input.describe(*id)),
             Step::Timeout(group) => format!("the servers {group:?} start an election"),
             Step::Crash(id) => format!("server {id} crashes and restarts"),

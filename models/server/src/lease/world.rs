@@ -24,7 +24,7 @@ pub struct World {
     pub client: Client,
     /// The servers that a partition separates from the others.
     pub minority: ServerSet,
-    /// The server that has a delay, a pause or a backlog.
+    /// The server that has a delay, a loss, a pause or a backlog.
     pub slow: Option<(ServerId, Fault)>,
     /// The inputs that wait for that server, oldest first.
     waiting: VecDeque<Addressed>,
@@ -157,7 +157,7 @@ impl World {
             Step::Heal => world.minority = ServerSet::EMPTY,
             Step::Slow(id, fault) => {
                 world.slow = Some((id, fault));
-                world.client.was_late |= fault != Fault::Delay;
+                world.client.was_late |= fault.stops_jobs();
             }
             Step::Resume => {
                 world.slow = None;
@@ -350,7 +350,8 @@ impl<'a> Run<'a> {
         while let Some((id, input)) = inputs.pop_front().or_else(|| self.next_job()) {
             let world = &mut self.world;
             match (world.slow.filter(|it| it.0 == id), &*input) {
-                (Some((_, Fault::Pause)), Input::Timeout(_)) => continue,
+                (Some((_, Fault::Pause)), Input::Timeout(_))
+                | (Some((_, Fault::Loss)), Input::Peer(_, PeerMsg::Zab(_))) => continue,
                 (Some((_, Fault::Pause)), _) | (Some((_, Fault::Delay)), Input::Peer(..)) => {
                     world.waiting.push_back((id, input));
                     continue;
@@ -380,7 +381,7 @@ impl<'a> Run<'a> {
     }
 
     fn next_job(&self) -> Option<Addressed> {
-        let stopped = self.world.slow.filter(|it| it.1 != Fault::Delay);
+        let stopped = self.world.slow.filter(|it| it.1.stops_jobs());
         let mut nodes = self.world.nodes.iter();
         let node = nodes.find(|node| node.has_jobs && stopped.is_none_or(|it| it.0 != node.id))?;
         Some((node.id, self.code.input(Input::Timeout(Timer::Jobs))))
