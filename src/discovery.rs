@@ -27,6 +27,7 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::plan::{Plan, Promise};
 use crate::state::{Follower, Leader, Report, Stage};
+use crate::status::{DiskHealth, PeerRole, Status};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
@@ -47,7 +48,8 @@ impl<P: Payload> Step<'_, '_, P> {
         learner.send_follower_info();
     }
 
-    /// Becomes a prospective leader, which waits for the accepted epochs of a quorum.
+    /// Becomes a prospective leader, which needs the accepted epochs of a quorum. A vote contains
+    /// one, so the winner of an election usually does not have to wait for FollowerInfo.
     pub(crate) fn lead(&mut self) {
         // An epoch that a voter cannot promise would make the leader depend on the others, whose
         // disks may hang.
@@ -56,12 +58,21 @@ impl<P: Payload> Step<'_, '_, P> {
         let voters = peers.intersection(&self.voter_config().voters());
         let statuses = voters.iter().filter_map(|peer| self.state.status_of(peer));
         let highest = statuses.fold(accepted, |max, it| max.max(it.facts.accepted_epoch));
+        // The status that stands for a ZooKeeper server has no facts.
+        let reported = self
+            .state
+            .peers_with(|id, it| it.facts.voters().contains(id));
+        let supporters = self.state.supporters(self.me).intersection(&voters);
+        let active = supporters.intersection(&reported);
+        for peer in active.iter() {
+            self.set_timer(Timer::Peer(peer));
+        }
         let mut leader = self.become_leader(Leader {
             after: match self.zab.config.elections {
                 Elections::Held => accepted,
                 Elections::External => Epoch(0),
             },
-            active: ServerSet::EMPTY,
+            active,
             serving: false,
             own_summary: StateSummary::default(),
             own_lineage: Lineage::default(),
@@ -238,10 +249,10 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
             self.choose_epoch(highest);
             return StepOutcome::Handled;
         }
-        // The learner is late: an epoch has already been proposed.
+        // An epoch has already been proposed, and is on its way to the active learners.
         if is_ahead {
             self.propose_epoch(info.accepted_epoch);
-        } else {
+        } else if self.state.broadcast().is_some() || !self.leader().active.contains(peer) {
             self.announce_epoch(ServerSet::of(peer));
         }
         match self.into_broadcaster() {
@@ -255,6 +266,29 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
             Err(_) => {}
         }
         StepOutcome::Handled
+    }
+
+    /// Handles a status that may show that a learner cannot promise the epoch, or has missed it.
+    pub(crate) fn on_learner_status(&mut self, peer: ServerId, status: &Status) {
+        if status.facts.disk_health == DiskHealth::Stalled {
+            self.retry_epoch_if_needed();
+        }
+        if status.role != PeerRole::Following(self.me) {
+            return;
+        }
+        // A vote can be outdated, and another leader can have started the proposed epoch since.
+        if let Stage::NewEpoch { epoch, .. } = self.leader().stage
+            && status.facts.history.current_epoch == epoch
+            && self.is_voter(peer)
+        {
+            self.propose_epoch(epoch);
+        }
+        // A learner that has joined an epoch sends no FollowerInfo. If the leader has dropped it,
+        // it has missed any later epoch, such as that of a counter rollover.
+        let has_joined = status.facts.accepted_epoch > self.leader().after;
+        if has_joined && !self.leader().active.contains(peer) {
+            self.announce_epoch(ServerSet::of(peer));
+        }
     }
 
     /// Step l.1.1: proposes an epoch if a quorum has reported accepted epochs, of which `highest`

@@ -20,28 +20,13 @@ use crate::actor::{Timer, Zab};
 use crate::config::Elections;
 use crate::history::Payload;
 use crate::mutant;
-use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::outcome::{Decision, ElectionReason, Ignored, StepOutcome};
 use crate::state::{Follower, Role, State};
 use crate::status::{Fitness, PeerRole, Rank, Status};
 use crate::step::Step;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use std::cmp::Reverse;
-
-/// The action that the rules of the election require from a server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Decision {
-    /// The server keeps its role.
-    Stay,
-    /// The server starts to lead, unless a better candidate appears before [`Timer::Finalize`].
-    Finalize,
-    /// The server starts to lead.
-    Lead,
-    /// The server starts to follow this leader.
-    Follow(ServerId),
-    /// The server leaves its role.
-    StepDown(ElectionReason),
-}
 
 /// The rules, as pure functions of the state of the server `me`.
 impl<P: Payload> Zab<P> {

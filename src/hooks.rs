@@ -12,10 +12,9 @@
 //! You do not need this module to understand the protocol.
 
 use crate::actor::{Timer, Zab};
-use crate::election::Decision;
 use crate::history::{Difference, History, Payload, StateSummary, Storage, VoterConfig};
 use crate::message::Message;
-use crate::outcome::StepOutcome;
+use crate::outcome::{Decision, StepOutcome};
 use crate::state::{Broadcast, State};
 use crate::status::{Fitness, Rank, Status};
 use crate::step::Step;

@@ -197,7 +197,6 @@ mod testing;
 
 pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, Feature, FlowControl, Settings};
-pub use election::Decision;
 pub use extensions::readiness::Readiness;
 pub use handler::{BroadcastHandler, Handler, LeaderHandler, Leads, LearnerHandler};
 pub use history::{
@@ -211,7 +210,7 @@ pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskReplaced, Fetch, FollowerInfo, Message, Msg, NewEpoch,
     NewLeader, Proposal, Rejection, RepairRequest, RepairResponse, SyncStep,
 };
-pub use outcome::{ElectionReason, Ignored, StepOutcome};
+pub use outcome::{Decision, ElectionReason, Ignored, StepOutcome};
 pub use state::{
     Broadcast, Diverged, Follower, Leader, Progress, Repair, Report, Role, Search, Stage, State,
 };

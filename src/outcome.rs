@@ -1,4 +1,4 @@
-//! The outcome of a step, for logs and traces.
+//! The election's decision, and the outcome of a step for logs and traces.
 //!
 //! The actor does not log. Each handler returns a [`StepOutcome`] instead, and the runtime decides
 //! what to do with it.
@@ -9,6 +9,21 @@ use crate::status::TransferReason;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use std::fmt::{self, Display, Formatter};
+
+/// The action that the rules of the election require from a server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// The server keeps its role.
+    Stay,
+    /// The server starts to lead, unless a better candidate appears before [`Timer::Finalize`].
+    Finalize,
+    /// The server starts to lead.
+    Lead,
+    /// The server starts to follow this leader.
+    Follow(ServerId),
+    /// The server leaves its role.
+    StepDown(ElectionReason),
+}
 
 /// The way in which a server reacted to an input.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]

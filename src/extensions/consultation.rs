@@ -23,7 +23,7 @@ use crate::history::{Change, EnsembleId, Payload};
 use crate::mutant;
 use crate::outcome::StepOutcome;
 use crate::state::State;
-use crate::status::Facts;
+use crate::status::{DiskHealth, Facts, Fitness, PeerRole, Status};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
@@ -90,6 +90,7 @@ impl<P: Payload> Zab<P> {
             state.repair.is_some()
                 || state.diverged.contains_key(&peer)
                 || !self.may_support(state, peer)
+                || state.is_kept_from_able_candidate(peer, status)
                 || (!is_settled && is_doubtful())
         })
     }
@@ -135,6 +136,18 @@ impl<P: Payload> State<P> {
     /// Returns whether this server still waits for the statuses of its voters.
     pub fn is_consulting(&self) -> bool {
         !self.election.consultation_left.is_zero()
+    }
+
+    /// Returns whether this server follows `peer`, whose disk is stalled, while a candidate that
+    /// could succeed has no leader. The leader may lack a link to that candidate, and then cannot
+    /// name it as its successor.
+    fn is_kept_from_able_candidate(&self, peer: ServerId, status: &Status) -> bool {
+        let is_waiting = |(id, it): (ServerId, &Status)| {
+            it.fitness == Fitness::Able && it.role == PeerRole::Looking(Some(id))
+        };
+        self.following() == Some(peer)
+            && status.facts.disk_health == DiskHealth::Stalled
+            && self.statuses().any(is_waiting)
     }
 
     /// Returns a peer whose status shows that the server with these `facts` is outdated. The status

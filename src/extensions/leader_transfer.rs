@@ -220,8 +220,11 @@ impl<P: Payload> Step<'_, '_, P> {
         } else if !self.transfer_peers().is_empty() {
             (status.facts.committed > state.summary().last_zxid).then_some(Behind)
         } else {
+            // A new discovery would gain nothing if it also needed a slow disk.
+            let healthy = state.servers_with_disk(self.me, |it| it == DiskHealth::Healthy);
             let is_faster = state.disk_health == DiskHealth::Slow
-                && status.facts.disk_health == DiskHealth::Healthy;
+                && healthy.contains(peer)
+                && self.is_quorum(&healthy);
             (is_faster && self.has_all_commits(status)).then_some(SlowDisk)
         };
         reason.filter(|_| self.would_win(peer))
@@ -240,6 +243,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let stranded = own.placement.reached.intersection(&state.partners());
         let stranded = stranded.difference(&status.facts.placement.reached);
         let is_harmless = status.is_serving
+            && self.is_voter(peer)
             && ready.contains(peer)
             && self.is_quorum(&ready)
             && stranded.is_empty()

@@ -254,10 +254,8 @@ impl<P: Payload> Step<'_, '_, P> {
         } else if self.state.following() == Some(peer) && !self.state.serving() {
             self.set_timer(Timer::Peer(peer));
         }
-        if status.facts.disk_health == DiskHealth::Stalled
-            && let Some(mut leader) = self.as_leader()
-        {
-            leader.retry_epoch_if_needed();
+        if let Some(mut leader) = self.as_leader() {
+            leader.on_learner_status(peer, &status);
         }
         self.end_consultation_if_complete();
         self.review_rejection(peer, &status);

@@ -13,10 +13,10 @@ fn established() -> Cluster {
     Cluster::established(config(3, 0), 1)
 }
 
-/// Returns three servers that have elected server 3. It has proposed epoch 1, but has not saved it.
+/// Returns three servers that have elected server 3. It has not completed discovery.
 fn elected() -> Cluster {
     let mut cluster = Cluster::started(config(3, 0), 1);
-    cluster.until("3 proposes an epoch", |it| it.state(s(3)).epoch().is_some());
+    cluster.until("1 follows", |it| it.state(s(1)).following().is_some());
     cluster
 }
 
@@ -39,8 +39,8 @@ fn election(reason: ElectionReason) -> StepOutcome {
 }
 
 #[test]
-fn slow_server_leads_only_if_the_others_are_no_better() {
-    for (slow, winner) in [(&[3][..], 2), (&[2, 3], 1), (&[1, 2, 3], 3)] {
+fn slow_server_leads_only_if_every_quorum_has_a_slow_disk() {
+    for (slow, winner) in [(&[3][..], 2), (&[2, 3], 3), (&[1, 2, 3], 3)] {
         let mut cluster = Cluster::started(config(3, 0), 1);
         for id in slow {
             cluster.input(s(*id), SLOW);

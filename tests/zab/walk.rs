@@ -143,6 +143,7 @@ impl Walk {
                 }
                 30 if self.faults.steps_down
                     && self.cluster.zab.config.elections == Elections::Held
+                    && self.faults.drops_learners
                     && self.random.chance(50) =>
                 {
                     let links = ids.iter().copied().filter(|other| *other != id);

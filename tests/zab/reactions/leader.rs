@@ -38,7 +38,9 @@ fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
         PeerRole::Looking(Some(s(LEADER))),
         PeerRole::Following(s(LEADER)),
     ] {
-        let facts = cluster.zab.facts(cluster.state(s(LEADER)));
+        // These votes have no membership, like those of ZooKeeper, so FollowerInfo is needed.
+        let mut facts = cluster.zab.facts(cluster.state(s(LEADER)));
+        facts.voter_info = Default::default();
         let status = Status {
             facts,
             role,

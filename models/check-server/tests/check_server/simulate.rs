@@ -114,8 +114,7 @@ fn mutants_violate_the_promises_about_disks_learners_and_leaders() {
         (
             "commit_waits_for_all",
             "stable_leader",
-            "applications/tenants/33/3/HungDisk@Site,1592,0,1102,1,12,29682/\
-             Reconfiguration,6442,1,5879,1,50,32390",
+            "22/0/Power,29676,0,18000,1,67,64933",
         ),
     ] {
         let (text, _) = check(&format!(

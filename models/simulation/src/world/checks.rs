@@ -7,6 +7,7 @@ use crate::promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_se
 use crate::promises::{Promise, Violation, known};
 use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
+use keepright_server_models::mixed::process::MAX_NOTIFICATION_INTERVAL;
 use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
@@ -172,7 +173,9 @@ impl World<'_> {
     pub(super) fn time_to_join(&self, index: usize) -> Duration {
         // An empty server first waits for the voters that do not respond.
         let search = self.setup.sync_limit() * (!self.machines[index].has_data).into();
-        self.limits().undisturbed + search
+        // Any notification restarts the interval after which ZooKeeper dials its missing peers.
+        let redial = MAX_NOTIFICATION_INTERVAL * self.machines[index].runs_zookeeper.into();
+        self.limits().undisturbed + search + redial
     }
 
     pub(super) fn limits(&self) -> StallLimits {
@@ -415,7 +418,7 @@ impl World<'_> {
             let machine = &self.machines[*index];
             quorum.contains(machine.id)
                 && self.members().servers().contains_key(&machine.id)
-                && (machine.has_data
+                && ((machine.has_data && !machine.runs_zookeeper)
                     || self.now >= self.checks.changed_at + self.time_to_join(*index))
         };
         let settled =

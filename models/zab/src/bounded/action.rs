@@ -1,8 +1,8 @@
 //! The actions of the Zab models.
 
+use super::countdown::Timers;
 use super::graph::Links;
 use super::state::{Budget, Envelope, World, Writes};
-use super::timers::Timers;
 use keepright_engine::search::intern::Interned;
 use keepright_properties::Mutant;
 use keepright_types::ServerId;

@@ -11,6 +11,7 @@ mod bootstrap;
 pub mod bounds;
 pub mod catalogue;
 mod checked;
+pub mod countdown;
 pub mod coverage;
 pub mod diagram;
 mod differences;

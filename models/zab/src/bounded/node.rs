@@ -121,9 +121,10 @@ impl Environment {
         process: Interned<CachedProcess>,
         inbox: Inbox,
     ) -> Interned<Node> {
+        let process = self.after_quiet_statuses(process, &inbox);
         let node = Node {
             id,
-            process: self.after_quiet_statuses(process, &inbox),
+            process,
             inbox,
             deliveries: OnceLock::new(),
         };

@@ -17,6 +17,9 @@ const MAX_HEARTBEATS: usize = 12;
 /// The number of messages after which an exchange counts as endless.
 const MAX_MESSAGES: usize = 2000;
 
+/// The number of saves in a row after one input. A mutant can propose a new epoch after each one.
+const MAX_SAVES: usize = 8;
+
 /// Returns whether a leader commits a write, and all its peers with working disks deliver it.
 ///
 /// Also returns true if the servers have adopted a membership that has no healthy quorum.
@@ -75,7 +78,10 @@ fn handle(server: &mut Server, input: Input<'_>, queue: &mut VecDeque<Envelope>)
     if state.next_zxid().is_some() && !has_write(&state) {
         let _ = Input::Local(Msg::Propose(vec![WRITE])).run(&server.zab, src, &mut state, &mut out);
     }
-    while state.pending_saves() > 0 && !is_stalled(&state) {
+    for _ in 0..MAX_SAVES {
+        if state.pending_saves() == 0 || is_stalled(&state) {
+            break;
+        }
         let saved = Input::Local(Msg::Saved(state.pending_saves()));
         let _ = saved.run(&server.zab, src, &mut state, &mut out);
     }

@@ -1,46 +1,18 @@
 //! Registers the model with the checker: its bounds and its mutants.
 
+use super::bounds::{Bounds, Options};
 use super::model::{INVARIANT, Model, NAME};
-use clap::Args;
 use keepright_engine::explore::Error;
 use keepright_engine::explore::erased::AnyModel;
 use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::flags::Flags;
 use keepright_engine::explore::registry::{Case, Definition, Description};
 use keepright_properties::Mutant;
-use std::fmt::{self, Display, Formatter};
 
 /// The largest ensemble. Each further server makes the tables about ten times as large.
 const MAX_SERVERS: u8 = 5;
 
 pub struct ElectionModel;
-
-#[derive(Clone, Copy)]
-pub struct Bounds {
-    pub servers: u8,
-    pub options: Options,
-}
-
-#[derive(Args, Clone, Copy, Default)]
-#[group(id = "convergence")]
-#[command(next_help_heading = "Convergence model")]
-pub struct Options {
-    /// Reconfigurations to any voters, which any servers can have missed
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    pub membership_changes: u8,
-    /// Writes that any servers can have missed
-    #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=8))]
-    pub lag: u8,
-    /// Disks that are slow, stalled or wiped
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    pub faulty_disks: u8,
-    /// Let the configuration files of some servers have one more voter
-    #[arg(long, conflicts_with = "membership_changes")]
-    pub edited_files: bool,
-    /// Also start from states in which servers have named arbitrary successors
-    #[arg(long)]
-    pub any_successor: bool,
-}
 
 impl Definition for ElectionModel {
     type Bounds = Bounds;
@@ -127,56 +99,5 @@ impl Definition for ElectionModel {
             mutant_name: case.map(|case| case.name),
         };
         AnyModel::of(model).into()
-    }
-}
-
-impl Bounds {
-    fn new(membership_changes: u8, lag: u8, faulty_disks: u8) -> Self {
-        let options = Options {
-            membership_changes,
-            lag,
-            faulty_disks,
-            ..Options::default()
-        };
-        Self {
-            servers: 3,
-            options,
-        }
-    }
-
-    fn with_edited_files(mut self) -> Self {
-        self.options.edited_files = true;
-        self
-    }
-
-    fn with_any_successor(mut self) -> Self {
-        self.options.any_successor = true;
-        self
-    }
-
-    /// Returns the command-line options that select these bounds.
-    pub fn flags(self) -> String {
-        format!("--servers {}", self.servers) + &self.other_flags()
-    }
-
-    fn other_flags(self) -> String {
-        let options = self.options;
-        let counts = [
-            ("membership-changes", options.membership_changes),
-            ("lag", options.lag),
-            ("faulty-disks", options.faulty_disks),
-        ];
-        let counts = counts.into_iter().filter(|(_, count)| *count > 0);
-        let mut text = String::from_iter(counts.map(|(name, count)| format!(" --{name} {count}")));
-        text.extend(options.edited_files.then_some(" --edited-files"));
-        text.extend(options.any_successor.then_some(" --any-successor"));
-        text
-    }
-}
-
-impl Display for Bounds {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let words = self.other_flags().replace("--", "").replace('-', " ");
-        write!(f, "({}){words}", self.servers)
     }
 }

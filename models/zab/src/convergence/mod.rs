@@ -9,6 +9,7 @@
 //!
 //! Spec: `spec/verification/convergence.md`.
 
+mod bounds;
 mod continuation;
 mod definition;
 mod endings;

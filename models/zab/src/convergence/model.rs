@@ -1,7 +1,7 @@
 //! The invariant of the model, and the text of its counterexamples.
 
+use super::bounds::Bounds;
 use super::continuation::commits_write;
-use super::definition::Bounds;
 use super::endings::{Ending, cycle, endings};
 use super::situation::{Event, Server, Situation, has_healthy_quorum};
 use super::table::{self, Step, Table, tabulate};

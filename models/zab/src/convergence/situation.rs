@@ -1,6 +1,6 @@
 //! The histories, memberships, links and disks with which an election takes place.
 
-use super::definition::Bounds;
+use super::bounds::Bounds;
 use crate::bounded::graph::Links;
 use keepright_properties::transaction::{self, ACTIVATE};
 use keepright_properties::{Mutant, Writes};

@@ -111,7 +111,7 @@ fn add_steps(tables: &mut [Table], own: usize, from: usize, cache: &Cache) {
         let mode = Mode::of(*id, &state);
         let sent = state.to_mut().election.sent.take();
         let mut sent = sent.expect("the first step of a server sends its status");
-        // A sole voter proposes its epoch at once, but that belongs to the continuation.
+        // The winner proposes its epoch at once, but that belongs to the continuation.
         Arc::make_mut(&mut sent).facts.accepted_epoch = table.server.state.storage.accepted_epoch;
         table.steps.push(Step {
             from,

@@ -7,11 +7,12 @@
 //! Spec: `spec/verification/convergence.md`.
 
 use crate::bounded::action::Report;
+use crate::bounded::countdown::Timers;
 use crate::bounded::graph::{LinkGraph, Links};
 use crate::bounded::model::{Environment, Setting};
 use crate::bounded::state::{CachedProcess, Envelope, Process, World, Writes};
 use crate::bounded::statuses::is_status;
-use crate::bounded::timers::{self, Timers};
+use crate::bounded::timers;
 use keepright_engine::search::intern::{Images, Interned, Interner, fingerprint};
 use keepright_engine::search::memo::{Key, Memo};
 use keepright_properties::prelude::*;

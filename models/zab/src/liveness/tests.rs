@@ -4,10 +4,10 @@ use super::convergence::ConvergenceModel;
 use super::scheduler::{Length, RoundState, Schedule};
 use crate::bounded::bounds::Bounds;
 use crate::bounded::catalogue;
+use crate::bounded::countdown::Timers;
 use crate::bounded::graph::LinkGraph;
 use crate::bounded::model::Environment;
 use crate::bounded::state::{Process, World, Writes};
-use crate::bounded::timers::Timers;
 use keepright_engine::explore;
 use keepright_engine::search::engine::{self, Limits, Progress};
 use keepright_properties::runtime::Input;
@@ -34,10 +34,10 @@ fn checked(model: &str, bounds: Bounds, mutant: Mutant) -> ConvergenceModel {
 fn every_state_converges_within_the_recorded_rounds() {
     let recorded = [
         ("zab", Bounds::new(3, 1, 1, 0), 26),
-        ("ensemble", Bounds::new(2, 1, 1, 0), 14),
+        ("ensemble", Bounds::new(2, 1, 1, 0), 12),
         // In this configuration, a server waits for a better vote.
-        ("ensemble", Bounds::new(3, 1, 0, 0), 13),
-        ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 21),
+        ("ensemble", Bounds::new(3, 1, 0, 0), 11),
+        ("ensemble", Bounds::new(2, 1, 0, 1).with_pending_saves(), 19),
     ];
     for (model, bounds, most) in recorded {
         let checked = checked(model, bounds, Mutant::Unmodified);
@@ -217,7 +217,10 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
         epoch,
         id: EpochId::NONE,
         after: disk.history.last_zxid(),
-        voters: (1..=3).map(ServerId).collect(),
+        // Server 3 has been added after epoch 1.
+        voters: (1..=if epoch.0 > 1 { 3 } else { 2 })
+            .map(ServerId)
+            .collect(),
     });
     (disk.accepted_epoch, disk.current_epoch) = (epoch, epoch);
 }
@@ -306,7 +309,7 @@ fn server_restarts_after_power_loss_during_truncation() {
     assert!(!converges_after_power_loss(broken, &before, &after));
 }
 
-/// If the new history kept the epoch ids of the old one, the leader would reject it as diverged.
+/// If the new history kept the voters of the old lineage, the leader would reject it as diverged.
 #[test]
 fn server_rejoins_after_power_loss_during_snapshot_installation() {
     let leader = disk(&[1, 3]);

@@ -201,8 +201,8 @@ fn invariants_hold_with_weighted_votes() {
         counts += &format!("{model} {bounds} {} {}\n", outcome.distinct, outcome.depth);
     }
     let recorded = "zab (3,1,1,0) weights 1,1,0 12444 32
-ensemble (3,0,1,0) weights 3 23574 37
-ensemble (3,0,1,0) weights 0 31765 34
+ensemble (3,0,1,0) weights 3 50984 37
+ensemble (3,0,1,0) weights 0 35261 32
 ";
     assert_eq!(counts, recorded);
 }
@@ -454,9 +454,9 @@ fn found(outcome: &Outcome) -> Vec<&'static str> {
 #[test]
 fn three_searches_have_exact_state_counts() {
     for (model, bounds, distinct) in [
-        ("election", Bounds::new(3, 0, 0, 1), 500),
+        ("election", Bounds::new(3, 0, 0, 1), 1_003),
         ("zab", Bounds::new(3, 1, 1, 0), 5_919),
-        ("ensemble", Bounds::new(2, 2, 1, 1), 28_320),
+        ("ensemble", Bounds::new(2, 2, 1, 1), 24_329),
     ] {
         let outcome = explore(&catalogue::find(model).unwrap().unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{model}");

@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// The value of `fastleader.maxNotificationInterval`. With the default, a ZooKeeper server can stay
 /// out for a minute after a long partition.
-const MAX_NOTIFICATION_INTERVAL: Duration = Duration::from_secs(13);
+pub const MAX_NOTIFICATION_INTERVAL: Duration = Duration::from_secs(13);
 
 /// The state of a process.
 pub struct Process {
