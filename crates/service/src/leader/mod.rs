@@ -381,6 +381,13 @@ impl LeaderState {
                     Err(error) => Err(error),
                 }
             }
+            // A follower may have accepted the request while ZooKeeper led. ZooKeeper would not
+            // activate this leader's proposal, and would then count other quorums.
+            Write::Reconfigure(_)
+                if env.config.is_migrating || Secret::of(&self.tree).is_none() =>
+            {
+                Err(ErrorCode::ReconfigDisabled)
+            }
             Write::Reconfigure(request) => {
                 let mut ensemble = ensemble();
                 ensemble.is_changing |= self.delayed.is_some();
