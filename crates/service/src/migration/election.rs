@@ -209,6 +209,9 @@ impl Election {
 
     /// Queries the members to which this server has no link. A ZooKeeper server that has a leader
     /// does not open a connection by itself.
+    ///
+    /// A query contains the member list, so it also goes to the LOOKING keepright servers with
+    /// other voters. They may not know the leader.
     fn query_unreached<P: Payload>(&self, host: &mut impl Host<P>) {
         let members = host
             .voter_config()
@@ -217,7 +220,14 @@ impl Election {
         let reached = host.state().links().unwrap_or(members.clone());
         let mut unreached = members.difference(&reached.union(&self.servers()));
         unreached.remove(host.id());
-        for id in unreached.iter() {
+        let voters = host.voter_config().voters();
+        let state = host.state();
+        let outdated =
+            state.peers_with(|id, it| it.leader(id).is_none() && it.facts.voters() != voters);
+        for id in unreached
+            .union(&outdated.difference(&self.servers()))
+            .iter()
+        {
             host.emit(Output::Notify(id, query(host.id())));
         }
     }
