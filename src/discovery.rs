@@ -379,7 +379,12 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
             let declined: ServerSet = responded.iter().filter(cannot_promise).collect();
             let remaining = leader.active.union(&responded).difference(&declined);
             let remaining = remaining.difference(&self.state.stalled_servers(self.me));
-            if !declined.is_empty() && !self.is_quorum_with_me(&remaining) {
+            // The statuses also show whose promises would not count.
+            let suffices = || match self.zab.config.elections {
+                Elections::Held => self.zab.can_start_epoch(self.me, self.state, &remaining),
+                Elections::External => self.is_quorum_with_me(&remaining),
+            };
+            if !declined.is_empty() && !suffices() {
                 self.propose_epoch(*epoch);
             }
         }
