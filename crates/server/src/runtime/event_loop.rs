@@ -353,7 +353,8 @@ impl<S: Io> EventLoop<S> {
         };
         let state = self.state().zab();
         let awaits_successor = state.successor().is_some() || !state.serving();
-        if awaits_successor && self.io.now() < *deadline {
+        let are_all_stopping = state.statuses().all(|(_, it)| it.penalty == u8::MAX);
+        if awaits_successor && !are_all_stopping && self.io.now() < *deadline {
             return None;
         }
         let exit = exit.clone();
