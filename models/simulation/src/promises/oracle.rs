@@ -59,6 +59,9 @@ pub struct Oracle {
     pub now: Duration,
     /// The largest error in the rate of a server's clock, in parts per million.
     pub max_drift_ppm: u32,
+    /// Whether ZooKeeper servers take part. Their snapshots can contain a change before its commit,
+    /// so a TTL may count from the timestamp of that change, as it does in ZooKeeper.
+    pub is_mixed: bool,
     /// The first violation that was found while appending a transaction.
     wrong: Option<String>,
     /// The latest zxid that any client has seen. A write that is sent later must get a higher zxid.
@@ -411,7 +414,10 @@ impl Oracle {
         let idle = idle + idle * self.max_drift_ppm / 1_000_000;
         let is_unused = match node.lifetime() {
             // Servers count whole milliseconds.
-            Lifetime::Ttl(ttl) => idle.as_millis() + 1 >= ttl.ms() as u128,
+            Lifetime::Ttl(ttl) => {
+                idle.as_millis() + 1 >= ttl.ms() as u128
+                    || (self.is_mixed && i128::from(txn.time - node.mtime) >= i128::from(ttl.ms()))
+            }
             Lifetime::Container => node.cversion > 0,
             Lifetime::Persistent | Lifetime::Ephemeral => false,
         };

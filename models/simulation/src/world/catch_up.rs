@@ -113,10 +113,18 @@ impl World<'_> {
         self.fail(violation.during(circumstance.filter(|_| lag.needs_snapshot)));
     }
 
-    /// Returns the circumstance in which a server waits for a large transfer that the ensemble
+    /// Returns the circumstance in which a server waits for a long transfer that the ensemble
     /// could do without.
     pub(super) fn needless_wait(&self, index: usize) -> Option<&'static str> {
         let zab = self.machines[index].zab()?;
+        let gaps = zab
+            .storage()
+            .corruption
+            .as_ref()
+            .map_or(0, |it| it.runs.len());
+        if self.round_trip() * gaps as u32 > self.limits().undisturbed / 2 {
+            return Some("repair-fetches-one-gap-at-a-time");
+        }
         if self.setup.sites.tree_bytes == 0 || zab.serving() || self.needs_snapshot(index) {
             return None;
         }

@@ -337,7 +337,7 @@ impl World<'_> {
             healthy: healthy.map(|it| ids[it]).collect(),
             lagging: lagging.map(|it| ids[it]).collect(),
             cut: cut.map(|(one, other)| (ids[one], ids[other])).collect(),
-            with_data: self.servers_with_data(),
+            with_data: self.servers_with_data().difference(&self.proposed_voters()),
             memberships: self.deciding_memberships(),
         };
         if conditions != self.checks.conditions {
@@ -488,7 +488,8 @@ impl World<'_> {
             .filter(|it| members.contains_key(&it.id) && !it.serves());
         let idle = ServerSet::from_iter(idle.map(|it| it.id)).difference(&self.excluded_servers());
         let has_recovered = idle.is_empty()
-            && self.oracle.last_acknowledged > self.faults_end
+            && (self.oracle.last_acknowledged > self.faults_end
+                || !self.machines.iter().any(|it| self.accepts_clients(it)))
             && self.oracle.is_membership_active();
         if !has_recovered {
             let limit = self.limits().disturbed

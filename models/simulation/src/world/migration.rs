@@ -250,19 +250,30 @@ impl World<'_> {
     pub(super) fn must_commit(&self, quorum: &ServerSet) -> bool {
         let is_inside = |it: &usize| quorum.contains(self.setup.ids[*it]);
         let inside = || self.indices().filter(is_inside);
-        let accepts_clients = |it: &Machine| {
-            !it.runs_zookeeper
-                && self.members().servers().contains_key(&it.id)
-                && !self.is_locked_out(it)
-        };
         let interferes = |other: usize| {
             !is_inside(&other)
                 && self.machines[other].is_awake(self.now)
                 && inside().any(|it| !self.network.is_cut(self.now, it, other))
         };
-        inside().any(|it| accepts_clients(&self.machines[it]))
+        inside().any(|it| self.accepts_clients(&self.machines[it]))
             && (inside().all(|it| !self.machines[it].runs_zookeeper)
                 || !self.indices().any(interferes))
+    }
+
+    /// Returns whether the simulated clients can use a server.
+    pub(super) fn accepts_clients(&self, machine: &Machine) -> bool {
+        !machine.runs_zookeeper
+            && self.members().servers().contains_key(&machine.id)
+            && !self.is_locked_out(machine)
+    }
+
+    /// Returns the servers that vote only in a list that a ZooKeeper server has not activated yet.
+    /// ZooKeeper cannot rely on their votes or acknowledgements.
+    pub(super) fn proposed_voters(&self) -> ServerSet {
+        let zookeeper = self.machines.iter().filter(|it| it.runs_zookeeper);
+        let proposed = zookeeper.filter_map(|it| it.file.lists.as_ref()?.next.as_ref());
+        let voters = proposed.flat_map(|it| it.members.membership().voters.iter());
+        ServerSet::from_iter(voters).difference(&self.members().membership().voters)
     }
 
     /// Returns the healthy members that need not serve.

@@ -194,6 +194,7 @@ impl<'a> World<'a> {
     }
 
     fn run(&mut self, plan: &Plan) {
+        self.oracle.is_mixed = self.setup.is_mixed();
         self.oracle.max_drift_ppm = self.setup.max_drift_ppm;
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
         if self.setup.is_mixed() {
