@@ -48,7 +48,8 @@ pub enum Msg<P: Payload> {
     Disk(DiskHealth),
     /// Lists the peers with which a large message is making progress, in either direction.
     Transferring(ServerSet),
-    /// Asks the leader to [hand over](crate::extensions::leader_transfer) to this server, or to any.
+    /// Asks the leader to [hand over](crate::extensions::leader_transfer) to this server, or to
+    /// any.
     TransferLeader(Option<ServerId>),
     /// Lists the peers to which the runtime is still sending a large amount of earlier data. The
     /// actor repeats no transactions and no histories to them.

@@ -203,8 +203,8 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 }
 
-/// Returns the observers of the leader's `own` voter configuration, whose promises do not count. A more
-/// recent history may have promoted an observer, and then needs its promise.
+/// Returns the observers of the leader's `own` voter configuration, whose promises do not count. A
+/// more recent history may have promoted an observer, and then needs its promise.
 fn observers(own: &VoterInfo, promises: &[Promise]) -> ServerSet {
     let newer = promises.iter().filter_map(|it| it.newer.as_ref());
     newer.fold(own.voter_config().observers(), |observers, it| {

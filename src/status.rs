@@ -29,7 +29,8 @@ pub struct Status {
     /// [penalty](crate::extensions::backstop) lasts. It is the maximum if the sender is about to
     /// exit, and zero otherwise.
     pub penalty: u8,
-    /// The peer to which the sender [hands over](crate::extensions::leader_transfer) its leadership.
+    /// The peer to which the sender [hands over](crate::extensions::leader_transfer) its
+    /// leadership.
     pub successor: Option<(ServerId, TransferReason)>,
     /// Whether a peer has named the sender as its successor.
     pub is_successor: bool,

@@ -77,7 +77,8 @@ impl DiskGroups {
 
 impl<P: Payload> Zab<P> {
     /// Returns the servers in `disks` whose promises count for an epoch that starts with this
-    /// voter configuration. The epoch starts only if they are a quorum. The others are recovering voters.
+    /// voter configuration. The epoch starts only if they are a quorum. The others are recovering
+    /// voters.
     pub(crate) fn counted_disks(&self, voter_info: &VoterInfo, disks: DiskGroups) -> ServerSet {
         let voter_config = voter_info.voter_config();
         let voters = voter_config.voters();

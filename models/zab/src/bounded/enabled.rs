@@ -159,7 +159,8 @@ impl Environment {
             }
         }
         let may_fail = has_backstop && budget.timeouts > 0 && state.is_leading();
-        // An offer does not expire here, because failed leader transfers could start any number of epochs.
+        // An offer does not expire here, because failed leader transfers could start any number of
+        // epochs.
         for (timer, is_enabled) in [
             (Timer::Penalty, state.election.has_penalty),
             (

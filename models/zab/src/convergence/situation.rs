@@ -59,8 +59,8 @@ pub struct Server {
     pub id: ServerId,
     pub zab: Zab<Writes>,
     pub state: State<Writes>,
-    /// Whether the server measures a slow disk after the election. The leader transfer that follows needs
-    /// the statuses of a link in order, which the endings do not assume.
+    /// Whether the server measures a slow disk after the election. The leader transfer that follows
+    /// needs the statuses of a link in order, which the endings do not assume.
     pub is_slow: bool,
 }
 
