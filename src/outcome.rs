@@ -15,7 +15,8 @@ use std::fmt::{self, Display, Formatter};
 pub enum Decision {
     /// The server keeps its role.
     Stay,
-    /// The server starts to lead, unless a better candidate appears before [`Timer::Finalize`].
+    /// The server starts to lead, unless a better candidate appears before
+    /// [`Timer::Finalize`](crate::Timer::Finalize).
     Finalize,
     /// The server starts to lead.
     Lead,
