@@ -353,8 +353,9 @@ impl<S: Io> EventLoop<S> {
         };
         let state = self.state().zab();
         let awaits_successor = state.successor().is_some() || !state.serving();
-        let are_all_stopping = state.statuses().all(|(_, it)| it.penalty == u8::MAX);
-        if awaits_successor && !are_all_stopping && self.io.now() < *deadline {
+        let remaining = state.peers_with(|_, it| it.penalty != u8::MAX);
+        let can_elect = self.replica.zab().voter_config(state).is_quorum(&remaining);
+        if awaits_successor && can_elect && self.io.now() < *deadline {
             return None;
         }
         let exit = exit.clone();

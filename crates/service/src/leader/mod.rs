@@ -386,6 +386,8 @@ impl LeaderState {
             Write::Reconfigure(_)
                 if env.config.is_migrating || Secret::of(&self.tree).is_none() =>
             {
+                let hint = "finalize the migration, and restart the servers one at a time";
+                env.warn("rejected a request because of a migration", hint);
                 Err(ErrorCode::ReconfigDisabled)
             }
             Write::Reconfigure(request) => {

@@ -122,7 +122,14 @@ impl World<'_> {
             .corruption
             .as_ref()
             .map_or(0, |it| it.runs.len());
-        if self.round_trip() * gaps as u32 > self.limits().undisturbed / 2 {
+        let is_repairing = |id| {
+            let zab = self.index_of(id).and_then(|it| self.machines[it].zab());
+            zab.is_some_and(|it| it.repair().is_some())
+        };
+        let mut quorums = self.checks.quorums.iter();
+        if self.round_trip() * gaps as u32 > self.limits().undisturbed / 2
+            && quorums.all(|it| it.iter().any(is_repairing))
+        {
             return Some("repair-fetches-one-gap-at-a-time");
         }
         if self.setup.sites.tree_bytes == 0 || zab.serving() || self.needs_snapshot(index) {
