@@ -114,7 +114,7 @@ def test_ensemble(browser, explore):
         browser,
         {
             "the diagram's lane for each server": "server 3</span>",
-            "votes": "Status(votes for 1, has 0/0)",
+            "votes": "Status(votes for 2, has 0/0)",
             "the state of the election": "LOOKING, votes for 3",
             "the line that the last step changed": "+ s1 FOLLOWING 2 in epoch 1, serving",
             "the violated invariant": "violates leader_undisturbed",
