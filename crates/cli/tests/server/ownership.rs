@@ -50,14 +50,15 @@ fn a_start_that_cannot_bind_a_port_changes_nothing() {
         let arguments = format!("server --config zoo.cfg -Dmyid=1 -D{key}");
         assert_fails_without_a_change(dir, &arguments, &port.to_string());
     };
-    for (port, key) in [
-        (server.port, "reconfigEnabled=true"),
-        (server.port, "dataDir=new"),
-        (peer, "zookeeperPeers=true -DdataDir=new"),
-        (election, "zookeeperPeers=true -DdataDir=new"),
+    // A process that another test is starting can briefly keep a closed listener open, so each
+    // port is bound only once.
+    for (port, keys) in [
+        (server.port, &["reconfigEnabled=true", "dataDir=new"][..]),
+        (peer, &["zookeeperPeers=true -DdataDir=new"]),
+        (election, &["zookeeperPeers=true -DdataDir=new"]),
     ] {
         let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        check(port, key);
+        keys.iter().for_each(|key| check(port, key));
     }
     let _taken = UdpSocket::bind((Ipv4Addr::LOCALHOST, peer)).unwrap();
     check(peer, "reconfigEnabled=true");
