@@ -320,6 +320,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 1, 0, 0).with(SNAPSHOT | WIPE | WEIGHTS),
             Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
             Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | RECONFIG),
+            FORGOTTEN_EPOCH.with(WIPE),
         ],
         invariants: &[Group::DiskFault, Group::ReplacedDisk, Group::Lineage],
     },
