@@ -236,9 +236,13 @@ impl World<'_> {
         for original in originals {
             self.swap_data(original, Duration::ZERO);
         }
-        indices
-            .into_iter()
-            .for_each(|it| self.machines[it].has_data = true);
+        for index in indices {
+            // An original does not count if the leader has already recorded its replacement.
+            let original = &self.machines[index];
+            let mut tables = self.machines.iter().map(|it| it.disk.lineage.disks());
+            let is_replaced = tables.any(|it| it.is_replaced(original.id, original.disk.disk_id));
+            self.machines[index].has_data = !is_replaced;
+        }
         self.note(None, Mark::Fault, |_| {
             "all servers restart with their original disks".to_owned()
         });
