@@ -52,6 +52,35 @@ fn new_leader_starts_above_the_epochs_in_the_statuses() {
 }
 
 #[test]
+fn leader_retries_if_the_only_possible_promise_would_not_count() {
+    for (disk_state, expected) in [(DiskState::Intact, 2), (DiskState::Wiped, 3)] {
+        let mut server = with_epochs(1, 1);
+        server.state.to_mut().storage.history = history(&[1]);
+        for (peer, disk_state) in [(2, DiskState::Intact), (3, disk_state)] {
+            let mut vote = server.zab.status(ServerId(1), &server.state);
+            vote.role = PeerRole::Looking(Some(ServerId(1)));
+            vote.facts.disk_state = disk_state;
+            let statuses = &mut server.state.to_mut().election.statuses;
+            statuses.insert(ServerId(peer), vote.into());
+        }
+        server.step().lead();
+        let declined = AckEpoch {
+            epoch: Epoch(2),
+            current_epoch: Epoch(1),
+            last_zxid: at(1),
+            promise: false,
+            lineage: Lineage::default(),
+            disk_state: DiskState::Intact,
+            disk_id: crate::DiskId::NONE,
+            incarnation: 0,
+            newer: None,
+        };
+        let _ = server.handle(2, crate::Msg::Peer(Message::AckEpoch(declined)));
+        assert_eq!(server.state.epoch(), Some(Epoch(expected)));
+    }
+}
+
+#[test]
 fn epoch_is_promised_only_once() {
     let promises = |epoch, accepted| {
         let mut server = with_epochs(accepted, 1);
