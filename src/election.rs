@@ -206,6 +206,7 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Becomes the prospective leader or its learner, and starts discovery.
     fn conclude_election(&mut self, leader: ServerId) {
         self.end_leader_transfer();
+        self.remember_leader(leader);
         self.set_timer(Timer::Establish);
         if leader == self.me {
             self.lead();

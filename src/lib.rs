@@ -216,7 +216,7 @@ pub use state::{
     State,
 };
 pub use status::{
-    DiskHealth, Election, Facts, Fitness, LeaderTransfer, PeerRole, Placement, Rank, RoundTrips,
-    Status, TransferReason,
+    DiskHealth, Election, Facts, Fitness, LastLeader, LeaderTransfer, PeerRole, Placement, Rank,
+    RoundTrips, Status, TransferReason,
 };
 pub use step::Step;

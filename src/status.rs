@@ -29,6 +29,8 @@ pub struct Status {
     /// [penalty](crate::extensions::backstop) lasts. It is the maximum if the sender is about to
     /// exit, and zero otherwise.
     pub penalty: u8,
+    /// The sender's latest leader, if it [won again after a restart](LastLeader::has_restarted).
+    pub restarted_leader: Option<LastLeader>,
     /// The peer to which the sender [hands over](crate::extensions::leader_transfer) its
     /// leadership.
     pub successor: Option<(ServerId, TransferReason)>,
@@ -190,6 +192,8 @@ pub struct Election {
     pub failures: u8,
     /// Whether those failures still lower this server's rank.
     pub has_penalty: bool,
+    /// The peer that this server follows or has followed last, unless it has led since.
+    pub last_leader: Option<LastLeader>,
     /// The transfer of this server's leadership.
     pub leader_transfer: LeaderTransfer,
     /// The number of recent leader transfers that this server has offered although it could lead.
@@ -200,6 +204,18 @@ pub struct Election {
     pub is_stopping: bool,
     /// The latest measurements of the network.
     pub round_trips: RoundTrips,
+}
+
+/// The process that a server has followed last. A leader forgets its failures when it crashes, so
+/// its learners remember them for the [backstop](crate::extensions::backstop).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct LastLeader {
+    /// The leader's server id.
+    pub id: ServerId,
+    /// The [incarnation id](Status::incarnation) in its status.
+    pub incarnation: u64,
+    /// Whether the leader before it was an earlier process of the same server.
+    pub has_restarted: bool,
 }
 
 /// The progress of a [leader transfer](crate::extensions::leader_transfer).

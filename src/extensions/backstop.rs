@@ -4,7 +4,8 @@
 //! does not complete discovery, become established or commit in time. It then steps down and ranks
 //! below all other candidates that can succeed. This penalty doubles with each further failure, and
 //! so does the time that the server allows for its next discovery. A candidate that holds the vote
-//! of another candidate for too long without winning fails in the same way.
+//! of another candidate for too long without winning fails in the same way. So does a server that
+//! has crashed twice in a row as the leader, which it learns from its peers.
 //!
 //! Spec: `spec/extensions/backstop.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
@@ -13,7 +14,8 @@ use crate::config::Elections;
 use crate::handler::BroadcastHandler;
 use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::status::{DiskHealth, Fitness};
+use crate::state::Role;
+use crate::status::{DiskHealth, Fitness, LastLeader, Status};
 use crate::step::Step;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -46,6 +48,36 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.set_timer(Timer::Candidate);
         StepOutcome::Handled
+    }
+
+    /// Records the process that has won an election.
+    pub(crate) fn remember_leader(&mut self, id: ServerId) {
+        let previous = self.state.election.last_leader.filter(|it| it.id == id);
+        let incarnation = self.state.status_of(id).map(|it| it.incarnation);
+        let leader = incarnation
+            .filter(|it| *it != 0)
+            .map(|incarnation| LastLeader {
+                id,
+                incarnation,
+                has_restarted: previous
+                    .is_some_and(|it| it.has_restarted || it.incarnation != incarnation),
+            });
+        self.state.to_mut().election.last_leader = leader;
+    }
+
+    /// Takes a penalty if the last two leaders of a peer were earlier processes of this server.
+    /// Otherwise a leader that keeps crashing, and restarts before the others have voted, would
+    /// win every election.
+    pub(crate) fn count_crashes(&mut self, status: &Status) {
+        let has_crashed = status.restarted_leader.is_some_and(|it| {
+            it.id == self.me && it.incarnation != self.zab.incarnation(self.state)
+        });
+        if has_crashed
+            && matches!(self.state.role, Role::Looking)
+            && self.state.election.failures == 0
+        {
+            self.penalize();
+        }
     }
 
     fn penalize(&mut self) {

@@ -38,7 +38,8 @@ const MAX_DOUBLINGS: u8 = 8;
 /// which one slow save marks an idle disk as slow.
 const SLOW_DISK_TIMEOUTS: u32 = 40;
 /// The wait for a stalled disk without which the followers commit, in units of the disk timeout.
-const TOLERATED_DISK_TIMEOUTS: u32 = 8;
+/// The wait is long, because the server cannot save another epoch, and thus cannot follow.
+const TOLERATED_DISK_TIMEOUTS: u32 = 60;
 /// The time within which the successor of a working leader must save what is committed.
 const MAX_LAG: Duration = Duration::from_secs(1);
 

@@ -135,14 +135,19 @@ impl<P: Payload> Zab<P> {
         status
     }
 
+    /// Returns the [incarnation id](Status::incarnation) in the statuses of a server.
+    pub(crate) fn incarnation(&self, state: &State<P>) -> u64 {
+        match state.storage.incarnation {
+            _ if !self.config.numbers_statuses => 0,
+            0 => self.config.status_incarnation,
+            incarnation => incarnation,
+        }
+    }
+
     pub(crate) fn status_without_vote(&self, me: ServerId, state: &State<P>) -> Status {
         let election = &state.election;
         Status {
-            incarnation: match state.storage.incarnation {
-                _ if !self.config.numbers_statuses => 0,
-                0 => self.config.status_incarnation,
-                incarnation => incarnation,
-            },
+            incarnation: self.incarnation(state),
             sequence: election.sent.as_ref().map_or(0, |it| it.sequence),
             facts: self.facts(state),
             vetoes: self.vetoes(me, state),
@@ -154,6 +159,7 @@ impl<P: Payload> Zab<P> {
             } else {
                 0
             },
+            restarted_leader: election.last_leader.filter(|it| it.has_restarted),
             successor: state.successor(),
             is_successor: state.is_successor(me),
             role: state.peer_role(),
@@ -257,6 +263,7 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Some(mut leader) = self.as_leader() {
             leader.on_learner_status(peer, &status);
         }
+        self.count_crashes(&status);
         self.end_consultation_if_complete();
         self.review_rejection(peer, &status);
         self.record_evidence(peer, &status)

@@ -135,6 +135,11 @@ impl Forger<'_> {
             vetoes: self.servers(),
             fitness: [Fitness::Unable, Fitness::Stalled, Fitness::Able][self.random.below(3)],
             penalty: [0, 0, 1, u8::MAX][self.random.below(4)],
+            restarted_leader: self.random.chance(20).then(|| keepright_zab::LastLeader {
+                id: self.sid(),
+                incarnation: self.random.below(3) as u64,
+                has_restarted: true,
+            }),
             successor: self
                 .random
                 .chance(20)

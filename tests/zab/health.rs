@@ -76,7 +76,7 @@ fn leader_with_a_stalled_disk_is_replaced_even_if_it_reaches_only_one_voter() {
             cluster.write(1);
             if links.len() == 3 && cluster.state(s(3)).serving() {
                 // The followers commit without the leader, which therefore waits longer.
-                cluster.run_ms(3900);
+                cluster.run_ms(29_900);
                 assert_eq!(cluster.leader(), Some(s(3)));
                 cluster.run_ms(1000);
             }
@@ -180,6 +180,18 @@ fn failed_leader_ranks_last_until_its_penalty_ends() {
         cluster.fire(s(3), timer);
         cluster.deliver_status(3, 1);
         assert_eq!(cluster.state(s(1)).candidate(), Some(s(candidate)));
+    }
+}
+
+/// The leader restarts before its followers notice, so it takes part in each election.
+#[test]
+fn leader_that_crashes_twice_in_a_row_ranks_last() {
+    let mut cluster = established();
+    for (incarnation, leader) in [(11, 3), (12, 2)] {
+        cluster.crash(s(3), 0);
+        cluster.disk_mut(s(3)).incarnation = incarnation;
+        cluster.start(s(3));
+        assert_eq!(working_leader(&mut cluster, 500), Some(leader));
     }
 }
 

@@ -432,10 +432,12 @@ impl Client {
         }
     }
 
-    /// Handles a lost connection. The outcome of the outstanding requests is unknown.
-    pub fn lose_connection(&mut self) {
+    /// Handles a lost connection, whose server has paused until `resumed`. The outcome of the
+    /// outstanding requests is unknown.
+    pub fn lose_connection(&mut self, resumed: Instant) {
         if self.stream.take().is_some() && !self.opened {
-            self.abandoned_handshake = Some(self.last_sent);
+            let arrival = self.last_sent.max(resumed);
+            self.abandoned_handshake = self.abandoned_handshake.max(Some(arrival));
         }
         self.opened = false;
         self.waiting.clear();

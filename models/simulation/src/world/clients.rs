@@ -221,10 +221,9 @@ impl World<'_> {
     /// Ends a connection for its client, without a message to the server.
     fn abandon_connection(&mut self, number: usize) {
         let client = &mut self.users[number].client;
-        if let Some(id) = client.stream {
-            self.connections.remove(&id);
-        }
-        client.lose_connection();
+        let connection = client.stream.and_then(|id| self.connections.remove(&id));
+        let resumed = connection.map(|it| self.machines[it.machine].paused_until);
+        client.lose_connection(self.origin + resumed.unwrap_or_default());
     }
 
     /// Resets the connections of a machine. A client behind a faulty network learns of that later.

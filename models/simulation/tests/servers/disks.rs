@@ -16,7 +16,10 @@ fn hang_leader_and_successor(mutant: Mutant) {
     ensemble.connect(followers[0]);
     hung.iter()
         .for_each(|sid| ensemble.hang_disk_ms(*sid, 60_000));
-    for _ in 0..60 {
+    for round in 0..40 {
+        if round == 20 {
+            ensemble.kill(hung[0]);
+        }
         ensemble.assert_write_within(100, 2000);
         ensemble.run_ms(100);
     }

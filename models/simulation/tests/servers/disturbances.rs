@@ -129,9 +129,9 @@ fn short_stall_of_the_leaders_disk_neither_delays_writes_nor_causes_an_election(
     let mut ensemble = Ensemble::serving(USUAL, 1);
     let epoch = ensemble.epoch();
     let leader = ensemble.leader();
-    for _ in 0..3 {
-        ensemble.hang_disk_ms(leader, 3000);
-        for _ in 0..40 {
+    for stall_ms in [1000, 3000, 12_000] {
+        ensemble.hang_disk_ms(leader, stall_ms);
+        for _ in 0..stall_ms / 100 + 10 {
             ensemble.assert_write_within(10, 50);
             ensemble.run_ms(100);
         }
