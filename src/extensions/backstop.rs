@@ -4,18 +4,18 @@
 //! does not complete discovery, become established or commit in time. It then steps down and ranks
 //! below all other candidates that can succeed. This penalty doubles with each further failure, and
 //! so does the time that the server allows for its next discovery. A candidate that holds the vote
-//! of another candidate for too long without winning fails in the same way. So does a server that
-//! has crashed twice in a row as the leader, which it learns from its peers.
+//! of another candidate for too long without winning fails in the same way. A server that has
+//! crashed twice in a row as the leader ranks last until its peers have followed another one.
 //!
 //! Spec: `spec/extensions/backstop.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
-use crate::actor::Timer;
+use crate::actor::{Timer, Zab};
 use crate::config::Elections;
 use crate::handler::BroadcastHandler;
 use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
-use crate::state::Role;
-use crate::status::{DiskHealth, Fitness, LastLeader, Status};
+use crate::state::State;
+use crate::status::{DiskHealth, Fitness, LastLeader};
 use crate::step::Step;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -23,6 +23,27 @@ use std::time::Duration;
 
 /// The number of failures after which the times stop growing.
 const MAX_DOUBLINGS: u8 = 6;
+
+impl<P: Payload> Zab<P> {
+    /// Returns the [penalty](crate::Status::penalty) in the status of the server `me`.
+    ///
+    /// It is at least 1 if the last two leaders of a peer were earlier processes of this server.
+    /// Otherwise a leader that keeps crashing, and restarts before the others have voted, would win
+    /// every election.
+    pub(crate) fn penalty(&self, me: ServerId, state: &State<P>) -> u8 {
+        let election = &state.election;
+        let mut restarted = state.statuses().filter_map(|(_, it)| it.restarted_leader);
+        if election.is_stopping {
+            u8::MAX
+        } else if state.is_operators_choice(me) {
+            0
+        } else if election.has_penalty {
+            election.failures
+        } else {
+            u8::from(restarted.any(|it| it.id == me && it.incarnation != self.incarnation(state)))
+        }
+    }
+}
 
 impl<P: Payload> Step<'_, '_, P> {
     /// Updates the penalty of a server that is about to step down for `reason`.
@@ -63,21 +84,6 @@ impl<P: Payload> Step<'_, '_, P> {
                     .is_some_and(|it| it.has_restarted || it.incarnation != incarnation),
             });
         self.state.to_mut().election.last_leader = leader;
-    }
-
-    /// Takes a penalty if the last two leaders of a peer were earlier processes of this server.
-    /// Otherwise a leader that keeps crashing, and restarts before the others have voted, would
-    /// win every election.
-    pub(crate) fn count_crashes(&mut self, status: &Status) {
-        let has_crashed = status.restarted_leader.is_some_and(|it| {
-            it.id == self.me && it.incarnation != self.zab.incarnation(self.state)
-        });
-        if has_crashed
-            && matches!(self.state.role, Role::Looking)
-            && self.state.election.failures == 0
-        {
-            self.penalize();
-        }
     }
 
     fn penalize(&mut self) {

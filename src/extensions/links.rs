@@ -152,13 +152,7 @@ impl<P: Payload> Zab<P> {
             facts: self.facts(state),
             vetoes: self.vetoes(me, state),
             fitness: self.fitness(me, state),
-            penalty: if election.is_stopping {
-                u8::MAX
-            } else if election.has_penalty && !state.is_operators_choice(me) {
-                election.failures
-            } else {
-                0
-            },
+            penalty: self.penalty(me, state),
             restarted_leader: election.last_leader.filter(|it| it.has_restarted),
             successor: state.successor(),
             is_successor: state.is_successor(me),
@@ -263,7 +257,6 @@ impl<P: Payload> Step<'_, '_, P> {
         if let Some(mut leader) = self.as_leader() {
             leader.on_learner_status(peer, &status);
         }
-        self.count_crashes(&status);
         self.end_consultation_if_complete();
         self.review_rejection(peer, &status);
         self.record_evidence(peer, &status)

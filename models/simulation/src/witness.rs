@@ -39,7 +39,7 @@ witnesses! {
     Divergence: "messages of a diverged server",
     NotEstablished: "epochs that were not established in time",
     StalledLeader: "leaders with a stalled disk",
-    BetterLeader: "leader transfers to a closer or preferred server",
+    BetterLeader: "leader transfers to a requested, closer or preferred server",
     RemovedLeader: "removed leaders",
     CleanExit: "clean exits",
     FatalDiskError: "exits after a disk error",
@@ -88,7 +88,7 @@ impl Witness {
             )) => Self::StalledLeader,
             StepOutcome::StartedElection(ElectionReason::LeaderTransfer(
                 _,
-                TransferReason::Distance | TransferReason::Priority,
+                TransferReason::Distance | TransferReason::Priority | TransferReason::Requested,
             )) => Self::BetterLeader,
             StepOutcome::StartedElection(ElectionReason::Removed) => Self::RemovedLeader,
             _ => return None,

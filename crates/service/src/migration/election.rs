@@ -304,7 +304,12 @@ impl Election {
         let own = self.own(host);
         let mut recipients = self.servers();
         if own.state == PeerState::Looking {
-            recipients = host.voter_config().voters();
+            // The winner may hold a proposed list with further voters, which need this vote too.
+            let looking = self.peers.iter().filter(|(_, peer)| {
+                own.round != QUERY_ROUND && peer.latest.is_some_and(|it| it.round == own.round)
+            });
+            recipients = looking.map(|(id, _)| *id).collect();
+            recipients = recipients.union(&host.voter_config().voters());
             recipients.remove(host.id());
         }
         for id in recipients.iter() {

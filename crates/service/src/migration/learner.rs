@@ -126,9 +126,12 @@ impl<P: Replay> Learner<P> {
         if let Some(connection) = self.connection.as_mut().filter(|it| it.leader == leader) {
             connection.stage = Stage::Introduced;
             connection.is_observer = is_observer(host);
+            // The leader's epoch will exceed this one, so that every voter can join it.
+            let voters = (host.state().statuses()).filter(|(id, _)| host.voter_config().votes(*id));
+            let accepted = voters.map(|(_, it)| it.facts.accepted_epoch);
             let info = Packet::Info {
                 id: host.id(),
-                accepted_epoch: host.state().storage().accepted_epoch,
+                accepted_epoch: accepted.fold(host.state().storage().accepted_epoch, Epoch::max),
                 is_observer: connection.is_observer,
             };
             connection.send(host, info);

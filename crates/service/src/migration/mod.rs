@@ -61,7 +61,7 @@ use crate::replica::Restriction;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_wire::members::{VersionedList, ZooKeeperLists};
-use keepright_zab::{Fitness, Message, Payload};
+use keepright_zab::{DiskHealth, Fitness, Message, Payload};
 use std::time::Duration;
 
 /// The interval of [`Event::Poll`].
@@ -219,6 +219,7 @@ impl<P: Replay> Gateway<P> {
         if let Message::Status(status) = &message
             && self.leader().is_some()
             && host.voter_config().votes(peer)
+            && status.facts.disk_health != DiskHealth::Stalled
             && (self.election).on_accepted_epoch(host, status.facts.accepted_epoch)
         {
             self.learner.close(host);

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// The ticks for which a contact with the ensemble is evidence that it could renew a session.
 const CONTACT_TICKS: u8 = 2;
+/// The ticks at the start of an outage in which a server holds handshakes instead of rejecting them.
+const HELD_TICKS: u8 = 2;
 
 /// The silence of all global sessions, as far as one process knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -31,13 +33,15 @@ pub(crate) struct Silences {
     since_contact: u8,
     /// The peers that have sent a message since then.
     senders: ServerSet,
+    /// The ticks of the current outage, up to [`HELD_TICKS`].
+    held: u8,
 }
 
-/// The numbers of session ticks at which the server has served, and at which it has not.
+/// The numbers of session ticks at which the server has served, and at which it has rejected clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Ticks {
     serving: u64,
-    waiting: u64,
+    rejecting: u64,
 }
 
 impl Silences {
@@ -49,7 +53,8 @@ impl Silences {
         if std::mem::replace(&mut self.ticked_ms, now_ms) < now_ms {
             let is_serving = is_serving && self.since_contact < CONTACT_TICKS;
             self.now.serving += u64::from(is_serving);
-            self.now.waiting += u64::from(!is_serving);
+            self.now.rejecting += u64::from(!is_serving && self.held == HELD_TICKS);
+            self.held = HELD_TICKS.min(self.held + 1) * u8::from(!is_serving);
             self.since_contact = CONTACT_TICKS.min(self.since_contact + 1);
         }
     }
@@ -92,8 +97,8 @@ impl Silences {
 
     /// Returns whether this server has served for a whole countdown since the last renewal.
     ///
-    /// Each tick without service extends the countdown by another tick, to at most twice its
-    /// length. The longer an outage lasts, the longer a client library waits before it reconnects.
+    /// Each tick at which it rejects clients extends the countdown by another tick, to at most twice
+    /// its length. The longer a library is rejected, the longer it waits before it reconnects.
     pub(crate) fn has_timed_out(
         &self,
         session: SessionId,
@@ -102,7 +107,7 @@ impl Silences {
     ) -> bool {
         let since = self.renewed.get(&session).unwrap_or(&self.start);
         let countdown = u64::from(countdown_ticks(tick, timeout_ms));
-        let extension = (self.now.waiting - since.waiting).min(countdown);
+        let extension = (self.now.rejecting - since.rejecting).min(countdown);
         self.now.serving - since.serving >= countdown + extension
     }
 }
@@ -135,7 +140,7 @@ mod tests {
 
     #[test]
     fn outage_extends_the_countdown_to_at_most_twice_its_length() {
-        for (outage, extension) in [(0, 0), (1, 1), (4, 4), (1000, COUNTDOWN)] {
+        for (outage, extension) in [(0, 0), (2, 0), (3, 1), (6, 4), (1000, COUNTDOWN)] {
             let mut silences = Silences::default();
             run(&mut silences, 3, false);
             silences.on_renewal(SESSION);

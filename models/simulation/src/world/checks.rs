@@ -477,15 +477,22 @@ impl World<'_> {
             .iter()
             .filter(|it| members.contains_key(&it.id) && !it.serves());
         let idle = ServerSet::from_iter(idle.map(|it| it.id)).difference(&self.excluded_servers());
-        let has_recovered = idle.is_empty()
+        let limit = self.limits().disturbed
+            + self.setup.sync_limit()
+            + 3 * self.setup.sites.max_transfer_time();
+        let is_due = self.now >= self.faults_end + limit;
+        // A server that keeps dropping proposals also keeps restarting ZooKeeper's wait to dial.
+        let is_waiting = |id| {
+            let is_recent = self.now < self.checks.changed_at + MAX_NOTIFICATION_INTERVAL;
+            let machine = self.index_of(id).map(|it| &self.machines[it]);
+            is_due && is_recent && machine.is_some_and(|it| it.runs_zookeeper)
+        };
+        let has_recovered = idle.iter().all(is_waiting)
             && (self.oracle.last_acknowledged > self.faults_end
                 || !self.machines.iter().any(|it| self.accepts_clients(it)))
             && self.oracle.is_membership_active();
         if !has_recovered {
-            let limit = self.limits().disturbed
-                + self.setup.sync_limit()
-                + 3 * self.setup.sites.max_transfer_time();
-            if self.now < self.faults_end + limit {
+            if !is_due {
                 return;
             }
             let violation = Promise::Availability.violation(format!(

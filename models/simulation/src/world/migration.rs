@@ -246,7 +246,8 @@ impl World<'_> {
     /// Returns whether the clients of a healthy, connected quorum must be able to write.
     ///
     /// ZooKeeper's election can choose a faulty server again and again. A quorum that includes a
-    /// ZooKeeper server is therefore available only if no other server reaches it.
+    /// ZooKeeper server is therefore available only if no other server reaches it. A serving
+    /// ZooKeeper leader is not replaced, even if it needs its hung disk because a server cannot join.
     pub(super) fn must_commit(&self, quorum: &ServerSet) -> bool {
         let is_inside = |it: &usize| quorum.contains(self.setup.ids[*it]);
         let inside = || self.indices().filter(is_inside);
@@ -255,7 +256,13 @@ impl World<'_> {
                 && self.machines[other].is_awake(self.now)
                 && inside().any(|it| !self.network.is_cut(self.now, it, other))
         };
+        let needs_hung_disk = |it: &Machine| {
+            let is_leader = it.serves() && it.leader() == Some(it.id);
+            (it.runs_zookeeper && is_leader && self.now < it.hung_until)
+                && inside().any(|other| !self.machines[other].serves())
+        };
         inside().any(|it| self.accepts_clients(&self.machines[it]))
+            && !self.machines.iter().any(needs_hung_disk)
             && (inside().all(|it| !self.machines[it].runs_zookeeper)
                 || !self.indices().any(interferes))
     }
