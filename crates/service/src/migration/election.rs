@@ -382,12 +382,14 @@ impl Election {
         if state.serving() || self.peers.contains_key(&leader) {
             return None;
         }
-        let mut votes = self.votes().map(|(_, vote)| vote);
         if leader != me {
-            return votes.find(|vote| vote.leader == leader);
+            // The sender may be a voter only in a proposed list that the leader holds.
+            let all = self.peers.values().filter_map(|it| it.latest);
+            let votes = all.filter(|it| it.state == PeerState::Looking && it.leader == leader);
+            return votes.max_by_key(|it| it.round);
         }
         let summary = state.summary();
-        votes.next().map(|any| Notification {
+        self.votes().next().map(|(_, any)| Notification {
             leader,
             summary,
             ..any

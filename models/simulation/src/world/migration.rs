@@ -278,24 +278,28 @@ impl World<'_> {
     /// ZooKeeper cannot rely on their votes or acknowledgements.
     pub(super) fn proposed_voters(&self) -> ServerSet {
         let zookeeper = self.machines.iter().filter(|it| it.runs_zookeeper);
-        let proposed = zookeeper.filter_map(|it| it.file.lists.as_ref()?.next.as_ref());
-        let voters = proposed.flat_map(|it| it.members.membership().voters.iter());
-        ServerSet::from_iter(voters).difference(&self.members().membership().voters)
+        let voters = |list: &VersionedList| list.members.membership().voters.clone();
+        let added = zookeeper.filter_map(|it| {
+            let lists = it.file.lists.as_ref()?;
+            let known = voters(&lists.active).intersection(&self.members().membership().voters);
+            Some(voters(lists.next.as_ref()?).difference(&known))
+        });
+        added.fold(ServerSet::EMPTY, |all, it| all.union(&it))
     }
 
     /// Returns whether a ZooKeeper server holds a proposed list that has no quorum among the
-    /// servers that follow a keepright leader.
+    /// servers that serve and are no observers.
     pub(super) fn waits_for_proposed_voters(&self, id: ServerId) -> bool {
         // Its own vote does not count for a leader that is already established.
         let admitted = self.machines.iter().filter(|it| it.serves());
         let admitted: ServerSet = admitted.map(|it| it.id).collect();
+        let admitted = admitted.difference(&self.members().membership().observers);
         let machine = self.index_of(id).map(|it| &self.machines[it]);
         let lists = machine
             .filter(|it| it.runs_zookeeper)
             .and_then(|it| it.file.lists.as_ref());
         let proposed = lists.and_then(|it| it.next.as_ref());
-        self.leader()
-            .is_some_and(|it| !self.machines[it].runs_zookeeper)
+        self.leader().is_some()
             && proposed.is_some_and(|it| !it.members.membership().is_quorum(&admitted))
     }
 
