@@ -152,6 +152,7 @@ impl<P: Payload> Zab<P> {
 impl<P: Payload> Step<'_, '_, P> {
     /// Ends a step with this `outcome`: applies the rules, and sends the status if it has changed.
     pub(crate) fn run_election(&mut self, mut outcome: StepOutcome) -> StepOutcome {
+        self.forget_unproductive_leaders();
         self.review_leader_transfer();
         if let Some(reason) = self.confirmed_leader_transfer() {
             outcome = self.step_down(reason);

@@ -216,7 +216,7 @@ pub use state::{
     State,
 };
 pub use status::{
-    DiskHealth, Election, Facts, Fitness, LastLeader, LeaderTransfer, PeerRole, Placement, Rank,
+    DiskHealth, Election, Facts, Fitness, LeaderProcess, LeaderTransfer, PeerRole, Placement, Rank,
     RoundTrips, Status, TransferReason,
 };
 pub use step::Step;

@@ -29,8 +29,8 @@ pub struct Status {
     /// [penalty](crate::extensions::backstop) lasts. It is the maximum if the sender is about to
     /// exit, and zero otherwise.
     pub penalty: u8,
-    /// The sender's latest leader, if it [won again after a restart](LastLeader::has_restarted).
-    pub restarted_leader: Option<LastLeader>,
+    /// The sender's [unproductive leaders](Election::unproductive) that have restarted.
+    pub crashed_leaders: Vec<LeaderProcess>,
     /// The peer to which the sender [hands over](crate::extensions::leader_transfer) its
     /// leadership.
     pub successor: Option<(ServerId, TransferReason)>,
@@ -192,8 +192,8 @@ pub struct Election {
     pub failures: u8,
     /// Whether those failures still lower this server's rank.
     pub has_penalty: bool,
-    /// The peer that this server follows or has followed last, unless it has led since.
-    pub last_leader: Option<LastLeader>,
+    /// The leaders that this server has followed since it last saw a commit in the current epoch.
+    pub unproductive: VecMap<ServerId, LeaderProcess>,
     /// The transfer of this server's leadership.
     pub leader_transfer: LeaderTransfer,
     /// The number of recent leader transfers that this server has offered although it could lead.
@@ -206,15 +206,15 @@ pub struct Election {
     pub round_trips: RoundTrips,
 }
 
-/// The process that a server has followed last. A leader forgets its failures when it crashes, so
-/// its learners remember them for the [backstop](crate::extensions::backstop).
+/// The latest process of a leader that a server has followed. A leader forgets its failures when it
+/// crashes, so its learners remember them for the [backstop](crate::extensions::backstop).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct LastLeader {
+pub struct LeaderProcess {
     /// The leader's server id.
     pub id: ServerId,
     /// The [incarnation id](Status::incarnation) in its status.
     pub incarnation: u64,
-    /// Whether the leader before it was an earlier process of the same server.
+    /// Whether an earlier process of the same server was unproductive too.
     pub has_restarted: bool,
 }
 

@@ -5,7 +5,7 @@
 //! below all other candidates that can succeed. This penalty doubles with each further failure, and
 //! so does the time that the server allows for its next discovery. A candidate that holds the vote
 //! of another candidate for too long without winning fails in the same way. A server that has
-//! crashed twice in a row as the leader ranks last until its peers have followed another one.
+//! crashed twice as the leader, without any commit, ranks last until its peers see a commit.
 //!
 //! Spec: `spec/extensions/backstop.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
@@ -15,7 +15,7 @@ use crate::handler::BroadcastHandler;
 use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
-use crate::status::{DiskHealth, Fitness, LastLeader};
+use crate::status::{DiskHealth, Fitness, LeaderProcess};
 use crate::step::Step;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -27,12 +27,12 @@ const MAX_DOUBLINGS: u8 = 6;
 impl<P: Payload> Zab<P> {
     /// Returns the [penalty](crate::Status::penalty) in the status of the server `me`.
     ///
-    /// It is at least 1 if the last two leaders of a peer were earlier processes of this server.
+    /// It is at least 1 if a peer has followed two earlier processes of this server without a commit.
     /// Otherwise a leader that keeps crashing, and restarts before the others have voted, would win
     /// every election.
     pub(crate) fn penalty(&self, me: ServerId, state: &State<P>) -> u8 {
         let election = &state.election;
-        let mut restarted = state.statuses().filter_map(|(_, it)| it.restarted_leader);
+        let mut crashed = state.statuses().flat_map(|(_, it)| &it.crashed_leaders);
         if election.is_stopping {
             u8::MAX
         } else if state.is_operators_choice(me) {
@@ -40,7 +40,7 @@ impl<P: Payload> Zab<P> {
         } else if election.has_penalty {
             election.failures
         } else {
-            u8::from(restarted.any(|it| it.id == me && it.incarnation != self.incarnation(state)))
+            u8::from(crashed.any(|it| it.id == me && it.incarnation != self.incarnation(state)))
         }
     }
 }
@@ -73,17 +73,29 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Records the process that has won an election.
     pub(crate) fn remember_leader(&mut self, id: ServerId) {
-        let previous = self.state.election.last_leader.filter(|it| it.id == id);
-        let incarnation = self.state.status_of(id).map(|it| it.incarnation);
-        let leader = incarnation
-            .filter(|it| *it != 0)
-            .map(|incarnation| LastLeader {
-                id,
-                incarnation,
-                has_restarted: previous
-                    .is_some_and(|it| it.has_restarted || it.incarnation != incarnation),
-            });
-        self.state.to_mut().election.last_leader = leader;
+        let status = self.state.status_of(id);
+        let Some(incarnation @ 1..) = status.map(|it| it.incarnation) else {
+            return;
+        };
+        let known = &mut self.state.to_mut().election.unproductive;
+        let differs = |it: &LeaderProcess| it.has_restarted || it.incarnation != incarnation;
+        let process = LeaderProcess {
+            id,
+            incarnation,
+            has_restarted: known.get(&id).is_some_and(differs),
+        };
+        known.insert(id, process);
+    }
+
+    /// Forgets the earlier leaders when the current one has committed a transaction.
+    pub(crate) fn forget_unproductive_leaders(&mut self) {
+        let state = &**self.state;
+        if !state.election.unproductive.is_empty()
+            && state.serving()
+            && state.committed.epoch() == state.storage.current_epoch
+        {
+            self.state.to_mut().election.unproductive = Default::default();
+        }
     }
 
     fn penalize(&mut self) {

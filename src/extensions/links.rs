@@ -153,7 +153,13 @@ impl<P: Payload> Zab<P> {
             vetoes: self.vetoes(me, state),
             fitness: self.fitness(me, state),
             penalty: self.penalty(me, state),
-            restarted_leader: election.last_leader.filter(|it| it.has_restarted),
+            crashed_leaders: Vec::from_iter(
+                election
+                    .unproductive
+                    .values()
+                    .copied()
+                    .filter(|it| it.has_restarted),
+            ),
             successor: state.successor(),
             is_successor: state.is_successor(me),
             role: state.peer_role(),

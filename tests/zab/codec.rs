@@ -135,11 +135,13 @@ impl Forger<'_> {
             vetoes: self.servers(),
             fitness: [Fitness::Unable, Fitness::Stalled, Fitness::Able][self.random.below(3)],
             penalty: [0, 0, 1, u8::MAX][self.random.below(4)],
-            restarted_leader: self.random.chance(20).then(|| keepright_zab::LastLeader {
-                id: self.sid(),
-                incarnation: self.random.below(3) as u64,
-                has_restarted: true,
-            }),
+            crashed_leaders: Vec::from_iter(self.random.chance(20).then(|| {
+                keepright_zab::LeaderProcess {
+                    id: self.sid(),
+                    incarnation: self.random.below(3) as u64,
+                    has_restarted: true,
+                }
+            })),
             successor: self
                 .random
                 .chance(20)

@@ -185,13 +185,21 @@ fn failed_leader_ranks_last_until_its_penalty_ends() {
 
 /// The leader restarts before its followers notice, so it takes part in each election.
 #[test]
-fn leader_that_crashes_twice_in_a_row_ranks_last() {
+fn leaders_that_crash_twice_without_a_commit_rank_last() {
     let mut cluster = established();
-    for (incarnation, leader) in [(11, 3), (12, 2)] {
-        cluster.crash(s(3), 0);
-        cluster.disk_mut(s(3)).incarnation = incarnation;
-        cluster.start(s(3));
-        assert_eq!(working_leader(&mut cluster, 500), Some(leader));
+    let mut leaders = Vec::new();
+    for incarnation in 11..17 {
+        let leader = cluster.leader().unwrap();
+        cluster.crash(leader, 0);
+        cluster.disk_mut(leader).incarnation = incarnation;
+        cluster.start(leader);
+        cluster.run_ms(500);
+        leaders.push(cluster.leader().unwrap().0);
+    }
+    assert!(leaders[0] == 3 && leaders.contains(&1), "{leaders:?}");
+    assert!(working_leader(&mut cluster, 500).is_some());
+    for id in cluster.ids() {
+        assert!(cluster.state(id).election.unproductive.is_empty());
     }
 }
 

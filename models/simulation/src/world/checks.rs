@@ -113,12 +113,12 @@ impl World<'_> {
     /// Records a change after which servers may stop serving briefly.
     pub(super) fn on_planned_change(&mut self) {
         self.checks.changed_at = self.now;
-        self.checks.leadership.has_paused = false;
         self.expect_election();
     }
 
     /// Allows servers to stop serving briefly. The election still counts for `stable_leader`.
     pub(super) fn expect_election(&mut self) {
+        self.checks.leadership.has_paused = false;
         self.checks.unsettled_at = self.now;
         self.checks.settled = ServerSet::EMPTY;
     }

@@ -432,11 +432,11 @@ fn status(role: PeerRole) -> Status {
         vetoes: ids([3]),
         fitness: keepright_zab::Fitness::Able,
         penalty: 1,
-        restarted_leader: Some(keepright_zab::LastLeader {
+        crashed_leaders: vec![keepright_zab::LeaderProcess {
             id: ServerId(3),
             incarnation: 9,
             has_restarted: true,
-        }),
+        }],
         successor: Some((ServerId(1), keepright_zab::TransferReason::Distance)),
         is_successor: false,
         role,
