@@ -364,3 +364,34 @@ impl Follower {
 fn is_prospective<P: Payload>(host: &impl Host<P>) -> bool {
     host.state().is_leading() && !host.state().serving()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ZooKeeper;
+    use crate::payload::internal_txn;
+    use keepright_wire::znode::TxnBody;
+
+    #[test]
+    fn follower_that_has_diverged_within_the_initial_history_gets_a_snapshot() {
+        let zxid = |epoch, counter| Zxid::new(Epoch(epoch), counter);
+        let initial = zxid(2, 1);
+        let mut history = History::<ZooKeeper>::default();
+        for at in [zxid(1, 1), initial] {
+            history.append(at, Arc::new(internal_txn(0, TxnBody::Error(None))));
+        }
+        let base = |last| {
+            let mut follower = Follower {
+                epoch: Epoch(3),
+                stage: Stage::Reported,
+                last,
+                owes_ack: false,
+                may_be_applying: false,
+            };
+            follower.choose_base(&history, initial)
+        };
+        assert!(matches!(base(zxid(1, 1)), Packet::Diff));
+        assert!(matches!(base(zxid(1, 2)), Packet::Snap(it) if it.zxid == initial));
+        assert!(matches!(base(zxid(2, 2)), Packet::Trunc(to) if to == initial));
+    }
+}
