@@ -181,8 +181,8 @@ pub struct Interval<'a> {
     pub query_limit: Duration,
     /// Returns the end of a server's current pause.
     pub paused_until: &'a dyn Fn(ServerId) -> Option<Duration>,
-    /// Returns whether the links of a server can delay its messages for a long time.
-    pub is_congested: &'a dyn Fn(ServerId) -> bool,
+    /// The servers whose links can delay their messages for a long time.
+    pub congested: &'a ServerSet,
     /// Returns, for a session timeout, the time for which a server may report old activity.
     pub report_limit: &'a dyn Fn(Duration) -> Duration,
     /// Returns, for a session timeout, the time that one leader may take to end the session.
@@ -214,7 +214,15 @@ impl Silences {
         let mut violations = Vec::new();
         for (&session, &timeout_ms) in open {
             let timeout = millis(timeout_ms);
-            let silence = self.sessions.entry(session).or_default();
+            // The handshake has no session id yet. Any server may still have to report it.
+            let silence = self.sessions.entry(session).or_insert_with(|| Silence {
+                reporters: (interval
+                    .congested
+                    .iter()
+                    .map(|it| (it, Reporter::default())))
+                .collect(),
+                ..Silence::default()
+            });
             silence.advance(interval, timeout, oracle.epoch());
             let limit = (interval.expiry_limit)(timeout);
             let has_measured =
@@ -242,7 +250,7 @@ impl Silence {
             // A server can run between two pauses within one interval.
             is_active |=
                 std::mem::replace(&mut reporter.paused_until, pause) != pause || pause.is_none();
-            if pause.is_none() && !(interval.is_congested)(*server) {
+            if pause.is_none() && !interval.congested.contains(*server) {
                 reporter.age += interval.length;
             }
             reporter.age <= (interval.report_limit)(timeout)

@@ -256,12 +256,16 @@ impl World<'_> {
                 && self.machines[other].is_awake(self.now)
                 && inside().any(|it| !self.network.is_cut(self.now, it, other))
         };
+        // Two ZooKeeper voters can keep restarting each other's wait, and only a voter can end that.
+        let voters = &self.members().membership().voters;
+        let is_keepright_voter = |it: &Machine| !it.runs_zookeeper && voters.contains(it.id);
         let needs_hung_disk = |it: &Machine| {
             let is_leader = it.serves() && it.leader() == Some(it.id);
             (it.runs_zookeeper && is_leader && self.now < it.hung_until)
                 && inside().any(|other| !self.machines[other].serves())
         };
         inside().any(|it| self.accepts_clients(&self.machines[it]))
+            && inside().any(|it| is_keepright_voter(&self.machines[it]))
             && !self.machines.iter().any(needs_hung_disk)
             && (inside().all(|it| !self.machines[it].runs_zookeeper)
                 || !self.indices().any(interferes))

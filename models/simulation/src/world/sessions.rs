@@ -100,10 +100,10 @@ impl World<'_> {
             let machine = &self.machines[self.index_of(id)?];
             (self.now < machine.paused_until).then_some(machine.paused_until)
         };
-        let is_congested = |id| {
-            self.index_of(id)
-                .is_some_and(|it| self.now < self.network.narrow_until[it])
-        };
+        let congested = self
+            .indices()
+            .filter(|it| self.now < self.network.narrow_until[*it]);
+        let congested: ServerSet = congested.map(|it| self.setup.ids[it]).collect();
         let interval = Interval {
             length: SAMPLE_INTERVAL,
             serving,
@@ -111,7 +111,7 @@ impl World<'_> {
             is_quorum: &|it| !self.setup.is_mixed() && self.members().membership().is_quorum(it),
             query_limit: tick + self.prompt_limit(),
             paused_until: &paused_until,
-            is_congested: &is_congested,
+            congested: &congested,
             report_limit: &|timeout| (timeout * 2 / 3).min(self.setup.sync_limit()) + tick,
             expiry_limit: &|timeout| timeout + 2 * tick + self.prompt_limit(),
         };

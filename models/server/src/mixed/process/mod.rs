@@ -26,6 +26,8 @@ use std::time::Duration;
 /// The value of `fastleader.maxNotificationInterval`. With the default, a ZooKeeper server can stay
 /// out for a minute after a long partition.
 pub const MAX_NOTIFICATION_INTERVAL: Duration = Duration::from_secs(13);
+/// The time that a round of notifications adds to that interval.
+const SENDING_TIME: Duration = Duration::from_millis(200);
 
 /// The state of a process.
 pub struct Process {
@@ -186,6 +188,13 @@ impl Process {
             self.actor
                 .on_timeout(self.config.sid.into(), &mut self.state, &timer, &mut out);
             self.execute(out, context);
+            // Sending takes time, so a recipient with the same interval times out before the sender.
+            if let Some(next) = self.timers.get_mut(&timer)
+                && timer == Timer::Silence
+                && *next == context.now + MAX_NOTIFICATION_INTERVAL
+            {
+                *next += SENDING_TIME;
+            }
         }
         self.expire_sessions(context);
     }
