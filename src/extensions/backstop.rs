@@ -29,10 +29,11 @@ impl<P: Payload> Zab<P> {
     ///
     /// It is at least 1 if a peer has followed two earlier processes of this server without a commit.
     /// Otherwise a leader that keeps crashing, and restarts before the others have voted, would win
-    /// every election.
+    /// every election. While any server has such a penalty, so does one that lacks committed
+    /// transactions. It must not win, because it would have to download them first.
     pub(crate) fn penalty(&self, me: ServerId, state: &State<P>) -> u8 {
         let election = &state.election;
-        let mut crashed = state.statuses().flat_map(|(_, it)| &it.crashed_leaders);
+        let crashed = || state.statuses().flat_map(|(_, it)| &it.crashed_leaders);
         if election.is_stopping {
             u8::MAX
         } else if state.is_operators_choice(me) {
@@ -40,7 +41,13 @@ impl<P: Payload> Zab<P> {
         } else if election.has_penalty {
             election.failures
         } else {
-            u8::from(crashed.any(|it| it.id == me && it.incarnation != self.incarnation(state)))
+            let last = state.storage.history.last_zxid();
+            let is_behind = || state.statuses().any(|(_, it)| it.facts.committed > last);
+            let is_own =
+                |it: &LeaderProcess| it.id == me && it.incarnation != self.incarnation(state);
+            let has_crashes = crashed().next().is_some()
+                || election.unproductive.values().any(|it| it.has_restarted);
+            u8::from(crashed().any(is_own) || (has_crashes && is_behind()))
         }
     }
 }

@@ -134,8 +134,12 @@ impl World<'_> {
         let id = self.setup.ids[machine];
         let session = self.users[number].client.session();
         let is_ended = self.tenants.iter().any(|it| it.ended.contains(&session));
-        if self.checks.settled.contains(id) && !is_ended {
-            let client = &self.users[number].client;
+        let client = &self.users[number].client;
+        // A renewal may then need several attempts, which exceed a third of the timeout.
+        let is_too_short = self.network.is_degraded(self.now)
+            && self.network.loss_percent > 0
+            && client.timeout < 6 * self.round_trip();
+        if self.checks.settled.contains(id) && !is_ended && !is_too_short {
             self.check(client.check_loss_on_healthy_server(
                 self.instant(),
                 id,
@@ -291,25 +295,32 @@ impl World<'_> {
 
     /// Returns a server with a faulty disk that a serving leader needs, because that leader is cut
     /// off from a part of every healthy quorum. The leader cannot distinguish this from an ensemble
-    /// that has no better quorum, so it waits for that disk, and the longer limit applies.
+    /// that has no better quorum, so it waits for that disk, and the longer limit applies. The same
+    /// holds for a new leader and a server that needs a snapshot.
     fn disk_behind_partition(&self) -> Option<ServerId> {
         self.indices().find_map(|index| {
             let leader = &self.machines[index];
             let status = leader.awake(self.now)?.status;
-            if !status.serves || status.leader != Some(leader.id) || self.now < leader.hung_until {
+            if status.leader != Some(leader.id) || self.now < leader.hung_until {
                 return None;
             }
-            let mut reached = self
-                .indices()
-                .filter(|other| !self.network.is_cut(self.now, index, *other))
-                .map(|other| &self.machines[other])
-                .filter(|it| it.awake(self.now).is_some());
-            let ids: ServerSet = reached.clone().map(|it| it.id).collect();
-            let faulty = reached.find(|it| self.now < it.hung_until.max(it.slow_until))?;
+            let mut reached = self.indices().filter(|other| {
+                !self.network.is_cut(self.now, index, *other)
+                    && self.machines[*other].awake(self.now).is_some()
+            });
+            let ids: ServerSet = reached.clone().map(|it| self.setup.ids[it]).collect();
+            let faulty = reached.find(|other| {
+                let machine = &self.machines[*other];
+                if status.serves {
+                    self.now < machine.hung_until.max(machine.slow_until)
+                } else {
+                    *other != index && self.needs_snapshot(*other)
+                }
+            })?;
             let mut quorums = self.checks.quorums.iter();
             quorums
                 .all(|it| !it.difference(&ids).is_empty())
-                .then_some(faulty.id)
+                .then_some(self.setup.ids[faulty])
         })
     }
 
@@ -487,9 +498,16 @@ impl World<'_> {
             let machine = self.index_of(id).map(|it| &self.machines[it]);
             is_due && is_recent && machine.is_some_and(|it| it.runs_zookeeper)
         };
+        // ZooKeeper cannot complete a reconfiguration whose new voters do not know of it.
+        if is_due && self.checks.quorums.is_empty() && !self.proposed_voters().is_empty() {
+            self.checks.has_ended = true;
+            return;
+        }
         let has_recovered = idle.iter().all(is_waiting)
             && (self.oracle.last_acknowledged > self.faults_end
-                || !self.machines.iter().any(|it| self.accepts_clients(it)))
+                || !self.machines.iter().any(|it| self.accepts_clients(it))
+                || (self.setup.is_mixed()
+                    && !self.checks.quorums.iter().any(|it| self.must_commit(it))))
             && self.oracle.is_membership_active();
         if !has_recovered {
             if !is_due {
@@ -499,9 +517,7 @@ impl World<'_> {
                 "the ensemble has not recovered {limit:?} after the last fault; members that do \
                  not serve: {idle:?}"
             ));
-            // No client probes the ensemble if no quorum of both lists exists.
-            let commits = self.oracle.last_acknowledged > self.faults_end;
-            let is_known = (commits || self.checks.quorums.is_empty())
+            let is_known = self.oracle.last_acknowledged > self.faults_end
                 && !idle.is_empty()
                 && idle.iter().all(|it| self.waits_for_proposed_voters(it));
             self.fail(violation.during(is_known.then_some(WAITS_FOR_PROPOSED_VOTERS)));
