@@ -13,8 +13,15 @@ use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::storage::DiskSpace;
+use keepright_wire::znode::ErrorCode;
 use keepright_zab::VoterConfig;
 use serde::{Deserialize, Serialize};
+
+/// The result of a request that a limit does not admit at the moment. Every library knows this
+/// error, and the recipes of Curator and kazoo repeat such a request.
+pub const REFUSED: ErrorCode = ErrorCode::OperationTimeout;
+/// The part of a capacity whose use raises an alarm.
+pub const ALARM_PERCENT: u64 = 80;
 
 /// The memory for each byte of data. Besides its tree, a server can have the tree of its last
 /// snapshot and one that it is writing or sending. The fourth part is for the log and the clients.
@@ -24,7 +31,7 @@ const MEMORY_PER_LOG_BYTE: u64 = 32;
 /// The memory for each session. A session without a connection uses a small part of this.
 const MEMORY_BYTES_PER_SESSION: u64 = 4096;
 /// The capacity of the disk for each session. A session takes 12 bytes in a snapshot.
-const DISK_BYTES_PER_SESSION: u64 = 64;
+const DISK_BYTES_PER_SESSION: u64 = 128;
 /// The number of sessions that even a server without free space accepts, so that it can be cleaned
 /// up.
 const MIN_SESSIONS: u64 = 1000;
@@ -32,6 +39,10 @@ const MIN_SESSIONS: u64 = 1000;
 const MEMORY_PER_WATCH_BYTE: u64 = 4;
 /// The memory for watches that every server has.
 const MIN_WATCH_BYTES: u64 = 1 << 20;
+/// The memory for each byte of one buffer: that of the requests, or that of the responses.
+const MEMORY_PER_BUFFER_BYTE: u64 = 32;
+/// The size of such a buffer on any server. It holds a few messages of the default maximum size.
+const MIN_BUFFER_BYTES: u64 = 4 << 20;
 /// One client may have this multiple of what remains free. That is enough to raise an alarm.
 const SHARE_PER_FREE: u64 = 5;
 
@@ -44,6 +55,12 @@ pub(crate) fn is_within_share(own: u64, total: u64, limit: u64) -> bool {
     limit
         .checked_sub(total)
         .is_some_and(|free| own <= free.saturating_mul(SHARE_PER_FREE))
+}
+
+/// Returns the largest amount that a client can add to `own` and stay [within its
+/// share](is_within_share), if `free` remains for all clients.
+pub(crate) fn share_of(free: u64, own: u64) -> u64 {
+    free.saturating_mul(SHARE_PER_FREE).saturating_sub(own) / (SHARE_PER_FREE + 1)
 }
 
 /// The memory and the disk space that a server may use. `None` means that there is no known limit.
@@ -73,6 +90,12 @@ impl Resources {
         part.unwrap_or(u64::MAX).max(MIN_WATCH_BYTES)
     }
 
+    /// Returns the memory for the requests without a response. Unread responses have as much.
+    pub fn buffer_bytes(&self) -> usize {
+        let part = self.memory_bytes.map(|it| it / MEMORY_PER_BUFFER_BYTE);
+        usize::try_from(part.unwrap_or(u64::MAX).max(MIN_BUFFER_BYTES)).unwrap_or(usize::MAX)
+    }
+
     /// Returns the capacity of a server with these resources.
     pub fn capacity(&self) -> Capacity {
         let on_disk = self.data_bytes_on_disk();
@@ -80,12 +103,10 @@ impl Resources {
             self.memory_bytes.map(|it| it / MEMORY_BYTES_PER_SESSION),
             on_disk.map(|it| it / DISK_BYTES_PER_SESSION),
         );
-        let has_log_space = self.disk.is_none_or(|it| !it.is_log_space_low);
-        let data_bytes = smaller(self.data_bytes_in_memory(), on_disk);
         Capacity {
-            data_bytes: if has_log_space { data_bytes } else { 0 },
+            data_bytes: smaller(self.data_bytes_in_memory(), on_disk),
             sessions: sessions.max(MIN_SESSIONS),
-            has_log_space,
+            has_log_space: self.disk.is_none_or(|it| !it.is_log_space_low),
         }
     }
 
@@ -94,6 +115,11 @@ impl Resources {
         let interval = usize::try_from(self.max_interval_bytes()).unwrap_or(usize::MAX);
         zab.retain_bytes = zab.retain_bytes.min(interval);
         zab.learner_log_bytes = zab.learner_log_bytes.min(interval.saturating_mul(2));
+        if let Some(flow) = &mut zab.flow_control {
+            let buffer = self.buffer_bytes();
+            flow.early_bytes = flow.early_bytes.min(buffer.saturating_mul(2));
+            flow.unsaved_bytes = flow.unsaved_bytes.min(buffer.saturating_mul(4));
+        }
     }
 
     /// Returns the maximum size of the transactions between two snapshots, which is at least 1.
@@ -110,7 +136,7 @@ pub struct Capacity {
     pub data_bytes: u64,
     /// The number of sessions. They have their own limit, because deleting data needs a session.
     pub sessions: u64,
-    /// Whether the log has space for large writes that free no data.
+    /// Whether the log has space for large writes.
     pub has_log_space: bool,
 }
 

@@ -91,10 +91,10 @@ pub struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Returns the size of a snapshot at which three retained ones and a new one take half of a
-    /// shared volume, or two thirds of their own.
+    /// Returns the size of a snapshot at which the last one and a new one take half of the volume.
+    /// Older ones are purged when the space is needed.
     pub fn max_snapshot_bytes(&self) -> u64 {
-        self.data_dir_bytes / if self.log_dir_bytes.is_some() { 6 } else { 8 }
+        self.data_dir_bytes / 4
     }
 
     /// Returns the size of the log between two snapshots at which six such intervals take a quarter

@@ -72,7 +72,7 @@ impl Overload {
 
 impl Hardware {
     /// Returns whether a server in this state fits. Its memory has two trees and the log since the
-    /// last snapshot. Its disk has that log, three snapshots, and one that is being written.
+    /// last snapshot. Its disk has that log, that snapshot, and one that is being written.
     pub fn holds(&self, state: &State) -> bool {
         let tree = state.service().tree();
         let znodes = tree
@@ -85,7 +85,7 @@ impl Hardware {
         let log = history.after(history.snapshot().zxid);
         let applied = log.take_while(|it| it.zxid <= tree.last_zxid());
         let log: u64 = applied.map(|it| ZooKeeper::weight(&it.txn) as u64).sum();
-        let Some(rest) = self.disk.data_dir_bytes.checked_sub(4 * snapshot) else {
+        let Some(rest) = self.disk.data_dir_bytes.checked_sub(2 * snapshot) else {
             return false;
         };
         log <= self.disk.log_dir_bytes.unwrap_or(rest) && 2 * snapshot + log <= self.memory_bytes

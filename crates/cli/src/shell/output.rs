@@ -126,6 +126,10 @@ pub fn failure(failure: &RequestError, path: &str) -> anyhow::Error {
         ErrorCode::Unimplemented => anyhow!("operation unsupported or disabled: {path}"),
         ErrorCode::ReconfigDisabled => anyhow!("KeeperErrorCode = Reconfig is disabled"),
         ErrorCode::QuotaExceeded => anyhow!("KeeperErrorCode = Quota has exceeded for {path}"),
+        ErrorCode::OperationTimeout => anyhow!(
+            "KeeperErrorCode = OperationTimeout for {path}: the ensemble is full, or a limit applies; \
+             see `keepright status` and `keepright limit list`"
+        ),
         code => anyhow!("KeeperErrorCode = {code:?} for {path}"),
     }
 }

@@ -11,7 +11,7 @@ use keepright_wire::znode::ErrorCode;
 
 const HELP: &str = "\
 The limits apply at once, and the tenant's other limits stay. All clients of a tenant share its
-limits. A rate delays requests. A request for too many watches or ephemerals fails with QuotaExceeded.
+limits. A rate delays requests. Too many watches or ephemerals fail with OperationTimeout.
 
 You must be the superuser or have WRITE permission on /zookeeper/config.
 

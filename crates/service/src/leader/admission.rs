@@ -5,16 +5,18 @@
 //!
 //! Spec: `spec/service/admission.md`. Deviations from ZooKeeper: D260 in `spec/deviations.toml`.
 
+use super::reserve::{self, Growth};
 use super::state::LeaderState;
 use crate::Env;
+use crate::capacity::REFUSED;
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::prepare::{self, Requester};
 use crate::tenants::LIMITS_PATH;
 use keepright_types::Zxid;
 use keepright_wire::jute::KeeperWrite;
-use keepright_wire::znode::{ErrorCode, SessionId, TxnBody};
-use std::net::Ipv4Addr;
+use keepright_wire::znode::{ErrorCode, TxnBody};
+use std::net::{IpAddr, Ipv4Addr};
 
 /// A write of this size needs no space in the log, because its rejection would be logged too.
 const SMALL_WRITE_BYTES: u64 = 256;
@@ -29,7 +31,7 @@ impl LeaderState {
     ) -> Result<TxnBody, ErrorCode> {
         let Requester { session, auth, .. } = requester;
         if !self.ephemerals.admits(&self.tree, session, auth, &body) {
-            return Err(ErrorCode::QuotaExceeded);
+            return Err(REFUSED);
         }
         let fits = match body {
             // The operator must be able to limit the client that has filled the ensemble.
@@ -41,7 +43,7 @@ impl LeaderState {
             TxnBody::Create { .. }
             | TxnBody::SetData { .. }
             | TxnBody::SetAcl { .. }
-            | TxnBody::Multi(_) => self.has_space_for(zxid, session, &body),
+            | TxnBody::Multi(_) => self.has_space_for(zxid, requester, &body),
             TxnBody::Delete { .. }
             | TxnBody::Check { .. }
             | TxnBody::CreateSession { .. }
@@ -52,7 +54,7 @@ impl LeaderState {
             | TxnBody::FailedMulti(_) => true,
         };
         self.rejections += u64::from(!fits);
-        fits.then_some(body).ok_or(ErrorCode::QuotaExceeded)
+        fits.then_some(body).ok_or(REFUSED)
     }
 
     /// Counts a new session if its client's address has not used up its share.
@@ -61,15 +63,14 @@ impl LeaderState {
         env: &mut Env,
         requester: Requester,
     ) -> Result<(), ErrorCode> {
-        let Requester { session, auth, .. } = requester;
-        let address = auth.address().unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+        let (session, address) = (requester.session, address_of(requester));
         let open = self.tree.sessions().len();
         let warn = &mut |problem, detail| env.warn(problem, detail);
         let fits = self
             .shares
             .admit(warn, session, address, open, self.limit.sessions);
         self.rejections += u64::from(!fits);
-        fits.then_some(()).ok_or(ErrorCode::QuotaExceeded)
+        fits.then_some(()).ok_or(REFUSED)
     }
 
     /// Prepares and admits a multi. A rejection names its first operation that stores something.
@@ -90,20 +91,31 @@ impl LeaderState {
         }
     }
 
-    fn has_space_for(&self, zxid: Zxid, session: SessionId, body: &TxnBody) -> bool {
+    fn has_space_for(&mut self, zxid: Zxid, requester: Requester, body: &TxnBody) -> bool {
         let before = self.tree.logical_size();
+        let limit = self.limit;
+        let unreserved = reserve::start(limit.data_bytes);
         // Far from the limit, an estimate saves applying the transaction once more.
-        if self.limit.has_log_space && before + body.max_growth() <= self.limit.data_bytes {
+        if limit.has_log_space && before + body.max_growth() <= unreserved {
             return true;
         }
         let mut tree = self.tree.clone();
-        let _ = tree.apply_unwatched(zxid, &new_txn(session, 0, 0, body.clone()));
-        let after = tree.logical_size();
-        let Some(freed) = before.checked_sub(after) else {
-            return after <= self.limit.data_bytes;
-        };
-        self.limit.has_log_space || body.weight() as u64 <= freed + SMALL_WRITE_BYTES
+        let _ = tree.apply_unwatched(zxid, &new_txn(requester.session, 0, 0, body.clone()));
+        let size = tree.logical_size();
+        let freed = before.saturating_sub(size);
+        if !limit.has_log_space && body.weight() as u64 > freed + SMALL_WRITE_BYTES {
+            return false;
+        }
+        let client = (requester.session, address_of(requester));
+        let tree = &self.tree;
+        let growth = Growth { tree, body, size };
+        size <= before.max(unreserved)
+            || (self.reserve.get_or_insert_default()).admits(limit.data_bytes, client, &growth)
     }
+}
+
+fn address_of(requester: Requester) -> IpAddr {
+    (requester.auth.address()).unwrap_or(Ipv4Addr::UNSPECIFIED.into())
 }
 
 fn stores_data(operation: &Operation) -> bool {

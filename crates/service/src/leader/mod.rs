@@ -14,6 +14,7 @@ mod deadlines;
 mod inherited;
 mod membership;
 mod queue;
+mod reserve;
 pub(crate) mod state;
 mod transfer;
 mod version;
@@ -83,6 +84,7 @@ impl LeaderState {
             tree,
             shared: None,
             limit: Capacity::UNLIMITED,
+            reserve: None,
             rejections: 0,
             proposed,
             inboxes: OrdMap::new(),
@@ -310,8 +312,11 @@ impl LeaderState {
             // A quorum of the new members need not know of any earlier renewal.
             self.inherited = Inherited::default();
         }
+        let reserve = self.reserve.take().map(|it| (it, self.tree.clone()));
         // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply_with(zxid, txn, false, count.as_deref());
+        self.reserve = reserve
+            .and_then(|(mut it, before)| it.on_proposed(&before, &self.tree, txn).then_some(it));
         self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
     }

@@ -2,6 +2,7 @@
 
 use super::inherited::Inherited;
 use super::queue::Queue;
+use super::reserve::Reserve;
 use crate::capacity::Capacity;
 use crate::clock::checkpoint::Ages;
 use crate::jobs::QuotaCount;
@@ -34,6 +35,8 @@ pub struct LeaderState {
     pub(crate) builds: VecMap<ServerId, Build>,
     /// The capacity of a quorum.
     pub(crate) limit: Capacity,
+    /// The consumers of the last part of that limit, while the data reaches it.
+    pub(super) reserve: Option<Box<Reserve>>,
     /// The rejections because of that limit which the service has not counted yet.
     pub(crate) rejections: u64,
     /// The last transaction that has been proposed.

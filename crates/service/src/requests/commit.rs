@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+use crate::capacity::REFUSED;
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::ContentsAreWatched;
 use crate::payload::NO_CXID;
@@ -185,7 +186,7 @@ impl Service {
         {
             return; // A local session was upgraded. No request waits for this transaction.
         }
-        if txn.cxid == NO_CXID && txn.body == TxnBody::Error(Some(ErrorCode::QuotaExceeded)) {
+        if txn.cxid == NO_CXID && txn.body == TxnBody::Error(Some(REFUSED)) {
             // There are too many global sessions for an upgrade, so the local session ends.
             if self.local.forget_upgraded(txn.session)
                 && let Some(&id) = self.sessions.get(&txn.session)

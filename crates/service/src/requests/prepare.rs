@@ -136,7 +136,7 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
                 let _ = scratch.apply_unwatched(zxid, &txn);
                 match work::of_write(&scratch, &txn.body, count) {
                     1.. if extra_work > work::MAX_EXTRA => {
-                        return failed_multi(count, number, ErrorCode::QuotaExceeded);
+                        return failed_multi(count, number, ErrorCode::BadArguments);
                     }
                     more => extra_work += more,
                 }
@@ -215,7 +215,7 @@ pub(crate) fn create(
 fn stored_acl(acl: &[Acl], requester: Requester) -> Result<AclList, ErrorCode> {
     let acl = acl::fixup(acl, requester.auth, requester.config.schemes)?;
     let fits = acl.len() <= requester.config.max_acl_entries; // D261
-    fits.then_some(acl).ok_or(ErrorCode::QuotaExceeded)
+    fits.then_some(acl).ok_or(ErrorCode::InvalidAcl)
 }
 
 /// Returns the lifetime of a znode created with `mode`, and whether its name is sequential.

@@ -8,6 +8,7 @@
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{ConnectionIsIdle, ServerIsBehind};
 
+use crate::capacity::REFUSED;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage, Waiting};
 use crate::requests::long_read::{self, LongRead, Query};
@@ -378,10 +379,10 @@ impl Service {
         }
         let read = match read {
             Read::Request(request) if !self.admits_watches(env, id, auth, &request) => {
-                Read::Decided(Err(ErrorCode::QuotaExceeded))
+                Read::Decided(Err(REFUSED))
             }
             Read::Request(request) if !work::allows_read(&self.tree, &request) => {
-                Read::Decided(Err(ErrorCode::QuotaExceeded))
+                Read::Decided(Err(ErrorCode::BadArguments))
             }
             read => read,
         };
@@ -502,7 +503,7 @@ impl Service {
 
     /// Completes a handshake after its transaction has been applied.
     pub fn finish_handshake(&mut self, env: &mut Env, id: Id, result: Result<(), ErrorCode>) {
-        if matches!(result, Err(ErrorCode::QuotaExceeded | REVOKED)) {
+        if matches!(result, Err(REFUSED | REVOKED)) {
             // There are too many sessions, or this one has not expired yet. The client tries again.
             return self.close(env, id);
         }

@@ -113,8 +113,10 @@ impl<O: Ord + Copy> Counts<O> {
     }
 
     /// Returns whether the changes together make no tenant grow beyond its limit.
-    pub(crate) fn allows(&self, changes: &[Change<'_, O>]) -> bool {
-        self.tenants.iter().all(|count| {
+    /// The limits from `exempt_from` upward do not apply.
+    pub(crate) fn allows(&self, changes: &[Change<'_, O>], exempt_from: u64) -> bool {
+        let mut applying = self.tenants.iter().filter(|it| it.limit < exempt_from);
+        applying.all(|count| {
             let own = changes
                 .iter()
                 .filter(|(owner, path, _)| count.covers(*owner, path));

@@ -88,7 +88,7 @@ impl Ephemerals {
         }
         self.counts
             .add_owner(session, auth, tree.owned_count(session));
-        self.counts.allows(&changes(tree, session, body))
+        self.counts.allows(&changes(tree, session, body), u64::MAX)
     }
 
     /// Records a proposed transaction that `tree` does not include yet.

@@ -12,6 +12,10 @@ use keepright_wire::znode::Identities;
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 
+/// A limit does not stop a connection whose watches are at most this fraction of it. Such a
+/// connection has not caused the problem, and its caches would become stale.
+const LIMIT_PER_SMALL_CONSUMER: u64 = 16;
+
 impl Service {
     /// Returns whether the watches that a read of the connection `id` sets stay within the limits.
     pub(crate) fn admits_watches(
@@ -44,7 +48,9 @@ impl Service {
             .collect();
         let mut paths = new.iter().map(|(_, path)| *path);
         let changes = Vec::from_iter(paths.clone().map(|path| (id, path, 1)));
-        watches.tenants.allows(&changes) && watches.has_memory_for(id, &mut paths, limit)
+        let exempt_from = (own + new.len()) as u64 * LIMIT_PER_SMALL_CONSUMER;
+        watches.tenants.allows(&changes, exempt_from)
+            && watches.has_memory_for(id, &mut paths, limit)
     }
 
     /// Closes a connection unless these watches fit in the memory. Returns whether it has done so.

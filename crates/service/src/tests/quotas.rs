@@ -70,6 +70,27 @@ fn write_beyond_a_hard_quota_fails_without_effect() {
 }
 
 #[test]
+fn write_that_shrinks_data_succeeds_above_a_hard_quota() {
+    let (mut harness, client) = with_quota("count=-1,bytes=-1=;byteHardLimit=0", true);
+    let exceeded = Err(ErrorCode::QuotaExceeded);
+    let limits = "count=-1,bytes=-1=;byteHardLimit=9";
+    let path = "/zookeeper/quota/q/zookeeper_limits";
+    assert_eq!(
+        harness.call(&client, 5, set("/q", "123456789", -1)),
+        exceeded
+    );
+    for request in [
+        set(path, limits, -1),
+        set("/q", "123456789", -1),
+        set(path, "count=-1,bytes=-1=;byteHardLimit=2", -1),
+        set("/q", "12345", -1),
+    ] {
+        assert!(harness.call(&client, 6, request).is_ok());
+    }
+    assert_eq!(harness.call(&client, 7, set("/q", "123456", -1)), exceeded);
+}
+
+#[test]
 fn write_beyond_a_soft_quota_succeeds_with_a_warning() {
     let (mut harness, client) = with_quota("count=1,bytes=-1", true);
     assert!(

@@ -3,7 +3,7 @@
 use super::*;
 use crate::tenants::LIMITS_PATH;
 
-const EXCEEDED: Result<Response, ErrorCode> = Err(ErrorCode::QuotaExceeded);
+const EXCEEDED: Result<Response, ErrorCode> = Err(ErrorCode::OperationTimeout);
 
 /// Returns an ensemble with `/a`. A superuser and two clients of the user `anna` use its follower.
 fn start() -> (Harness, [Client; 3]) {
@@ -119,7 +119,7 @@ fn ephemerals_of_a_tenant_are_limited_across_its_sessions() {
             .unwrap();
 
         let growth = vec![delete("/a/p"), ephemeral("/a/3")];
-        let results = [None, Some(ErrorCode::QuotaExceeded)].map(MultiResult::Error);
+        let results = [None, Some(ErrorCode::OperationTimeout)].map(MultiResult::Error);
         assert_eq!(
             harness.call(&second, 1, Request::Multi(growth)),
             Ok(Response::Multi(results.into()))

@@ -212,7 +212,7 @@ pub struct Schemes {
 /// # Errors
 /// Returns [`ErrorCode::InvalidAcl`] if the list is empty, if an entry is malformed or has an
 /// unknown scheme, or if an unauthenticated client uses `auth`. An IP address does not count as
-/// authentication. Returns [`ErrorCode::QuotaExceeded`] if `auth` entries expand to over 1 MiB.
+/// authentication. The same applies if `auth` entries expand to over 1 MiB.
 pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList, ErrorCode> {
     if is_open(acl) {
         return Ok(open_unsafe());
@@ -233,7 +233,7 @@ pub fn fixup(acl: &[Acl], ids: &Identities, schemes: Schemes) -> Result<AclList,
                 fixed.extend(authenticated().cloned().map(|who| Acl { perms, who }));
                 expanded_bytes += size::of_acl(&fixed[start..]);
                 if expanded_bytes > MAX_EXPANDED_BYTES {
-                    return Err(ErrorCode::QuotaExceeded);
+                    return Err(ErrorCode::InvalidAcl);
                 }
             }
             ("digest", id) if !schemes.no_digest && is_digest_id(id) => fixed.push(entry.clone()),

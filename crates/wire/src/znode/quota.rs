@@ -200,7 +200,7 @@ impl fmt::Display for QuotaViolation {
 
 impl Tree {
     /// Returns the limits that would be exceeded after a write at `path`. A limit is checked only
-    /// if the write changes the quantity that it limits.
+    /// if the write increases the quantity that it limits (D262).
     pub fn excess(&self, path: &str, growth: Growth) -> Vec<QuotaViolation> {
         let Some(prefix) = self.path_with_quota(path) else {
             return Vec::new();
@@ -220,7 +220,7 @@ impl Tree {
             let is_hard = limits.limit(hard).is_some();
             let limit = limits.limit(hard).or(limits.limit(soft))?;
             let there = stats.get(soft).saturating_add(growth);
-            (growth != 0 && there > limit).then(|| QuotaViolation {
+            (growth > 0 && there > limit).then(|| QuotaViolation {
                 path: prefix.to_owned(),
                 is_hard,
                 what,

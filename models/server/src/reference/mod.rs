@@ -526,7 +526,7 @@ impl ReferenceTree {
             let limit = limits
                 .split([',', ';'])
                 .find_map(|part| part.strip_prefix(name)?.parse::<i32>().ok());
-            more != 0 && limit.is_some_and(|limit| used + more > limit)
+            more > 0 && limit.is_some_and(|limit| used + more > limit)
         };
         if exceeds("countHardLimit=", sizes.len() as i32, count)
             || exceeds("byteHardLimit=", sizes.iter().sum(), bytes)

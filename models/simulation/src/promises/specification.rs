@@ -132,7 +132,7 @@ pub fn is_denied(txn: &Txn) -> bool {
 
 /// Returns whether a leader has rejected a request because the ensemble is full.
 pub fn is_rejected(txn: &Txn) -> bool {
-    let full = Some(ErrorCode::QuotaExceeded);
+    let full = Some(ErrorCode::OperationTimeout);
     match &txn.body {
         TxnBody::FailedMulti(errors) => errors.contains(&full),
         body => *body == TxnBody::Error(full),

@@ -214,7 +214,7 @@ impl<'a> Batch<'a> {
             for (request, result) in multi.iter().zip(results) {
                 if let MultiResult::Error(Some(code)) = result {
                     self.has_exceeded_limit =
-                        self.has_extensions && code == ErrorCode::QuotaExceeded;
+                        self.has_extensions && code == ErrorCode::BadArguments;
                     return Err(failure(request, RequestError::Rejected(code)));
                 }
             }
@@ -237,9 +237,12 @@ fn failure(request: &Request, error: RequestError) -> anyhow::Error {
         NoNode => "it or its parent was deleted concurrently",
         NoChildrenForEphemerals => "its parent is ephemeral",
         NoAuth => "this session lacks the permission",
-        InvalidAcl => "its ACL is invalid, or has a scheme that the servers have not enabled",
+        InvalidAcl => {
+            "its ACL is invalid or too long, or has a scheme that the servers have not enabled"
+        }
         Unimplemented => "a TTL znode requires extendedTypesEnabled=true",
-        QuotaExceeded => "a quota or the ensemble's limit on data would be exceeded",
+        QuotaExceeded => "a quota would be exceeded",
+        OperationTimeout => "the ensemble is full; `keepright status` shows its limit",
         _ => &error.to_string(),
     };
     anyhow!("cannot write {at}: {cause}")

@@ -4,7 +4,7 @@ use super::*;
 use crate::capacity::{Capacities, Capacity, Resources};
 use keepright_types::storage::DiskSpace;
 
-const FULL: Result<(), ErrorCode> = Err(ErrorCode::QuotaExceeded);
+const FULL: Result<(), ErrorCode> = Err(ErrorCode::OperationTimeout);
 
 fn memory_for(data_bytes: u64) -> Input {
     Input::Resources(Resources {
@@ -86,13 +86,13 @@ fn ensemble_above_its_limit_rejects_only_growth() {
     let mut ensemble = Ensemble::holding([20_000; 3]);
     assert_eq!(ensemble.attempt(create_of("/a", 15_000)), Ok(()));
     (1..=3).for_each(|sid| ensemble.run(sid, memory_for(10_000)));
-    for growth in [create_of("/b", 0), set_of("/a", 15_001), long_acl("/a")] {
+    for growth in [create_of("/b", 200), set_of("/a", 15_200), long_acl("/a")] {
         assert_eq!(ensemble.attempt(growth), FULL);
     }
     let replace = |bytes| Request::Multi(vec![delete("/a"), create_of("/b", bytes)]);
     let errors = [None, FULL.err()].map(MultiResult::Error).to_vec();
     assert_eq!(
-        ensemble.respond_to(replace(15_001)),
+        ensemble.respond_to(replace(15_200)),
         Ok(Response::Multi(errors))
     );
     assert_eq!(ensemble.quorum(3).capacities.rejections, 4);
@@ -110,6 +110,75 @@ fn ensemble_above_its_limit_rejects_only_growth() {
     ] {
         assert_eq!(ensemble.attempt(request), Ok(()));
     }
+}
+
+impl Ensemble {
+    /// Creates znodes until even an empty one is refused. `name` returns the path for a number.
+    /// With `reconnects`, each request uses a new session.
+    fn fill(&mut self, reconnects: bool, name: fn(usize) -> String) {
+        let mut client = self.connect(1, 1 << 20);
+        for bytes in [50_000, 2000, 0] {
+            let is_full = (0..1000).any(|_| {
+                let number = self.outputs.len();
+                if reconnects {
+                    client = self.connect(1, number as u64);
+                }
+                let path = name(number);
+                let parent = keepright_wire::znode::path::parent(&path).unwrap();
+                self.send(1, client, create_of(parent, 0));
+                self.send(1, client, create_of(&path, bytes));
+                !self.service(1).tree().contains(&path)
+            });
+            assert!(is_full);
+        }
+    }
+
+    /// Takes and releases a lock many times, each time with a new session.
+    fn assert_locks_work(&mut self) {
+        for round in 0..200 {
+            let client = self.connect(2, self.outputs.len() as u64);
+            self.send(2, client, create("/apps/good/lock", CreateMode::Ephemeral));
+            assert!(
+                self.service(2).tree().contains("/apps/good/lock"),
+                "{round}"
+            );
+            let release = [delete("/apps/good/lock"), Request::CloseSession];
+            self.send(2, client, release[round % 2].clone());
+        }
+    }
+}
+
+#[test]
+fn client_that_fills_the_ensemble_leaves_space_for_locks() {
+    const LIMIT: u64 = 1 << 20;
+    let runaways: [(bool, fn(usize) -> String); 4] = [
+        (true, |it| format!("/{it}")),
+        (true, |it| format!("/apps/bad/{it}")),
+        (true, |it| format!("/bad{it}/data")),
+        (false, |it| format!("/apps/{it}/data")),
+    ];
+    for (reconnects, name) in runaways {
+        let mut ensemble = Ensemble::holding([LIMIT; 3]);
+        for path in ["/apps", "/apps/good"] {
+            assert_eq!(ensemble.attempt(create_of(path, 0)), Ok(()));
+        }
+        ensemble.fill(reconnects, name);
+        let size = ensemble.service(1).tree().logical_size();
+        assert!((LIMIT / 8 * 7..LIMIT).contains(&size), "{size}");
+        ensemble.assert_locks_work();
+    }
+}
+
+#[test]
+fn locks_work_if_the_limit_has_fallen_below_the_data() {
+    let mut ensemble = Ensemble::holding([4 << 20; 3]);
+    for (path, bytes) in [("/apps", 1_000_000), ("/apps/good", 1_000_000)] {
+        assert_eq!(ensemble.attempt(create_of(path, bytes)), Ok(()));
+    }
+    (1..=3).for_each(|sid| ensemble.run(sid, memory_for(1 << 20)));
+    ensemble.fill(true, |it| format!("/{it}"));
+    assert!(ensemble.service(1).tree().logical_size() < 2_020_000);
+    ensemble.assert_locks_work();
 }
 
 #[test]
@@ -146,15 +215,16 @@ fn writes_wait_for_the_reports_of_a_quorum_and_count_while_in_flight() {
 }
 
 #[test]
-fn low_log_space_of_a_quorum_admits_only_a_cleanup() {
+fn low_log_space_of_a_quorum_admits_only_a_cleanup_and_small_writes() {
     let mut ensemble = Ensemble::holding([1 << 30; 3]);
     ensemble.run(1, low_log_space(false));
     assert_eq!(ensemble.attempt(create_of("/a", 5000)), Ok(()));
     ensemble.run(2, low_log_space(false));
-    for request in [create_of("/b", 0), set_of("/a", 5000), set_of("/a", 4999)] {
+    for request in [create_of("/b", 300), set_of("/a", 5000), set_of("/a", 4999)] {
         assert_eq!(ensemble.attempt(request), FULL);
     }
     for request in [
+        create("/lock", CreateMode::Ephemeral),
         set_of("/a", 2000),
         set_of("/a", 100),
         set_of("/a", 100),
