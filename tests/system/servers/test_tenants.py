@@ -7,7 +7,8 @@ import urllib.request
 
 import pytest
 from kazoo.client import KazooState
-from kazoo.exceptions import QuotaExceededError
+from kazoo.exceptions import NoAuthError, OperationTimeoutError, QuotaExceededError
+from kazoo.security import make_digest_acl
 
 from harness.clients import connected
 from harness.process import attempt, eventually, output
@@ -49,9 +50,9 @@ def test_an_operator_finds_limits_and_ends_a_session(servers, cleanup):
     limit = ["limit", "set", host, "digest:batch", "--writes=2", "--watches=1", "--ephemerals=1"]
     assert is_denied(servers, *limit)
     assert re.search(r"digest:batch +- +2 +- +1 +1", operate(servers, *limit))
-    with pytest.raises(QuotaExceededError):
+    with pytest.raises(OperationTimeoutError):
         noisy.create("/noisy/second", ephemeral=True)
-    with pytest.raises(QuotaExceededError):
+    with pytest.raises(OperationTimeoutError):
         noisy.get("/noisy/state", watch=print)
 
     # At this rate, twenty writes take longer than the session timeout.
@@ -74,6 +75,43 @@ def test_an_operator_finds_limits_and_ends_a_session(servers, cleanup):
     eventually(lambda: KazooState.LOST in states, "the client notices the end of its session")
     for result in ["failure", "success"]:
         assert f"operation=endSession\ttarget={session}\tresult={result}" in servers.log(follower)
+
+
+@pytest.mark.settings(*SETTINGS)
+def test_a_rate_delays_a_request_of_its_tenant_before_it_is_served(servers, cleanup):
+    host = servers.host(1)
+    owner, stranger, superuser = (
+        cleanup.enter_context(connected(host, 40, auth_data=[("digest", secret)]))
+        for secret in ["owner:secret", "stranger:secret", "super:test"]
+    )
+    owner.create("/storm", acl=[make_digest_acl("owner", "secret", all=True)])
+    operate(servers, "limit", "set", host, "/storm", "--write-bytes=100")
+    # At this rate, each of these writes would take ten seconds.
+    for _ in range(100):
+        superuser.set("/storm", bytes(1000))
+        with pytest.raises(NoAuthError):
+            stranger.set("/storm", bytes(1000))
+    write = owner.set_async("/storm", bytes(1000))
+    for _ in range(20):
+        superuser.set("/", b"")
+    assert superuser.exists("/storm").version == 100
+    assert write.get(60).version == 101
+
+
+@pytest.mark.settings(*SETTINGS)
+def test_a_limit_on_watches_stops_only_the_connection_that_leaks(servers, cleanup):
+    leaker, other = (cleanup.enter_context(connected(servers.host(1))) for _ in range(2))
+    other.create("/app/value", b"1", makepath=True)
+    values = []
+    other.DataWatch("/app/value", lambda data, _: values.append(data))
+    for number in range(300):
+        leaker.exists(f"/app/{number}", watch=id)
+    operate(servers, "limit", "set", servers.host(1), "/app", "--watches=200")
+    with pytest.raises(OperationTimeoutError):
+        leaker.exists("/app/more", watch=id)
+    for value in [b"2", b"3"]:
+        other.set("/app/value", value)
+        eventually(lambda value=value: values[-1] == value, "the cache has the value")
 
 
 def test_clients_keep_their_sessions_when_connections_are_shed(start_servers, cleanup):
@@ -141,7 +179,7 @@ def test_metrics_name_a_bounded_number_of_namespaces(servers, cleanup):
 @pytest.mark.settings("admission.memoryBytes=4194304")
 def test_watches_and_identities_cannot_fill_the_memory(servers, cleanup):
     greedy, other = (cleanup.enter_context(connected(servers.host(1))) for _ in range(2))
-    with pytest.raises(QuotaExceededError):
+    with pytest.raises(OperationTimeoutError):
         for number in range(200):
             greedy.exists(f"/{number:010000}", watch=id)
     other.create("/lock", ephemeral=True)

@@ -207,7 +207,8 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// The total of outstanding requests above which each connection is limited to one.
         "globalOutstandingLimit": POSITIVE => config.throttling.outstanding,
             default "1,000 requests", zookeeper "property";
-        /// The total size of outstanding requests above 64 kB. Further ones wait (D95).
+        /// The total size of outstanding requests above 4 kB. Further ones wait (D95). It is at
+        /// most a 32nd of `admission.memoryBytes`, unless that is below 4 MiB.
         "largeRequestMaxBytes": Clamped(1 << 20, i32::MAX as u64)
             => config.throttling.large_request_bytes,
             default "104,857,600 bytes", zookeeper "property";

@@ -22,6 +22,8 @@ pub struct Throttling {
     pub max_concurrent_requests: usize,
     /// The maximum total size of all outstanding large requests, in bytes (`largeRequestMaxBytes`).
     pub large_request_bytes: usize,
+    /// The maximum total size of the output that clients have not read, in bytes.
+    pub response_bytes: usize,
     /// The rate limit for new connections.
     pub connections: ConnectionThrottle,
 }
@@ -60,6 +62,7 @@ impl Default for Throttling {
             outstanding: 1000,
             max_concurrent_requests: 0,
             large_request_bytes: 100 << 20,
+            response_bytes: 128 << 20,
             connections: ConnectionThrottle {
                 tokens: 0,
                 fill_time: Duration::from_millis(1),

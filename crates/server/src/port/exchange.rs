@@ -23,6 +23,7 @@ use keepright_wire::znode::SessionId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The lifetime of a view if connections have their own threads.
 const VIEW_TTL: Duration = Duration::from_millis(50);
@@ -49,6 +50,19 @@ pub(super) struct InputBatch {
     pub(super) inputs: Vec<ClientInput>,
     /// Their size on the wire, in bytes.
     pub(super) size: usize,
+    /// The memory that the last input holds until its response, if it is a large request.
+    pub(super) memory: Option<OwnedSemaphorePermit>,
+}
+
+impl InputBatch {
+    /// Returns a batch with one input of `size` bytes.
+    pub(super) fn of(input: ClientInput, size: usize) -> Self {
+        Self {
+            inputs: vec![input],
+            size,
+            memory: None,
+        }
+    }
 }
 
 /// Client output that is buffered until the end of the current event loop iteration.
@@ -64,7 +78,11 @@ impl ClientPort {
     /// Submits a batch. Leading reads are served from the view if possible, and the other inputs
     /// are queued for the event loop. Returns the number of response bytes served from the view.
     pub(super) fn submit(&self, id: ConnectionId, handle: &Handle, batch: InputBatch) -> usize {
-        let InputBatch { mut inputs, size } = batch;
+        let InputBatch {
+            mut inputs,
+            size,
+            memory,
+        } = batch;
         let now = Instant::now();
         {
             let mut server = self.stats.lock();
@@ -81,7 +99,12 @@ impl ClientPort {
         }
         let served_bytes = self.serve_from_view(id, handle, &mut inputs, now);
         if !inputs.is_empty() {
-            self.scheduler.lock().push_all(id, inputs);
+            let mut scheduler = self.scheduler.lock();
+            scheduler.push_all(id, inputs);
+            if let Some(memory) = memory {
+                scheduler.hold_for_last(id, memory);
+            }
+            drop(scheduler);
             self.requested.notify_one();
         }
         served_bytes.unwrap_or(0)

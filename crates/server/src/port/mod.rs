@@ -65,7 +65,7 @@ use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use threads::Dispatcher;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use view_slot::ViewSlot;
 
@@ -136,7 +136,7 @@ pub struct ClientPort {
     /// The sessions whose queued output has outlasted their leases.
     renewals: Mutex<Vec<keepright_wire::znode::SessionId>>,
     /// The remaining memory budget for large requests, with one permit per byte.
-    large_requests: Semaphore,
+    large_requests: Arc<Semaphore>,
     /// Counts the connections that wait for `large_requests`: each holds a clone.
     waiting: Arc<()>,
     /// Limits the deferred responses that are built concurrently to one per processor.
@@ -234,7 +234,11 @@ impl ClientPort {
     ) -> Result<Arc<Self>, keepright_security::tls::TlsError> {
         let tls = config.security.tls.as_ref().map(ReloadingAcceptor::new);
         let throttling = &config.throttling;
-        let scheduler = Scheduler::new(throttling.outstanding, throttling.max_concurrent_requests);
+        let scheduler = Scheduler::new(
+            throttling.outstanding,
+            throttling.max_concurrent_requests,
+            throttling.response_bytes,
+        );
         let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
         Ok(Arc::new(Self {
             tls: tls.transpose()?,
@@ -254,10 +258,10 @@ impl ClientPort {
             scheduler: Mutex::new(scheduler),
             requested: Notify::new(),
             renewals: Mutex::default(),
-            large_requests: Semaphore::new(throttling.large_request_bytes),
+            large_requests: Arc::new(Semaphore::new(throttling.large_request_bytes)),
             waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
-            deferred_memory: Semaphore::new(scheduler::MAX_TOTAL_UNREAD_BYTES),
+            deferred_memory: Semaphore::new(throttling.response_bytes),
             lists: Arc::default(),
             event_memory: Arc::default(),
             event_turns: Turns::new(connection::EVENT_BYTES_PER_POLL),
@@ -474,12 +478,13 @@ impl ClientPort {
     }
 
     /// Reserves `length` bytes of the budget for large requests, and waits if necessary.
-    async fn reserve_memory(&self, length: usize) -> Option<SemaphorePermit<'_>> {
+    async fn reserve_memory(&self, length: usize) -> Option<OwnedSemaphorePermit> {
         let length = length.min(self.config.throttling.large_request_bytes);
         // The semaphore is never closed.
         let length = u32::try_from(length).unwrap_or(u32::MAX);
         let _waiting = Arc::clone(&self.waiting);
-        self.large_requests.acquire_many(length).await.ok()
+        let memory = Arc::clone(&self.large_requests);
+        memory.acquire_many_owned(length).await.ok()
     }
 
     /// Returns whether clients are waiting for memory that other clients hold.

@@ -4,10 +4,11 @@
 //! first (start-time fair queuing), so an expensive request delays only its own client's later
 //! requests, and no connection starves.
 //!
-//! A request with a large response is scheduled only after its client has read all earlier output.
-//! A client that does not read therefore holds at most one large response. The size is only an
-//! estimate, so no request is scheduled while its client has too much unread output. A read that
-//! has to wait inside the service is the service's concern: see [`keepright_service::LongRead`].
+//! Each connection has one *window* of bytes. Its large requests, the estimates of its large
+//! responses and its unread output all count toward it. A message that does not fit waits until the
+//! window is empty, so a message of any size can pass. An estimate can be too low, so no request is
+//! scheduled while its client has too much unread output. A read that has to wait inside the
+//! service is the service's concern: see [`keepright_service::LongRead`].
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -15,10 +16,11 @@ use super::ConnectionId;
 use foldhash::HashMap;
 use keepright_service::ClientInput;
 use keepright_wire::jute::Request;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 
-/// A connection has at most one response above this size in memory.
+/// A response above this size needs space in the window of its connection.
 pub const LARGE_RESPONSE_BYTES: usize = keepright_service::requests::view::MAX_RESPONSE_BYTES;
 /// The maximum number of outstanding requests of one connection.
 const MAX_OUTSTANDING: usize = 500;
@@ -28,8 +30,8 @@ const OUTSTANDING_PER_RESERVED: usize = 16;
 /// The server neither reads nor schedules the requests of a connection that has this much unread
 /// output.
 const MAX_UNREAD_BYTES: usize = 1 << 20;
-/// Large responses are paused while all connections together have this much unread output.
-pub(crate) const MAX_TOTAL_UNREAD_BYTES: usize = 128 << 20;
+/// The number of windows that fit in the buffer.
+const WINDOWS_PER_BUFFER: usize = 8;
 /// The server time that open connections may use before a closed connection is cleaned up. Cleanup
 /// can be expensive, for example with thousands of watches.
 const CLEANUP_DELAY: Duration = Duration::from_millis(100);
@@ -72,6 +74,8 @@ pub struct Scheduler {
     global_limit: usize,
     /// The maximum number of requests in the actor at a time. Zero means no limit.
     max_in_flight: usize,
+    /// Large responses are paused while all connections together have this much unread output.
+    buffer_bytes: usize,
     /// The requests that are queued or in the actor.
     outstanding: usize,
     /// The requests that are in the actor.
@@ -94,6 +98,19 @@ struct Queue {
     /// The output that the client has not read, in bytes.
     unread_bytes: usize,
     is_closed: bool,
+    /// The number of requests that have their response.
+    completed: usize,
+    /// The parts of the window that requests hold until their response, by their number.
+    claims: BTreeMap<usize, Claim>,
+    /// The sum of those parts, in bytes.
+    claimed_bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Claim {
+    bytes: usize,
+    /// The request's part of the server's memory for requests.
+    memory: Option<OwnedSemaphorePermit>,
 }
 
 impl Queue {
@@ -101,19 +118,65 @@ impl Queue {
         self.inputs.len() + self.in_flight
     }
 
-    fn is_drained(&self) -> bool {
-        self.in_flight == 0 && self.unread_bytes == 0
+    /// Adds `bytes` to the claim of the outstanding request at `position`, which starts at 1.
+    fn claim(&mut self, position: usize, bytes: usize) -> &mut Claim {
+        self.claimed_bytes += bytes;
+        let claim = self.claims.entry(self.completed + position).or_default();
+        claim.bytes += bytes;
+        claim
+    }
+
+    fn complete(&mut self, responses: usize) {
+        self.in_flight -= responses;
+        self.completed += responses;
+        while let Some(first) = self.claims.first_entry()
+            && *first.key() <= self.completed
+        {
+            self.claimed_bytes -= first.remove().bytes;
+        }
+    }
+
+    fn fits(&self, bytes: usize, window: usize) -> bool {
+        bytes <= window.saturating_sub(self.claimed_bytes + self.unread_bytes)
+    }
+
+    /// Returns whether the first queued request may have a response of `bytes`. The requests behind
+    /// it must not delay it, even if they fill the window.
+    fn may_respond(&self, bytes: usize, window: usize) -> bool {
+        self.fits(bytes, window) || (self.in_flight == 0 && self.unread_bytes == 0)
     }
 }
 
 impl Scheduler {
     /// Creates a scheduler. `global_limit` is `globalOutstandingLimit`, and `max_in_flight` is
-    /// `request_throttle_max_requests`. Zero disables a limit.
-    pub fn new(global_limit: usize, max_in_flight: usize) -> Self {
+    /// `request_throttle_max_requests`. Zero disables these two limits. `buffer_bytes` is the memory
+    /// for unread output, of which the window of a connection is an eighth.
+    pub fn new(global_limit: usize, max_in_flight: usize, buffer_bytes: usize) -> Self {
         Self {
             global_limit,
             max_in_flight,
+            buffer_bytes,
             ..Self::default()
+        }
+    }
+
+    fn window(&self) -> usize {
+        self.buffer_bytes / WINDOWS_PER_BUFFER
+    }
+
+    /// Returns whether the server may read a large request of `bytes` from a connection.
+    pub fn has_window_for(&self, id: ConnectionId, bytes: usize) -> bool {
+        let queue = self.queues.get(&id);
+        queue.is_none_or(|it| it.outstanding() == 0 || it.fits(bytes, self.window()))
+    }
+
+    /// Lets the last queued request of a connection hold `memory` until its response. Each permit
+    /// is one byte.
+    pub fn hold_for_last(&mut self, id: ConnectionId, memory: OwnedSemaphorePermit) {
+        if let Some(queue) = self.queues.get_mut(&id) {
+            let position = queue.outstanding();
+            let claim = queue.claim(position, memory.num_permits());
+            claim.memory = Some(memory);
         }
     }
 
@@ -184,21 +247,20 @@ impl Scheduler {
         &mut self,
         size: impl Fn(&ClientInput) -> usize,
     ) -> Option<(ConnectionId, ClientInput)> {
+        let window = self.window();
         while self.is_ready()
             && let Some((virtual_time, id)) = self.pop_first()
         {
             let Some(queue) = self.queues.get_mut(&id) else {
                 continue;
             };
-            let is_large = queue
-                .inputs
-                .front()
-                .is_some_and(|input| size(input) > LARGE_RESPONSE_BYTES);
+            let bytes = queue.inputs.front().map_or(0, &size);
+            let is_large = bytes > LARGE_RESPONSE_BYTES;
             let is_backed_up = queue.unread_bytes >= MAX_UNREAD_BYTES;
-            if !queue.is_closed && (is_backed_up || is_large && !queue.is_drained()) {
+            if !queue.is_closed && (is_backed_up || is_large && !queue.may_respond(bytes, window)) {
                 continue; // `on_written` reschedules the connection.
             }
-            if is_large && !queue.is_closed && self.unread_bytes >= MAX_TOTAL_UNREAD_BYTES {
+            if is_large && !queue.is_closed && self.unread_bytes >= self.buffer_bytes {
                 self.blocked.insert((virtual_time, id));
                 continue;
             }
@@ -213,6 +275,9 @@ impl Scheduler {
             } else if !queue.is_closed {
                 queue.in_flight += 1;
                 self.in_flight += 1;
+                if is_large {
+                    queue.claim(queue.in_flight, bytes.min(window));
+                }
             } else if is_large {
                 self.stale += 1;
                 self.dropped += 1;
@@ -282,7 +347,7 @@ impl Scheduler {
     pub fn on_output(&mut self, id: ConnectionId, responses: usize, bytes: usize) {
         if let Some(queue) = self.queues.get_mut(&id).filter(|queue| !queue.is_closed) {
             let responses = responses.min(queue.in_flight);
-            queue.in_flight -= responses;
+            queue.complete(responses);
             queue.unread_bytes += bytes;
             self.in_flight -= responses;
             self.outstanding -= responses;
@@ -343,7 +408,7 @@ impl Scheduler {
 
     /// Returns whether large responses are paused because of too much unread output.
     pub fn is_full(&self) -> bool {
-        self.unread_bytes >= MAX_TOTAL_UNREAD_BYTES
+        self.unread_bytes >= self.buffer_bytes
     }
 }
 
@@ -352,6 +417,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    const BUFFER_BYTES: usize = 32 << 20;
     const MILLISECOND: Duration = Duration::from_millis(1);
 
     fn connection(n: u64) -> ConnectionId {
@@ -382,7 +448,7 @@ mod tests {
 
     #[test]
     fn a_late_connection_gets_its_share_of_the_global_limit() {
-        let mut scheduler = Scheduler::new(300, 0);
+        let mut scheduler = Scheduler::new(300, 0, BUFFER_BYTES);
         let ids = [1, 2, 3].map(ConnectionId);
         let ping = ClientInput::Request {
             xid: -2,
@@ -402,7 +468,7 @@ mod tests {
     #[test]
     fn a_pipeline_ends_at_each_limit() {
         let lengths = |max_in_flight, inputs: Vec<ClientInput>| {
-            let mut scheduler = Scheduler::new(0, max_in_flight);
+            let mut scheduler = Scheduler::new(0, max_in_flight, BUFFER_BYTES);
             scheduler.push_all(connection(1), inputs);
             Vec::from_iter(std::iter::from_fn(|| {
                 let (id, inputs) = scheduler.next_pipeline(size)?;
@@ -429,7 +495,7 @@ mod tests {
 
     #[test]
     fn the_connection_with_the_least_server_time_goes_first() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         for _ in 0..100 {
             scheduler.push(connection(1), request(0));
         }
@@ -446,7 +512,7 @@ mod tests {
 
     #[test]
     fn a_new_connection_gets_no_credit_for_earlier_time() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         for _ in 0..100 {
             scheduler.push(connection(1), request(0));
             serve(&mut scheduler);
@@ -461,7 +527,7 @@ mod tests {
 
     #[test]
     fn a_client_that_does_not_read_holds_only_one_large_response() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         for _ in 0..200 {
             scheduler.push(connection(1), request(3_000_000));
         }
@@ -482,8 +548,28 @@ mod tests {
     }
 
     #[test]
+    fn large_requests_and_responses_share_one_window() {
+        let id = connection(1);
+        let mut scheduler = Scheduler::new(0, 0, 8_000_000);
+        let memory = std::sync::Arc::new(tokio::sync::Semaphore::new(1_000_000));
+        while scheduler.has_window_for(id, 300_000) {
+            scheduler.push(id, request(0));
+            scheduler.hold_for_last(id, memory.clone().try_acquire_many_owned(300_000).unwrap());
+        }
+        (0..9).for_each(|_| scheduler.push(id, request(40_000)));
+        assert_eq!(std::iter::from_fn(|| serve(&mut scheduler)).count(), 3 + 2);
+        scheduler.on_output(id, 1, 20);
+        assert_eq!(memory.available_permits(), 400_000);
+        scheduler.on_written(id, 20);
+        assert_eq!(std::iter::from_fn(|| serve(&mut scheduler)).count(), 7);
+        scheduler.on_closed(id);
+        while scheduler.next(size).is_some() {}
+        assert_eq!(memory.available_permits(), 1_000_000);
+    }
+
+    #[test]
     fn requests_wait_after_a_response_that_was_larger_than_its_estimate() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         (0..2).for_each(|_| scheduler.push(connection(1), request(0)));
         assert_eq!(serve(&mut scheduler), Some(1));
         scheduler.on_output(connection(1), 1, MAX_UNREAD_BYTES);
@@ -493,7 +579,7 @@ mod tests {
     }
     #[test]
     fn the_total_unread_output_is_bounded() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         for n in 0..1000 {
             scheduler.push(connection(n), request(1 << 20));
         }
@@ -502,10 +588,7 @@ mod tests {
             scheduler.on_output(connection(n), 1, 1 << 20);
             served += 1;
         }
-        assert_eq!(
-            (served, scheduler.is_full()),
-            (MAX_TOTAL_UNREAD_BYTES >> 20, true)
-        );
+        assert_eq!((served, scheduler.is_full()), (BUFFER_BYTES >> 20, true));
         for _ in 0..2 {
             scheduler.push(connection(1000), request(LARGE_RESPONSE_BYTES));
             assert_eq!(
@@ -533,8 +616,8 @@ mod tests {
     #[test]
     fn free_memory_wakes_only_the_clients_that_it_can_serve() {
         const CLIENTS: u64 = 500;
-        let mut scheduler = Scheduler::new(0, 0);
-        (0..CLIENTS).for_each(|n| scheduler.push(connection(n), request(MAX_TOTAL_UNREAD_BYTES)));
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
+        (0..CLIENTS).for_each(|n| scheduler.push(connection(n), request(BUFFER_BYTES)));
         let examined = std::cell::Cell::new(0);
         let counted = |input: &ClientInput| {
             examined.set(examined.get() + 1);
@@ -543,16 +626,16 @@ mod tests {
         for id in (0..CLIENTS).map(connection) {
             assert_eq!(scheduler.next(counted).unwrap().0, id);
             scheduler.on_served(id, MILLISECOND);
-            scheduler.on_output(id, 1, MAX_TOTAL_UNREAD_BYTES);
+            scheduler.on_output(id, 1, BUFFER_BYTES);
             assert!(scheduler.next(counted).is_none() && !scheduler.is_ready());
-            scheduler.on_written(id, MAX_TOTAL_UNREAD_BYTES);
+            scheduler.on_written(id, BUFFER_BYTES);
         }
         assert!(examined.get() < 2 * CLIENTS, "{examined:?}");
     }
 
     #[test]
     fn outstanding_requests_are_limited_per_connection_and_globally() {
-        let mut scheduler = Scheduler::new(1000, 0);
+        let mut scheduler = Scheduler::new(1000, 0, BUFFER_BYTES);
         for _ in 0..MAX_OUTSTANDING {
             assert!(scheduler.may_read(connection(1)));
             scheduler.push(connection(1), request(0));
@@ -565,7 +648,7 @@ mod tests {
             assert_eq!(scheduler.may_read(connection(2)), !is_over_limit, "{n}");
         }
         assert!(scheduler.may_read(connection(504)));
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         scheduler.push(connection(1), request(0));
         assert!(scheduler.may_read(connection(1)), "there is no limit");
         assert_eq!(serve(&mut scheduler), Some(1));
@@ -578,7 +661,7 @@ mod tests {
 
     #[test]
     fn the_number_of_requests_in_the_actor_is_limited() {
-        let mut scheduler = Scheduler::new(0, 2);
+        let mut scheduler = Scheduler::new(0, 2, BUFFER_BYTES);
         for n in 0..4 {
             scheduler.push(connection(n), request(0));
         }
@@ -594,7 +677,7 @@ mod tests {
 
     #[test]
     fn cleanup_of_closed_connections_is_delayed_but_not_starved() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         (1..=9).for_each(|n| scheduler.push(connection(n), request(0)));
         while serve(&mut scheduler).is_some() {}
         (1..=9).for_each(|n| scheduler.on_closed(connection(n)));
@@ -609,7 +692,7 @@ mod tests {
 
     #[test]
     fn requests_of_a_closed_connection_run_unless_their_response_is_large() {
-        let mut scheduler = Scheduler::new(0, 0);
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         for size in [1, 2, 1 << 20, 3] {
             scheduler.push(connection(1), request(size));
         }
@@ -632,10 +715,10 @@ mod tests {
 
     #[test]
     fn closing_a_connection_releases_its_output_budget() {
-        let mut scheduler = Scheduler::new(0, 0);
-        (1..=3).for_each(|n| scheduler.push(connection(n), request(MAX_TOTAL_UNREAD_BYTES)));
+        let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
+        (1..=3).for_each(|n| scheduler.push(connection(n), request(BUFFER_BYTES)));
         assert_eq!((serve(&mut scheduler), scheduler.waiting()), (Some(1), 2));
-        scheduler.on_output(connection(1), 1, MAX_TOTAL_UNREAD_BYTES);
+        scheduler.on_output(connection(1), 1, BUFFER_BYTES);
         assert_eq!(serve(&mut scheduler), None);
         scheduler.on_written(connection(1), 0);
         assert!(!scheduler.is_ready(), "the event loop may sleep");
@@ -653,7 +736,7 @@ mod tests {
         fn every_request_is_scheduled_and_no_state_leaks(
             steps in prop::collection::vec((0..6_u8, 0..5_u64, 0..40_000_usize), 0..400),
         ) {
-            let mut scheduler = Scheduler::new(10, 3);
+            let mut scheduler = Scheduler::new(10, 3, BUFFER_BYTES);
             let mut submitted = vec![Vec::new(); 5];
             let mut served = vec![Vec::new(); 5];
             let mut with_actor: VecDeque<(ConnectionId, usize)> = VecDeque::new();

@@ -42,11 +42,20 @@ pub fn actor_configs(
     (zab, service)
 }
 
-/// Limits the queued watch events to a quarter of the memory, if its size is known.
+/// Reduces the buffers for clients to their parts of the memory, if its size is known.
 pub fn fit_to_memory(config: &mut Config, memory_bytes: Option<u64>) {
-    if let Some(bytes) = memory_bytes {
-        let limit = &mut config.service.max_queued_event_bytes;
-        *limit = usize::try_from(bytes / 4).unwrap_or(usize::MAX).min(*limit);
+    let disk = None;
+    let buffer = Resources { memory_bytes, disk }.buffer_bytes();
+    let events = memory_bytes.and_then(|it| usize::try_from(it / 4).ok());
+    for (limit, part) in [
+        (&mut config.throttling.large_request_bytes, buffer),
+        (&mut config.throttling.response_bytes, buffer),
+        (
+            &mut config.service.max_queued_event_bytes,
+            events.unwrap_or(usize::MAX),
+        ),
+    ] {
+        *limit = part.min(*limit);
     }
 }
 

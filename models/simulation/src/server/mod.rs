@@ -102,6 +102,7 @@ impl Server {
             port: Port::new(Scheduler::new(
                 limits.outstanding,
                 limits.max_concurrent_requests,
+                limits.response_bytes,
             )),
             log: Log::new(dir),
             wakes_at: Duration::MAX,

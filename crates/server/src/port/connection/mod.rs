@@ -21,7 +21,7 @@ pub(crate) mod wrong_protocol;
 
 use super::auth::{Admission, Authenticator, EnsembleMatch};
 use super::exchange::InputBatch;
-use super::scheduler::{MAX_TOTAL_UNREAD_BYTES, Scheduler};
+use super::scheduler::Scheduler;
 use super::{ClientPort, ConnectionId, PortKind};
 use crate::port::auth::audit::AuditTrail;
 use crate::port::commands::four_letter;
@@ -32,7 +32,7 @@ use crate::port::connection::wrong_protocol::{KeeperHandshake, WrongProtocol};
 use crate::port::limits::rate_limit::{self, Limiter};
 use crate::port::limits::throttle::SessionKind;
 use crate::port::monitoring::stats::{LENGTH_PREFIX_BYTES, PING};
-use bytes::Buf;
+use bytes::{Buf, BytesMut};
 use keepright_security::tls;
 use keepright_service::{ClientInput, LongRead};
 use keepright_wire::jute;
@@ -48,6 +48,7 @@ use std::task::Poll;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{spawn_blocking, yield_now};
 use tokio::time::{sleep, timeout, timeout_at};
 
@@ -57,9 +58,9 @@ const MAX_CONNECT_BYTES: usize = 1 << 10;
 const PREFIX_BYTES: usize = 4 << 10;
 /// The timeout for reading that prefix.
 const PREFIX_TIMEOUT: Duration = Duration::from_secs(30);
-/// Requests above this size share the `largeRequestMaxBytes` budget. A connection may have only one
-/// of them in flight.
-const LARGE_REQUEST_BYTES: usize = 64 << 10;
+/// Requests above this size need space in the window of their connection, and in the memory for
+/// requests. The limits on the number of requests bound the memory of the smaller ones.
+const LARGE_REQUEST_BYTES: usize = 4 << 10;
 /// The timeout for a client to accept output, or to finish sending a large request.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Replaces [`STALL_TIMEOUT`] while other clients wait for memory.
@@ -322,16 +323,16 @@ impl Connection<'_> {
             // `whoAmI` shows this identity, which explains why the client passes every ACL check.
             auth_ids.push(AuthId::new("super", "skipACL"));
         }
-        let inputs = vec![ClientInput::Connect {
+        let connect = ClientInput::Connect {
             request,
             from: address.ip().to_canonical(),
             auth_ids,
-        }];
-        self.submit(InputBatch { inputs, size });
-        let inputs = vec![self.read_requests(frames, &mut authenticator).await?];
+        };
+        self.submit(InputBatch::of(connect, size));
+        let failure = self.read_requests(frames, &mut authenticator).await?;
         self.port.stats.lock().connects.auth_failures += 1;
         sleep(AUTH_FAILURE_DELAY).await;
-        self.submit(InputBatch { inputs, size: 0 });
+        self.submit(InputBatch::of(failure, 0));
         // Ignore further input until the actor closes the connection.
         std::future::pending().await
     }
@@ -352,24 +353,22 @@ impl Connection<'_> {
         loop {
             let length = self.length(frames).await?;
             let mut max_requests = self.read_capacity().await.min(MAX_BATCH_REQUESTS);
-            // A large request reserves memory first, and keeps the reservation until its response.
-            let (first, reservation) = if length > LARGE_REQUEST_BYTES {
+            // A large request reserves memory first, and keeps it until its response.
+            let (first, memory) = if length > LARGE_REQUEST_BYTES {
                 max_requests = 1;
-                let reservation = Box::pin(self.port.reserve_memory(length)).await;
-                self.port.request_turns.wait(length).await;
-                let message = self.with_stall_timeout(frames.take(length), Direction::Request);
-                (Box::pin(message).await?, Some(reservation))
+                Box::pin(self.read_large(frames, length)).await?
             } else {
-                (frames.take(length).await?, None)
+                let first = frames.take(length).await?;
+                let received = length + frames.buffered_bytes().min(MANY_REQUESTS_BYTES);
+                if received > MANY_REQUESTS_BYTES {
+                    self.port.request_turns.wait(received).await;
+                }
+                (first, None)
             };
-            let received = length + frames.buffered_bytes().min(MANY_REQUESTS_BYTES);
-            if received > MANY_REQUESTS_BYTES {
-                self.port.request_turns.wait(received).await;
-            }
             let mut batch = InputBatch::default();
             let expected = 1 + frames.buffered_bytes() / (LENGTH_PREFIX_BYTES + length);
             batch.inputs.reserve(expected.min(max_requests));
-            let mut pause = Duration::ZERO;
+            let mut delayed = None;
             let others = std::iter::from_fn(|| frames.take_now(small));
             for message in std::iter::once(first).chain(others).take(max_requests) {
                 batch.size += LENGTH_PREFIX_BYTES + message.len();
@@ -389,33 +388,49 @@ impl Connection<'_> {
                             }
                             limiter.on_new_identity();
                         }
-                        pause = limiter.charge(&input, self);
+                        let pause = limiter.charge(&input, self);
+                        if !pause.is_zero() {
+                            delayed = Some((Box::new(input), Instant::now() + pause));
+                            break;
+                        }
                         batch.inputs.push(input);
                     }
                 }
-                if !pause.is_zero() {
-                    break;
-                }
             }
+            let mut restores_watches = batch.inputs.iter().any(is_set_watches);
+            if let Some((input, end)) = delayed {
+                served_bytes += self.submit(batch);
+                Box::pin(self.pause(frames, &mut limiter, end)).await?;
+                restores_watches |= is_set_watches(&input);
+                batch = InputBatch::of(*input, 0);
+            }
+            served_bytes += self.submit(InputBatch { memory, ..batch });
             // A later write would force the service to restore all watches in one step.
-            let restores_watches = batch.inputs.iter().any(is_set_watches);
-            served_bytes += self.submit(batch);
-            let paused_until = (!pause.is_zero()).then(|| Instant::now() + pause);
-            if reservation.is_some() || restores_watches {
+            if restores_watches {
                 self.until(|scheduler| scheduler.is_idle(self.id)).await;
             }
-            drop(reservation);
             if limiter.end_read_ahead(frames.buffered_bytes()) {
                 frames.shrink();
-            }
-            if let Some(end) = paused_until {
-                Box::pin(self.pause(frames, &mut limiter, end)).await?;
             }
             if served_bytes > YIELD_AFTER_BYTES {
                 served_bytes = 0;
                 yield_now().await;
             }
         }
+    }
+
+    /// Reads a large request of `length` bytes, and returns it with the memory that it holds.
+    async fn read_large(
+        &self,
+        frames: &mut Frames<impl AsyncRead + Unpin>,
+        length: usize,
+    ) -> io::Result<(BytesMut, Option<OwnedSemaphorePermit>)> {
+        self.until(|scheduler| scheduler.has_window_for(self.id, length))
+            .await;
+        let memory = self.port.reserve_memory(length).await;
+        self.port.request_turns.wait(length).await;
+        let message = self.with_stall_timeout(frames.take(length), Direction::Request);
+        Ok((message.await?, memory))
     }
 
     /// Submits only pings until `end`. Some clients disconnect if a ping has no response, even
@@ -433,12 +448,11 @@ impl Connection<'_> {
                 self.read_capacity().await;
                 let before = frames.buffered_bytes();
                 if frames.take_ping() {
-                    let inputs = vec![ClientInput::Request {
+                    let ping = ClientInput::Request {
                         xid: PING,
                         request: Request::Ping,
-                    }];
-                    let size = before - frames.buffered_bytes();
-                    self.submit(InputBatch { inputs, size });
+                    };
+                    self.submit(InputBatch::of(ping, before - frames.buffered_bytes()));
                     yield_now().await;
                 } else if limiter.may_read_ahead(before) {
                     frames.read_ahead().await?;
@@ -535,7 +549,7 @@ impl Connection<'_> {
             let bytes = match self.handle.take() {
                 WriterAction::Write(bytes) => bytes,
                 WriterAction::Make(read) => {
-                    let size = read.size().min(MAX_TOTAL_UNREAD_BYTES) as u32;
+                    let size = read.size().min(self.port.config.throttling.response_bytes) as u32;
                     // The semaphore is never closed.
                     _reservation = self.port.deferred_memory.acquire_many(size).await;
                     let bytes = Box::pin(self.build_deferred(read)).await?;
@@ -665,6 +679,10 @@ impl rate_limit::Client for Connection<'_> {
         let mut all = self.handle.identities.lock().clone();
         all.add(AuthId::ip(self.handle.address.ip()));
         all
+    }
+
+    fn checks_acls(&self) -> bool {
+        !self.port.config.skip_acl
     }
 
     fn session_timeout(&self) -> Duration {

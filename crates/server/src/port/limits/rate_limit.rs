@@ -1,9 +1,12 @@
 //! The limits on the rates of tenants. They delay requests, and never reject one.
 //!
-//! Each limit is a token bucket that can go into debt. A request is served at once and charged to
-//! its buckets, and its connection then *pauses* until the debt is paid. Two rules keep the session
-//! open. A pause is shorter than the client's read timeout, and a paused connection reads ahead, so
-//! that pings overtake the requests that wait.
+//! Each limit is a token bucket that can go into debt. A request is charged to its buckets, and its
+//! connection then *pauses* until the debt is paid. Only then is the request served. Two rules keep
+//! the session open. A pause is shorter than the client's read timeout, and a paused connection
+//! reads ahead, so that pings overtake the requests that wait.
+//!
+//! The superuser is exempt. An operation that an ACL forbids is charged only to its address, so a
+//! stranger cannot use up the rate of a tenant.
 //!
 //! Spec: `spec/service/tenants.md`.
 
@@ -11,7 +14,7 @@ use crate::port::monitoring::operation::{operations, request_bytes};
 use keepright_service::ClientInput;
 use keepright_service::tenants::{Limits, Resource, Tenant};
 use keepright_wire::jute::Request;
-use keepright_wire::znode::{Identities, Tree};
+use keepright_wire::znode::{Identities, Perms, Tree, acl, path};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,6 +36,8 @@ pub(crate) struct RateLimits {
     /// The version of the limits from which the buckets were made.
     version: AtomicU64,
     buckets: Mutex<Vec<Arc<Bucket>>>,
+    /// The latest tree, while there are buckets.
+    tree: Mutex<Option<Tree>>,
     long_read_aheads: Semaphore,
 }
 
@@ -41,6 +46,7 @@ impl RateLimits {
         Self {
             version: AtomicU64::new(0),
             buckets: Mutex::default(),
+            tree: Mutex::default(),
             long_read_aheads: Semaphore::new(MAX_LONG_READ_AHEADS),
         }
     }
@@ -50,7 +56,31 @@ impl RateLimits {
         let version = Limits::version(tree).0;
         if version != self.version.load(Ordering::Relaxed) {
             self.replace(version, &Limits::of(tree), Instant::now());
+            *self.tree.lock() = (!self.buckets.lock().is_empty()).then(|| tree.clone());
+        } else if let Some(latest) = self.tree.lock().as_mut() {
+            latest.clone_from(tree);
         }
+    }
+
+    /// Returns false if an ACL forbids `operation`. A missing znode has the ACL of its nearest
+    /// ancestor here.
+    fn permits(&self, operation: &Request, auth: &Identities) -> bool {
+        let (znode, perms) = match operation {
+            Request::Create { path, .. } => (path::parent(path), Perms::CREATE),
+            Request::Delete { path, .. } => (path::parent(path), Perms::DELETE),
+            Request::SetData { .. } => (operation.path(), Perms::WRITE),
+            Request::SetAcl { .. } => (operation.path(), Perms::ADMIN),
+            Request::GetData { .. } | Request::GetChildren { .. } => {
+                (operation.path(), Perms::READ)
+            }
+            _ => (operation.path(), Perms::ALL), // Any permission may be enough.
+        };
+        let Some(tree) = self.tree.lock().clone() else {
+            return true;
+        };
+        let mut upward = std::iter::successors(znode, |it| path::parent(it));
+        let node = upward.find_map(|it| tree.node(it));
+        node.is_none_or(|it| acl::permits(it.acl, perms, auth))
     }
 
     fn replace(&self, version: u64, limits: &Limits, now: Instant) {
@@ -80,13 +110,13 @@ struct Bucket {
 
 impl Bucket {
     /// Returns the tokens that a request needs. For an identity, the client must have it.
-    fn cost(&self, request: &Request) -> usize {
+    fn cost(&self, request: &Request, permits: impl Fn(&Request) -> bool) -> usize {
         if self.resource != Resource::Requests && !request.class().is_write() {
             return 0;
         }
         let own = operations(request).iter().filter(|it| match &self.tenant {
-            Tenant::Identity(_) => true,
-            subtree => it.path().is_some_and(|path| subtree.has_path(path)),
+            Tenant::Identity(id) => id.scheme == "ip" || permits(it),
+            subtree => it.path().is_some_and(|path| subtree.has_path(path)) && permits(it),
         });
         match self.resource {
             Resource::WriteBytes => own.map(request_bytes).sum(),
@@ -118,6 +148,7 @@ pub(crate) struct Limiter<'a> {
 /// The facts about a client that a [`Limiter`] needs. It requests them only if there are limits.
 pub(crate) trait Client {
     fn identities(&self) -> Identities;
+    fn checks_acls(&self) -> bool;
     fn session_timeout(&self) -> Duration;
     fn now(&self) -> Instant;
 }
@@ -137,7 +168,7 @@ impl<'a> Limiter<'a> {
         self.version = None;
     }
 
-    /// Charges an input to its buckets, and returns the pause that must follow it.
+    /// Charges an input to its buckets, and returns the pause that must precede it.
     #[inline]
     pub(crate) fn charge(&mut self, input: &ClientInput, client: &dyn Client) -> Duration {
         let version = Some(self.limits.version.load(Ordering::Relaxed));
@@ -151,8 +182,10 @@ impl<'a> Limiter<'a> {
         if matches!(request, Request::Ping | Request::CloseSession) {
             return pause;
         }
+        let permits =
+            |it: &_| !client.checks_acls() || self.limits.permits(it, &client.identities());
         for bucket in &self.buckets {
-            if let tokens @ 1.. = bucket.cost(request) {
+            if let tokens @ 1.. = bucket.cost(request, permits) {
                 let max_pause = client.session_timeout() / PAUSES_PER_TIMEOUT;
                 pause = pause.max(bucket.take(tokens, client.now(), max_pause));
             }
@@ -165,7 +198,9 @@ impl<'a> Limiter<'a> {
         if !self.buckets.is_empty() {
             let auth = client.identities();
             self.buckets.retain(|it| {
-                matches!(it.tenant, Tenant::Subtree(_)) || it.tenant.has_client(&auth)
+                let applies =
+                    matches!(it.tenant, Tenant::Subtree(_)) || it.tenant.has_client(&auth);
+                applies && !auth.is_superuser()
             });
         }
     }
@@ -194,6 +229,10 @@ mod tests {
     impl Client for Instant {
         fn identities(&self) -> Identities {
             [keepright_wire::znode::AuthId::digest(b"anna:secret")].into()
+        }
+
+        fn checks_acls(&self) -> bool {
+            true
         }
 
         fn session_timeout(&self) -> Duration {

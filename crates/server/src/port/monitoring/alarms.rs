@@ -8,7 +8,7 @@
 use crate::config::Config;
 use keepright_client::status::{Alarm, AlarmKind};
 use keepright_security::tls::Expiry;
-use keepright_service::capacity::Resources;
+use keepright_service::capacity::{ALARM_PERCENT, Resources};
 use keepright_service::digest::Comparison;
 use keepright_service::quorum::QuorumStatus;
 use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
@@ -18,8 +18,6 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of znodes whose counters are listed.
 const MAX_ZNODES: usize = 8;
-/// The part of a capacity whose use raises an alarm.
-const CAPACITY_PERCENT: u64 = 80;
 /// The interval at which the log repeats an alarm.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -187,7 +185,7 @@ fn of_capacity(quorum: &QuorumStatus, raise: &mut dyn FnMut(AlarmKind, &str)) {
                 "stop the client that `keepright top --sort watches` shows",
             ),
         ] {
-            if used >= most / 100 * CAPACITY_PERCENT {
+            if used >= most / 100 * ALARM_PERCENT {
                 let text = format!(
                     "there are {used} {what}, and the {place} allows {most}; {remedy}, or enlarge \
                      the {place}"

@@ -6,6 +6,7 @@ use crate::port::monitoring::operation::{operations, request_bytes};
 use foldhash::HashMap;
 use keepright_client::status::top::{Load, MAX_DEPTH};
 use keepright_service::ClientInput;
+use keepright_service::capacity::REFUSED;
 use keepright_wire::jute::{MultiResult, Reply, Request, Response};
 use keepright_wire::znode::{ErrorCode, SessionId, TxnBody};
 use std::collections::VecDeque;
@@ -27,7 +28,7 @@ pub(crate) struct Usage {
     pub(super) reads: Frequent<Aggregate, MAX_NAMESPACES>,
     /// The sizes of the applied writes in each namespace.
     pub(super) writes: Frequent<Aggregate, MAX_NAMESPACES>,
-    /// The responses with the error `QuotaExceeded` in each namespace.
+    /// The requests that a quota or a limit has refused in each namespace.
     pub(super) rejections: Frequent<u64, MAX_NAMESPACES>,
     /// The number of times that a rate limit has paused a connection.
     pub(super) pauses: u64,
@@ -79,7 +80,7 @@ impl Usage {
         operation: &Pending,
         result: Result<usize, ErrorCode>,
     ) {
-        let is_rejected = result == Err(ErrorCode::QuotaExceeded);
+        let is_rejected = matches!(result, Err(ErrorCode::QuotaExceeded | REFUSED));
         let read_bytes = result.ok().filter(|_| operation.reads_tree);
         let read_bytes = read_bytes.map(|it| (operation.bytes as usize + it + STAT_BYTES) as u64);
         if (is_rejected || read_bytes.is_some())
