@@ -9,7 +9,8 @@ use std::process::ExitCode;
 pub const HELP: &str = "\
 The command reads the configuration file, myid, and the keys and certificates that the file refers
 to. It also tests whether it can write to the data directories, so run it as the server's user. It
-opens no ports. To check the contents of the data directory, use `keepright fsck`.
+reads the data, and warns if the memory or the disk is too small for it. It opens no ports. To check
+each file of the data directory, use `keepright fsck`.
 
 Exit codes:
   0  a server would start, possibly with warnings
@@ -45,7 +46,12 @@ pub struct Options {
 pub fn run(options: &Options) -> ExitCode {
     let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
         Ok(config) => {
-            let warnings = [config.warnings.clone(), config_check::warnings(&config)].concat();
+            let warnings = [
+                config.warnings.clone(),
+                config_check::warnings(&config),
+                config_check::data_warnings(&config),
+            ]
+            .concat();
             let errors = config_check::errors(&config);
             (Some(config), errors, warnings)
         }

@@ -1,18 +1,21 @@
 //! Checks a configuration without starting a server, for `keepright config check`.
 //!
-//! The checks open no ports, read no data files and leave no files behind.
+//! The checks open no ports and leave no files behind.
 //!
 //! Spec: `spec/server/server.md`.
 
 use crate::config::{Config, HttpAddress};
 use crate::peer::identity::Identity;
+use crate::runtime::machine::memory_limit;
 use keepright_security::tls::ReloadingAcceptor;
+use keepright_service::capacity::{ALARM_PERCENT, Resources};
+use keepright_storage::{Layout, ZooKeeperCodec, inspect};
 use keepright_wire::members::Endpoint;
 
 /// Returns a message for each directory, key or certificate that would prevent a start.
 pub fn errors(config: &Config) -> Vec<String> {
     let mut errors = Vec::new();
-    let layout = keepright_storage::Layout::from(config);
+    let layout = Layout::from(config);
     let missing = layout.must_exist().err();
     let missing = missing.filter(|_| !config.create_directories);
     let unusable = missing.or_else(|| layout.check_access().err());
@@ -41,6 +44,42 @@ pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = repeated_ports(config);
     warnings.extend(even_voters(config));
     warnings
+}
+
+/// Reads the data of a server, and returns its [`capacity_warnings`]. `keepright fsck` reports
+/// unreadable data, so this does not.
+pub fn data_warnings(config: &Config) -> Vec<String> {
+    let layout = Layout::from(config);
+    let digests = config.service.digests;
+    let trial = inspect::trial_recovery(&layout, &ZooKeeperCodec { digests });
+    let size = trial.map_or(0, |it| it.logical_size);
+    capacity_warnings(&layout, Some(config), size)
+}
+
+/// Returns a warning for each resource whose capacity a tree of `logical_size` bytes nearly fills or
+/// exceeds. Without a configuration, the server may use all of this machine.
+pub fn capacity_warnings(
+    layout: &Layout,
+    config: Option<&Config>,
+    logical_size: u64,
+) -> Vec<String> {
+    let max_disk_bytes = config.and_then(|it| it.disk_bytes).unwrap_or(u64::MAX);
+    let resources = Resources {
+        memory_bytes: memory_limit(config.and_then(|it| it.memory_bytes)),
+        disk: inspect::space(layout, max_disk_bytes).filter(|_| max_disk_bytes > 0),
+    };
+    let capacities = [
+        ("memory", resources.data_bytes_in_memory()),
+        ("volume of dataDir", resources.data_bytes_on_disk()),
+    ];
+    let warning = |(place, capacity): (&str, Option<u64>)| {
+        let capacity = capacity.filter(|it| logical_size > it / 100 * ALARM_PERCENT)?;
+        Some(format!(
+            "there are {logical_size} bytes of data, and the {place} allows {capacity}; a full \
+             ensemble refuses new data, so delete znodes, or enlarge the {place}"
+        ))
+    };
+    capacities.into_iter().filter_map(warning).collect()
 }
 
 /// Returns a warning if the number of voters is even. Weighted groups have no such simple rule.

@@ -6,11 +6,11 @@ import shutil
 from pathlib import Path
 
 import pytest
-from kazoo.exceptions import QuotaExceededError
+from kazoo.exceptions import OperationTimeoutError
 
 from harness.clients import connected
 from harness.ensemble import Ensemble
-from harness.process import eventually, sh
+from harness.process import attempt, eventually, sh
 
 pytestmark = pytest.mark.ci
 
@@ -27,7 +27,7 @@ def mount(directory, mebibytes):
 def is_admitted(write, path):
     try:
         write(path, VALUE)
-    except QuotaExceededError:
+    except OperationTimeoutError:
         return False
     return True
 
@@ -43,12 +43,12 @@ def has_alarm(servers, kind):
 
 
 def fill_restart_and_clean_up(servers, alarm, overwrites):
-    """Run a client with a leak against servers of which a quorum holds 2 MiB."""
+    """Run a client with a leak against servers of which a quorum holds 4 MiB."""
     with servers.running():
         with connected(servers.hosts) as client:
             client.create("/leak", VALUE)
-            created = sum(is_admitted(client.create, f"/leak/{number}") for number in range(60))
-            assert 30 <= created <= 40
+            created = sum(is_admitted(client.create, f"/leak/{number}") for number in range(120))
+            assert 70 <= created <= 82
             overwrite(client, overwrites)
         eventually(lambda: has_alarm(servers, alarm), "the alarm is raised")
         servers.check_alive()
@@ -57,7 +57,7 @@ def fill_restart_and_clean_up(servers, alarm, overwrites):
         servers.wait_serving()
         with connected(servers.hosts) as client:
             assert len(client.get_children("/leak")) == created
-            with pytest.raises(QuotaExceededError):
+            with pytest.raises(OperationTimeoutError):
                 client.create("/more", VALUE * 12)
             client.delete("/leak", recursive=True)
             client.create("/more", VALUE * 12)
@@ -65,9 +65,63 @@ def fill_restart_and_clean_up(servers, alarm, overwrites):
 
 
 def test_a_runaway_client_does_not_exhaust_the_memory(keepright):
-    limits = {1: 8 * MIB, 2: 8 * MIB, 3: 0}
+    limits = {1: 16 * MIB, 2: 16 * MIB, 3: 0}
     servers = Ensemble(keepright, lines=lambda sid: [f"admission.memoryBytes={limits[sid]}"])
     fill_restart_and_clean_up(servers, "memory", overwrites=10)
+
+
+def fill(client):
+    """Add data until even an empty znode is refused."""
+    for size in [100_000, 1000, 0]:
+        with pytest.raises(OperationTimeoutError):
+            for _ in range(1000):
+                client.create("/runaway/", bytes(size), sequence=True, makepath=True)
+
+
+@pytest.mark.settings(f"admission.memoryBytes={16 * MIB}")
+def test_recipes_fail_over_while_a_client_fills_the_ensemble(servers, cleanup):
+    runaway = cleanup.enter_context(connected(servers.hosts))
+    for name in ["before", "after"]:
+        fill(runaway)
+        with connected(servers.hosts) as successor:
+            waiter = successor.Lock(f"/{name}/lock")
+            with connected(servers.hosts) as holder:
+                assert holder.Lock(f"/{name}/lock").acquire(timeout=30)
+                holder.Party(f"/{name}/party").join()
+                assert not waiter.acquire(blocking=False)
+            assert waiter.acquire(timeout=30)
+            counter = successor.Counter(f"/{name}/counter")
+            counter += 1
+        leader = servers.leader()
+        servers.kill(leader)
+        servers.start(leader)
+        servers.wait_serving()
+        runaway.retry(runaway.exists, "/")
+
+
+def test_the_checks_warn_before_a_start_with_too_much_data(keepright):
+    servers = Ensemble(keepright, count=1)
+    with servers.running(), connected(servers.hosts) as client:
+        for _ in range(80):
+            client.create("/value", VALUE, sequence=True)
+    check = [keepright, "config", "check", "--strict", f"{servers.home(1)}/zoo.cfg", "-D"]
+    for key, place in [("memoryBytes", "memory"), ("diskBytes", "volume of dataDir")]:
+        result = attempt(*check, f"admission.{key}={16 * MIB}")
+        assert result.returncode == 1 and f"enlarge the {place}" in result.stdout
+        assert "enlarge" not in attempt(*check, f"admission.{key}={32 * MIB}").stdout
+
+
+@pytest.mark.namespaces
+def test_a_lock_is_created_when_another_program_has_filled_the_volume(keepright):
+    servers = Ensemble(keepright, count=1)
+    home = Path(servers.home(1), "version-2")
+    mount(servers.home(1), 256)
+    with servers.running(), connected(servers.hosts) as client:
+        for _ in range(200):
+            client.create("/leak", VALUE, sequence=True)
+        sh(f"fallocate -l {shutil.disk_usage(home).free - 16 * MIB} {home}/ballast")
+        eventually(lambda: has_alarm(servers, "disk_space"), "the alarm is raised")
+        assert client.Lock("/lock").acquire(timeout=30)
 
 
 @pytest.mark.namespaces

@@ -2,6 +2,7 @@
 
 use keepright_platform::console;
 use keepright_platform::{errln, outln};
+use keepright_server::config_check;
 use keepright_storage::inspect::dump::{self, DumpError, Selection};
 use keepright_storage::inspect::{self, FileState};
 use keepright_storage::{Layout, StorageError};
@@ -90,7 +91,8 @@ pub const EXIT_UNREADABLE: u8 = 2;
 
 /// Checks a data directory and prints the findings.
 pub fn fsck(directory: &Directory) -> anyhow::Result<ExitCode> {
-    let report = inspect::fsck(&directory.layout()?)?;
+    let layout = directory.layout()?;
+    let report = inspect::fsck(&layout)?;
     if report.in_use {
         outln!("a server is using this directory; its last file is still being written");
     }
@@ -118,6 +120,9 @@ pub fn fsck(directory: &Directory) -> anyhow::Result<ExitCode> {
             outln!("A SERVER CANNOT START FROM THIS DIRECTORY ALONE: {error}");
         }
         Err(error) => outln!("A SERVER CANNOT START FROM THIS DIRECTORY: {error}"),
+    }
+    for warning in config_check::capacity_warnings(&layout, None, report.logical_size) {
+        outln!("warning: {warning}");
     }
     Ok(if report.is_valid() { 0 } else { EXIT_CORRUPT }.into())
 }

@@ -10,16 +10,19 @@ pub(crate) mod zookeeper_verdict;
 
 use crate::directory::layout::{Layout, is_locked};
 use crate::directory::pairing;
+use crate::disk::space::Usage;
 use crate::error::StorageError;
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::log::replacement::pending_replacement;
 use crate::metadata::epochs::EpochFile;
 use crate::metadata::{self, Copies, CopyState};
-use crate::recovery::{examine_complete, temporary_files};
+use crate::recovery::{Recovered, examine_complete, temporary_files};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use keepright_service::ZooKeeper;
+use keepright_service::migration::Replay;
 use keepright_types::Zxid;
+use keepright_types::storage::DiskSpace;
 use keepright_wire::znode::{Tree, acl};
 use std::path::{Path, PathBuf};
 
@@ -61,6 +64,19 @@ pub struct Report {
     pub in_use: bool,
     /// A description of the state that a server would recover, or the error that would stop it.
     pub start: Result<String, StorageError>,
+    /// The [logical size](Tree::logical_size) of that state, or 0 after an error.
+    pub logical_size: u64,
+}
+
+/// The result of a [`trial_recovery`].
+#[derive(Debug)]
+pub struct Trial {
+    /// The last zxid of the history.
+    pub last_zxid: Zxid,
+    /// The [logical size](Tree::logical_size) of the tree after that transaction.
+    pub logical_size: u64,
+    /// The warnings that a start would log.
+    pub warnings: Vec<String>,
 }
 
 impl FileState {
@@ -131,21 +147,35 @@ fn above_version(dir: &Path) -> PathBuf {
 /// during an attempt.
 const MAX_ATTEMPTS_IN_USE: usize = 5;
 
-/// Reads a directory as a starting server does, while another server may be writing to it. Returns
-/// the last zxid and the warnings.
+/// Reads a directory as a starting server does, while another server may be writing to it.
 ///
 /// # Errors
 /// Returns the error that would prevent the start.
-pub fn trial_recovery(
-    layout: &Layout,
-    codec: &ZooKeeperCodec,
-) -> Result<(Zxid, Vec<String>), StorageError> {
+pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, StorageError> {
     let attempt = || {
         pairing::examine(layout)?;
         let found = examine_complete::<ZooKeeper, _>(layout, codec)?;
-        Ok((found.storage.history.last_zxid(), found.warnings))
+        Ok(Trial {
+            last_zxid: found.storage.history.last_zxid(),
+            logical_size: logical_size(&found),
+            warnings: found.warnings,
+        })
     };
     (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))
+}
+
+fn logical_size(found: &Recovered<ZooKeeper>) -> u64 {
+    let history = &found.storage.history;
+    let mut end = (found.end.as_ref().unwrap_or(history.snapshot())).clone();
+    let entries = history.after(end.zxid);
+    ZooKeeper::roll_forward(&mut end, entries);
+    end.state.logical_size()
+}
+
+/// Measures the space for the files of a server that may use at most `max_bytes` of each volume.
+/// Returns `None` if a directory cannot be read.
+pub fn space(layout: &Layout, max_bytes: u64) -> Option<DiskSpace> {
+    Some(Usage::measure(layout, Some(max_bytes))?.summarize(layout.purge))
 }
 
 /// Checks every file of a data directory, without locking or changing it.
@@ -253,7 +283,8 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     Ok(Report {
         findings,
         in_use,
-        start,
+        logical_size: start.as_ref().map_or(0, |(_, size)| *size),
+        start: start.map(|(text, _)| text),
     })
 }
 
@@ -369,7 +400,7 @@ fn corrupt(offset: Option<u64>, problem: impl ToString, hint: &str) -> FileState
 }
 
 /// Describes the state that recovery would find.
-fn start(layout: &Layout) -> Result<String, StorageError> {
+fn start(layout: &Layout) -> Result<(String, u64), StorageError> {
     pairing::examine(layout)?;
     let found = examine_complete::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
     let history = &found.storage.history;
@@ -399,5 +430,5 @@ fn start(layout: &Layout) -> Result<String, StorageError> {
     if found.storage.disk_state == keepright_zab::DiskState::Wiped {
         text += "; the disk counts as wiped until a leader has synchronized it";
     }
-    Ok(text)
+    Ok((text, logical_size(&found)))
 }

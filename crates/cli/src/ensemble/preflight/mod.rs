@@ -188,12 +188,14 @@ fn recovery(config: &Config) -> Vec<Finding> {
         Err(error) => return vec![(Outcome::Failed, error.to_string())],
     };
     let digests = config.service.digests;
-    match keepright_storage::inspect::trial_recovery(
-        &Layout::from(config),
-        &ZooKeeperCodec { digests },
-    ) {
-        Ok((last, warnings)) => {
-            let mut all = findings(Outcome::Warning, warning.into_iter().chain(warnings));
+    let layout = Layout::from(config);
+    match keepright_storage::inspect::trial_recovery(&layout, &ZooKeeperCodec { digests }) {
+        Ok(trial) => {
+            let last = trial.last_zxid;
+            let of_size =
+                config_check::capacity_warnings(&layout, Some(config), trial.logical_size);
+            let warnings = warning.into_iter().chain(trial.warnings).chain(of_size);
+            let mut all = findings(Outcome::Warning, warnings);
             all.push((
                 Outcome::Passed,
                 format!("the data is readable up to zxid {:#x}", last.0),
