@@ -198,6 +198,7 @@ fn leaders_that_crash_twice_without_a_commit_rank_last() {
     }
     assert!(leaders[0] == 3 && leaders.contains(&1), "{leaders:?}");
     assert!(working_leader(&mut cluster, 500).is_some());
+    cluster.run_ms(200);
     for id in cluster.ids() {
         assert!(cluster.state(id).election.unproductive.is_empty());
     }

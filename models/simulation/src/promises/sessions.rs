@@ -181,6 +181,8 @@ pub struct Interval<'a> {
     pub query_limit: Duration,
     /// Returns the end of a server's current pause.
     pub paused_until: &'a dyn Fn(ServerId) -> Option<Duration>,
+    /// All servers.
+    pub servers: &'a [ServerId],
     /// The servers whose links can delay their messages for a long time.
     pub congested: &'a ServerSet,
     /// Returns, for a session timeout, the time for which a server may report old activity.
@@ -216,11 +218,7 @@ impl Silences {
             let timeout = millis(timeout_ms);
             // The handshake has no session id yet. Any server may still have to report it.
             let silence = self.sessions.entry(session).or_insert_with(|| Silence {
-                reporters: (interval
-                    .congested
-                    .iter()
-                    .map(|it| (it, Reporter::default())))
-                .collect(),
+                reporters: (interval.servers.iter().map(|it| (*it, Reporter::default()))).collect(),
                 ..Silence::default()
             });
             silence.advance(interval, timeout, oracle.epoch());

@@ -292,10 +292,12 @@ impl World<'_> {
     }
 
     /// Returns whether a ZooKeeper server holds a proposed list that has no quorum among the
-    /// servers that serve and are no observers.
+    /// servers that serve, apart from observers and from ZooKeeper servers that are not members.
     pub(super) fn waits_for_proposed_voters(&self, id: ServerId) -> bool {
         // Its own vote does not count for a leader that is already established.
-        let admitted = self.machines.iter().filter(|it| it.serves());
+        let voters = &self.members().membership().voters;
+        let counts = |it: &&Machine| it.serves() && (!it.runs_zookeeper || voters.contains(it.id));
+        let admitted = self.machines.iter().filter(counts);
         let admitted: ServerSet = admitted.map(|it| it.id).collect();
         let admitted = admitted.difference(&self.members().membership().observers);
         let machine = self.index_of(id).map(|it| &self.machines[it]);

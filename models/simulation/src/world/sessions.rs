@@ -111,6 +111,7 @@ impl World<'_> {
             is_quorum: &|it| !self.setup.is_mixed() && self.members().membership().is_quorum(it),
             query_limit: tick + self.prompt_limit(),
             paused_until: &paused_until,
+            servers: &self.setup.ids,
             congested: &congested,
             report_limit: &|timeout| (timeout * 2 / 3).min(self.setup.sync_limit()) + tick,
             expiry_limit: &|timeout| timeout + 2 * tick + self.prompt_limit(),
