@@ -526,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_does_not_read_holds_only_one_large_response() {
+    fn a_client_that_does_not_read_holds_only_one_window() {
         let mut scheduler = Scheduler::new(0, 0, BUFFER_BYTES);
         for _ in 0..200 {
             scheduler.push(connection(1), request(3_000_000));
@@ -539,11 +539,11 @@ mod tests {
         );
         scheduler.on_output(connection(1), 1, 3_000_000);
         assert!(!scheduler.may_read(connection(1)));
-        scheduler.on_written(connection(1), 2_999_999);
+        scheduler.on_written(connection(1), 1_000_000);
         assert_eq!(serve(&mut scheduler), None);
         scheduler.push(connection(2), request(3_000_000));
         assert_eq!(serve(&mut scheduler), Some(2), "others are served");
-        scheduler.on_written(connection(1), 1);
+        scheduler.on_written(connection(1), 1_999_999);
         assert_eq!(serve(&mut scheduler), Some(1));
     }
 

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/service/admission.md`. Deviations from ZooKeeper: D260 in `spec/deviations.toml`.
 
-use super::reserve::{self, Growth};
+use super::reserve::{self, Growth, Reserve};
 use super::state::LeaderState;
 use crate::Env;
 use crate::capacity::REFUSED;
@@ -110,7 +110,10 @@ impl LeaderState {
         let tree = &self.tree;
         let growth = Growth { tree, body, size };
         size <= before.max(unreserved)
-            || (self.reserve.get_or_insert_default()).admits(limit.data_bytes, client, &growth)
+            || (self
+                .reserve
+                .get_or_insert_with(|| Box::new(Reserve::after(tree))))
+            .admits(limit.data_bytes, client, &growth)
     }
 }
 

@@ -6,12 +6,16 @@
 //! * the subtrees that contain the znode, and then the children of its parent;
 //! * the client's address, and then its session.
 //!
+//! A subtree that was created within the reserve is no consumer. It belongs to the children of its
+//! nearest older ancestor.
+//!
 //! Each consumer gets a [share](share_of) of what remains for the one before it. A client therefore
 //! gains nothing if it opens a new session, or if it writes to another place.
 //!
 //! Spec: `spec/service/admission.md`.
 
 use crate::capacity::share_of;
+use keepright_types::Zxid;
 use keepright_types::persistent::OrdMap;
 use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody, path};
 use std::net::IpAddr;
@@ -42,6 +46,8 @@ enum Consumer {
 /// The use of the reserve under one leader. It exists only while the data reaches the reserve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Reserve {
+    /// The last transaction before this record began.
+    since: Zxid,
     /// The limit from which `end` was computed.
     limit: u64,
     /// The logical size at which the reserve ends.
@@ -60,6 +66,14 @@ pub(super) struct Growth<'a> {
 }
 
 impl Reserve {
+    /// Begins an empty record after the last transaction of `tree`.
+    pub(super) fn after(tree: &Tree) -> Self {
+        Self {
+            since: tree.last_zxid(),
+            ..Self::default()
+        }
+    }
+
     /// Returns whether the part of `growth` in the reserve is within the share of each consumer.
     pub(super) fn admits(
         &mut self,
@@ -78,7 +92,7 @@ impl Reserve {
         };
         let fits = has_room(of_client(session, address))
             && (changes(growth.tree, growth.body).iter())
-                .all(|(path, bytes)| *bytes <= 0 || has_room(of_place(path)));
+                .all(|(path, bytes)| *bytes <= 0 || has_room(self.of_place(growth.tree, path)));
         if fits {
             self.addresses.insert(session, address);
         }
@@ -98,7 +112,7 @@ impl Reserve {
             *first += total - estimate;
         }
         for (path, bytes) in changes {
-            self.add(of_place(path), bytes);
+            self.add(self.of_place(before, path), bytes);
         }
         if let Some(&address) = self.addresses.get(&txn.session) {
             self.add(of_client(txn.session, address), total);
@@ -108,6 +122,18 @@ impl Reserve {
             self.used.remove(&Consumer::Session(txn.session));
         }
         in_reserve(after) > 0
+    }
+
+    /// Returns the consumers of a znode. There are at least two, like those of a client, so a client
+    /// that has used up one place has not used up its address.
+    fn of_place(&self, tree: &Tree, znode: &str) -> Vec<Consumer> {
+        let mut ancestors = std::iter::successors(path::parent(znode), |it| path::parent(it));
+        let is_older = |path: &&str| tree.node(path).is_some_and(|it| it.czxid <= self.since);
+        let parent = ancestors.find(is_older).unwrap_or("/");
+        let ends = parent.match_indices('/').skip(1).map(|(at, _)| at);
+        let subtrees = ends.chain([parent.len()]).take(MAX_DEPTH);
+        let subtrees = subtrees.map(|end| Consumer::Subtree(parent[..end].to_owned()));
+        Vec::from_iter(subtrees.chain([Consumer::Children(parent.to_owned())]))
     }
 
     fn add(&mut self, chain: Vec<Consumer>, bytes: i64) {
@@ -122,16 +148,6 @@ impl Reserve {
 
 fn of_client(session: SessionId, address: IpAddr) -> Vec<Consumer> {
     vec![Consumer::Address(address), Consumer::Session(session)]
-}
-
-/// Returns the consumers of a znode. There are at least two, like those of a client, so a client
-/// that has used up one place has not used up its address.
-fn of_place(znode: &str) -> Vec<Consumer> {
-    let parent = path::parent(znode).unwrap_or("/");
-    let ends = parent.match_indices('/').skip(1).map(|(at, _)| at);
-    let subtrees = ends.chain([parent.len()]).take(MAX_DEPTH);
-    let subtrees = subtrees.map(|end| Consumer::Subtree(parent[..end].to_owned()));
-    Vec::from_iter(subtrees.chain([Consumer::Children(parent.to_owned())]))
 }
 
 /// Returns the znodes that a transaction changes in `tree`, each with an estimate of its growth in

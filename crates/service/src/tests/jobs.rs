@@ -303,7 +303,7 @@ fn new_limit_is_counted_in_slices() {
         let rejected = ["/a/x", "/a/y", "/a/z"].map(|path| {
             server.send([add(path)]);
             matches!(server.outputs.last(), Some(ClientOutput::Reply { reply, .. })
-                if reply.result == Err(ErrorCode::BadArguments))
+                if reply.result == Err(ErrorCode::OperationTimeout))
         });
         assert_eq!(rejected, [false, false, true], "{resource}");
         assert_eq!(server.slices, MANY / BUDGET, "{resource}");

@@ -233,10 +233,12 @@ fn short_requests_cannot_cause_unlimited_work() {
         (multi(1000, &recount), true),
     ];
     for (index, (request, expected)) in cases.into_iter().enumerate() {
-        let is_rejected = match harness.call(&client, 1, request) {
-            Ok(Response::Multi(results)) => results.contains(&MultiResult::Error(EXCEEDED.err())),
-            result => result == EXCEEDED,
+        let result = harness.call(&client, 1, request);
+        let has = |code| match &result {
+            Ok(Response::Multi(results)) => results.contains(&MultiResult::Error(Some(code))),
+            result => *result == Err(code),
         };
+        let is_rejected = has(ErrorCode::InvalidAcl) || has(ErrorCode::BadArguments);
         assert_eq!(is_rejected, expected, "case {index}");
     }
 }

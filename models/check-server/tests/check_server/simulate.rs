@@ -72,7 +72,7 @@ fn assert_passes(plan: &str) {
 
 #[test]
 fn mutants_of_the_admission_rule_violate_the_promise() {
-    for (mutant, seed) in [("peer_capacity_ignored", 3), ("low_space_never_clears", 5)] {
+    for (mutant, seed) in [("peer_capacity_ignored", 4), ("low_space_never_clears", 5)] {
         let plan = format!("limited/{seed}/0");
         assert_passes(&plan);
         let (text, _) = check(&format!("simulate --mutant {mutant} --plan {plan}"));

@@ -112,10 +112,13 @@ fn ensemble_above_its_limit_rejects_only_growth() {
     }
 }
 
+/// Returns the path of a znode with a number.
+type Naming = fn(usize) -> String;
+
 impl Ensemble {
-    /// Creates znodes until even an empty one is refused. `name` returns the path for a number.
+    /// Creates znodes until even an empty one is refused.
     /// With `reconnects`, each request uses a new session.
-    fn fill(&mut self, reconnects: bool, name: fn(usize) -> String) {
+    fn fill(&mut self, reconnects: bool, name: Naming) {
         let mut client = self.connect(1, 1 << 20);
         for bytes in [50_000, 2000, 0] {
             let is_full = (0..1000).any(|_| {
@@ -151,11 +154,12 @@ impl Ensemble {
 #[test]
 fn client_that_fills_the_ensemble_leaves_space_for_locks() {
     const LIMIT: u64 = 1 << 20;
-    let runaways: [(bool, fn(usize) -> String); 4] = [
+    let runaways: [(bool, Naming); 5] = [
         (true, |it| format!("/{it}")),
         (true, |it| format!("/apps/bad/{it}")),
         (true, |it| format!("/bad{it}/data")),
-        (false, |it| format!("/apps/{it}/data")),
+        (true, |it| format!("/apps/{it}/data")),
+        (false, |it| format!("/apps/bad/{it}")),
     ];
     for (reconnects, name) in runaways {
         let mut ensemble = Ensemble::holding([LIMIT; 3]);
