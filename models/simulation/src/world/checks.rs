@@ -517,7 +517,8 @@ impl World<'_> {
                 "the ensemble has not recovered {limit:?} after the last fault; members that do \
                  not serve: {idle:?}"
             ));
-            let is_known = self.oracle.last_acknowledged > self.faults_end
+            let commits = self.oracle.last_acknowledged > self.faults_end;
+            let is_known = (commits || self.has_zookeeper_leader())
                 && !idle.is_empty()
                 && idle.iter().all(|it| self.waits_for_proposed_voters(it));
             self.fail(violation.during(is_known.then_some(WAITS_FOR_PROPOSED_VOTERS)));

@@ -267,8 +267,15 @@ impl World<'_> {
         inside().any(|it| self.accepts_clients(&self.machines[it]))
             && inside().any(|it| is_keepright_voter(&self.machines[it]))
             && !self.machines.iter().any(needs_hung_disk)
+            && !(self.has_zookeeper_leader()
+                && quorum.iter().any(|it| self.waits_for_proposed_voters(it)))
             && (inside().all(|it| !self.machines[it].runs_zookeeper)
                 || !self.indices().any(interferes))
+    }
+
+    pub(super) fn has_zookeeper_leader(&self) -> bool {
+        let leader = self.leader().map(|it| &self.machines[it]);
+        leader.is_some_and(|it| it.runs_zookeeper && it.serves())
     }
 
     /// Returns whether the simulated clients can use a server.
