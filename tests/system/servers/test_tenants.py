@@ -80,9 +80,9 @@ def test_an_operator_finds_limits_and_ends_a_session(servers, cleanup):
 @pytest.mark.settings(*SETTINGS)
 def test_a_rate_delays_a_request_of_its_tenant_before_it_is_served(servers, cleanup):
     host = servers.host(1)
-    owner, stranger, superuser = (
+    owner, outsider, superuser = (
         cleanup.enter_context(connected(host, 40, auth_data=[("digest", secret)]))
-        for secret in ["owner:secret", "stranger:secret", "super:test"]
+        for secret in ["owner:secret", "outsider:secret", "super:test"]
     )
     owner.create("/storm", acl=[make_digest_acl("owner", "secret", all=True)])
     operate(servers, "limit", "set", host, "/storm", "--write-bytes=100")
@@ -90,7 +90,7 @@ def test_a_rate_delays_a_request_of_its_tenant_before_it_is_served(servers, clea
     for _ in range(100):
         superuser.set("/storm", bytes(1000))
         with pytest.raises(NoAuthError):
-            stranger.set("/storm", bytes(1000))
+            outsider.set("/storm", bytes(1000))
     write = owner.set_async("/storm", bytes(1000))
     for _ in range(20):
         superuser.set("/", b"")

@@ -85,14 +85,15 @@ impl Reserve {
         if std::mem::replace(&mut self.limit, limit) != limit {
             self.end = limit.max(before + MAX_EXCESS_BYTES.min(limit / LIMIT_PER_EXCESS));
         }
-        let has_room = |chain: Vec<Consumer>| {
+        let is_within_shares = |chain: Vec<Consumer>| {
             let used = chain.iter().map(|it| self.used.get(it).copied());
             let free = self.end.saturating_sub(before);
             growth.size - before <= used.fold(free, |free, own| share_of(free, own.unwrap_or(0)))
         };
-        let fits = has_room(of_client(session, address))
-            && (changes(growth.tree, growth.body).iter())
-                .all(|(path, bytes)| *bytes <= 0 || has_room(self.of_place(growth.tree, path)));
+        let fits = is_within_shares(of_client(session, address))
+            && (changes(growth.tree, growth.body).iter()).all(|(path, bytes)| {
+                *bytes <= 0 || is_within_shares(self.of_place(growth.tree, path))
+            });
         if fits {
             self.addresses.insert(session, address);
         }

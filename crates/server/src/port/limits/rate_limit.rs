@@ -5,8 +5,8 @@
 //! the session open. A pause is shorter than the client's read timeout, and a paused connection
 //! reads ahead, so that pings overtake the requests that wait.
 //!
-//! The superuser is exempt. An operation that an ACL forbids is charged only to its address, so a
-//! stranger cannot use up the rate of a tenant.
+//! The superuser is exempt. An operation that an ACL forbids is charged only to its address, so
+//! another client cannot use up the rate of a tenant.
 //!
 //! Spec: `spec/service/tenants.md`.
 
