@@ -95,13 +95,17 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Returns the highest zxid that this server knows to be committed. A server that wrote its
-    /// last transaction as the sole voter has committed its entire history.
+    /// last transaction while it was a quorum by itself has committed its entire history.
     pub(crate) fn known_committed(&self) -> Zxid {
         let storage = &self.state.storage;
         let last = storage.end();
         let record = storage.lineage.epoch_of(last);
-        let was_sole_voter = record.is_some_and(|record| record.voters == ServerSet::of(self.me));
-        if was_sole_voter && !storage.history.has_membership() {
+        // The lineage records no weights, so those of the configuration apply.
+        let (me, configured) = (ServerSet::of(self.me), &self.zab.config.membership);
+        let was_quorum = record.is_some_and(|it| {
+            it.voters == me || (it.voters == configured.voters && configured.is_quorum(&me))
+        });
+        if was_quorum && !storage.history.has_membership() {
             last
         } else {
             self.state.committed
