@@ -185,21 +185,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         if is_ahead && self.state.congested.contains(follower.leader) {
             return; // The previous copy of the history is still in transit.
         }
-        // In the paper, every learner sends its whole history. Here, only a learner that is ahead
-        // of the leader sends data, and usually only the transactions that the leader lacks.
-        let newer = is_ahead.then(|| {
-            let history = &storage.history;
-            match history.difference(follower.leader_summary.last_zxid, summary.last_zxid) {
-                // The leader has transactions that this history lacks, so it needs all of it.
-                Some(Difference::Trunc { .. }) => history.whole(),
-                // Only the current epoch is more recent.
-                None => Difference::Diff {
-                    after: summary.last_zxid,
-                    entries: Vec::new(),
-                },
-                Some(step @ (Difference::Diff { .. } | Difference::Snap { .. })) => step,
-            }
-        });
+        let newer = is_ahead.then(|| self.missing_history(follower.leader_summary.last_zxid));
         let ack = AckEpoch {
             epoch,
             current_epoch: summary.current_epoch,
@@ -212,6 +198,22 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
             newer: newer.map(Box::new),
         };
         self.send(follower.leader, Message::AckEpoch(ack));
+    }
+
+    /// Returns the part of the history that a leader lacks whose history is less recent and ends at
+    /// `last`. In the paper, every learner sends its whole history.
+    fn missing_history(&self, last: Zxid) -> Difference<P> {
+        let history = &self.state.storage.history;
+        // This history continues the initial history of the epoch that proposed `last`. The leader
+        // therefore has all of its transactions up to `last`, and truncates any others.
+        match history.floor(last) {
+            // A provisional snapshot of the leader may include the transactions to truncate.
+            Some(after) if after == last || !self.zab.config.provisional_snapshots => {
+                let entries = history.after(after).cloned().collect();
+                Difference::Diff { after, entries }
+            }
+            Some(_) | None => history.whole(),
+        }
     }
 
     /// Returns the current epoch and last zxid that this learner reports to its leader.
@@ -452,8 +454,15 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
     /// Rebuilds a learner's history from the leader's history and the difference in the report.
     /// Returns `None` if the report has no difference or the difference does not apply.
     pub(crate) fn reported_history(&self, report: &Report<P>) -> Option<History<P>> {
-        let history = &self.state.storage.history;
-        history.apply(report.newer.as_ref()?, self.state.committed)
+        let (history, committed) = (&self.state.storage.history, self.state.committed);
+        let (step, from) = (report.newer.as_deref()?, history.last_zxid());
+        match *step {
+            Difference::Diff { after: to, .. } if to < from => {
+                let common = history.apply(&Difference::Trunc { from, to }, committed)?;
+                common.apply(step, committed)
+            }
+            _ => history.apply(step, committed),
+        }
     }
 
     /// Adopts the selected history and responds to all reports. Learners with a compatible history

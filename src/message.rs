@@ -205,7 +205,7 @@ pub struct AckEpoch<P: Payload> {
     /// that the learner has restarted, and that its disk may have been replaced again.
     pub incarnation: u64,
     /// The part of the learner's history that the leader lacks, if that history is more recent than
-    /// the leader's.
+    /// the leader's. A DIFF replaces the leader's transactions after its start.
     pub newer: Option<Box<Difference<P>>>,
 }
 

@@ -184,6 +184,33 @@ fn leader_adopts_the_most_recent_history_that_is_compatible_with_a_quorum() {
 }
 
 #[test]
+fn leader_truncates_its_history_instead_of_receiving_a_snapshot() {
+    let mut learner = with_epochs(2, 2);
+    let later = Zxid::new(Epoch(2), 1);
+    let state = learner.state.to_mut();
+    state.storage.history = history(&[1]);
+    state.storage.history.append(later, 5);
+    let expected = state.storage.history.clone();
+    learner.step().follow(LEADER);
+    let step = learner.step().as_learner().unwrap().missing_history(at(2));
+    assert!(matches!(step, Difference::Diff { .. }), "{step:?}");
+
+    let mut leader = with_epochs(2, 1);
+    leader.state.to_mut().storage.history = history(&[1, 2]);
+    leader.step().lead();
+    let report = Report {
+        newer: Some(step.into()),
+        ..report(&[], 7, Zxid::ZERO)
+    };
+    let mut adopted = |committed| {
+        leader.state.to_mut().committed = committed;
+        leader.step().as_leader().unwrap().reported_history(&report)
+    };
+    assert_eq!(adopted(at(1)), Some(expected));
+    assert_eq!(adopted(at(2)), None);
+}
+
+#[test]
 fn leader_waits_for_the_voters_of_the_most_recent_history_once_they_are_active() {
     let reports = |txns| [(2, report(txns, 7, at(1))), (3, report(&[1], 7, at(1)))];
     let activated = reports(&[1, PROPOSE_9, ACTIVATE]);
