@@ -51,9 +51,21 @@ impl ActorStep<'_> {
                 ..
             } => self.change_lease(id, |lease| lease.scope = Scope::Closing),
             ClientInput::Disconnected => self.leases.remove(id),
+            // The request may upgrade a local session, and that transaction is the first renewal.
+            ClientInput::Request { .. } if self.has_local_session(id) => {
+                if let Some(lease) = self.leases.by_connection.get_mut(&id) {
+                    lease.start_ms = self.service.now_ms();
+                }
+            }
             ClientInput::Request { .. } | ClientInput::Auth { .. } => {}
         }
         self.service.on_client(&mut self.env, id, input);
+    }
+
+    fn has_local_session(&self, id: Id) -> bool {
+        let local = &self.service.local;
+        let connection = || self.service.connections.get(&id);
+        local.len() > 0 && connection().is_some_and(|it| local.contains(it.session))
     }
 
     /// Extends the lease of a session, because the renewal requested at `start_ms` was granted.

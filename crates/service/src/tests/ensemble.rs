@@ -41,6 +41,8 @@ struct Ensemble {
     /// The server that is paused, and the inputs that wait for it.
     paused: Option<u64>,
     delayed: Vec<Input>,
+    /// The number of Touch messages that the servers have sent.
+    touches: usize,
 }
 
 impl Ensemble {
@@ -118,6 +120,7 @@ impl Ensemble {
                     Command::Send(id, Msg::ToClient(output)) => self.outputs.push((id, output)),
                     Command::Send(to, Msg::Peer(message)) => {
                         let to = ServerId::from_actor(to).unwrap().0;
+                        self.touches += usize::from(matches!(message, PeerMsg::Touch(_)));
                         if self.isolated.contains(&sid) == self.isolated.contains(&to) {
                             inputs.push_back((to, Input::Peer(ServerId(sid), message)));
                         }

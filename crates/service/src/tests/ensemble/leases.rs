@@ -306,6 +306,24 @@ fn released_events_no_longer_count_toward_the_limit() {
 }
 
 #[test]
+fn first_ephemeral_of_an_old_local_session_waits_for_no_renewal() {
+    let mut ensemble = Ensemble {
+        configure: Some(|service, _| {
+            service.local_sessions = true;
+            service.local_sessions_upgrading = true;
+        }),
+        ..Ensemble::default()
+    };
+    (1..=3).for_each(|sid| ensemble.start(sid, THREE, Storage::default()));
+    ensemble.advance(1000);
+    let connection = ensemble.connect_for(1, 1, TIMEOUT_MS as i32);
+    ensemble.advance(TIMEOUT_MS * 2 / 3);
+    ensemble.call(1, connection, create("/lock", CreateMode::Ephemeral));
+    assert_eq!(ensemble.service(1).tree().sessions().len(), 1);
+    assert_eq!(ensemble.touches, 0);
+}
+
+#[test]
 fn close_session_needs_no_lease() {
     let mut run = Run::new(Mode::Follower, TIMEOUT_MS);
     run.ensemble.advance(700);
