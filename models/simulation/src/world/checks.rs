@@ -250,7 +250,12 @@ impl World<'_> {
     fn check_commits(&mut self) -> Duration {
         let limits = self.limits();
         let mut quorums = self.checks.quorums.clone();
-        quorums.retain(|it| !self.setup.is_mixed() || self.must_commit(it));
+        if self.setup.is_mixed() {
+            // After a counted failure, the time starts again when the election ends.
+            let known = self.stalled_zookeeper_election();
+            let is_counted = known.is_some_and(|it| self.outcome.known.contains(&it));
+            quorums.retain(|it| !is_counted && self.must_commit(it));
+        }
         if !quorums.is_empty() {
             self.on_checked(Promise::Availability, "a quorum commits");
         }
@@ -259,7 +264,8 @@ impl World<'_> {
         let stall = checks
             .progress
             .check(self.now, self.oracle.last_acknowledged, limits);
-        stall.map_err(|it| self.fail(it)).unwrap_or_default()
+        let stall = stall.map_err(|it| self.fail(it.during(self.stalled_zookeeper_election())));
+        stall.unwrap_or_default()
     }
 
     /// Applies the same check to the quorums that must first transfer a large snapshot: to the
@@ -455,7 +461,8 @@ impl World<'_> {
                 idle.id
             ));
             let is_known = self.waits_for_proposed_voters(idle.id);
-            self.fail(violation.during(is_known.then_some(WAITS_FOR_PROPOSED_VOTERS)));
+            let known = is_known.then_some(WAITS_FOR_PROPOSED_VOTERS);
+            self.fail(violation.during(known.or(self.stalled_zookeeper_election())));
         }
     }
 
@@ -498,11 +505,6 @@ impl World<'_> {
             let machine = self.index_of(id).map(|it| &self.machines[it]);
             is_due && is_recent && machine.is_some_and(|it| it.runs_zookeeper)
         };
-        // ZooKeeper cannot complete a reconfiguration whose new voters do not know of it.
-        if is_due && self.checks.quorums.is_empty() && !self.proposed_voters().is_empty() {
-            self.checks.has_ended = true;
-            return;
-        }
         let has_recovered = idle.iter().all(is_waiting)
             && (self.oracle.last_acknowledged > self.faults_end
                 || !self.machines.iter().any(|it| self.accepts_clients(it))
@@ -521,7 +523,8 @@ impl World<'_> {
             let is_known = (commits || self.has_zookeeper_leader())
                 && !idle.is_empty()
                 && idle.iter().all(|it| self.waits_for_proposed_voters(it));
-            self.fail(violation.during(is_known.then_some(WAITS_FOR_PROPOSED_VOTERS)));
+            let known = is_known.then_some(WAITS_FOR_PROPOSED_VOTERS);
+            self.fail(violation.during(known.or(self.stalled_zookeeper_election())));
         } else if !self.clean_up() {
             return;
         }

@@ -17,6 +17,10 @@ use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::{Members, VersionedList, ZooKeeperLists};
 use keepright_zab::{DiskState, Payload, Zab};
 
+/// The ids of two known failures.
+const NEEDS_PROPOSED_VOTERS: &str = "zookeeper-elects-no-leader-during-a-reconfiguration";
+const VOTES_ARE_NOT_REPEATED: &str = "zookeeper-voters-wait-for-each-other";
+
 /// Returns the content of configuration files without a proposed list.
 pub(super) fn only(version: Zxid, members: &Members) -> ZooKeeperLists {
     ZooKeeperLists {
@@ -256,21 +260,34 @@ impl World<'_> {
                 && self.machines[other].is_awake(self.now)
                 && inside().any(|it| !self.network.is_cut(self.now, it, other))
         };
-        // Two ZooKeeper voters can keep restarting each other's wait, and only a voter can end that.
-        let voters = &self.members().membership().voters;
-        let is_keepright_voter = |it: &Machine| !it.runs_zookeeper && voters.contains(it.id);
         let needs_hung_disk = |it: &Machine| {
             let is_leader = it.serves() && it.leader() == Some(it.id);
             (it.runs_zookeeper && is_leader && self.now < it.hung_until)
                 && inside().any(|other| !self.machines[other].serves())
         };
         inside().any(|it| self.accepts_clients(&self.machines[it]))
-            && inside().any(|it| is_keepright_voter(&self.machines[it]))
             && !self.machines.iter().any(needs_hung_disk)
             && !(self.has_zookeeper_leader()
                 && quorum.iter().any(|it| self.waits_for_proposed_voters(it)))
             && (inside().all(|it| !self.machines[it].runs_zookeeper)
                 || !self.indices().any(interferes))
+    }
+
+    /// Returns the known failure of ZooKeeper's own election that explains the lack of a leader.
+    pub(super) fn stalled_zookeeper_election(&self) -> Option<&'static str> {
+        if self.machines.iter().any(|it| it.leader() == Some(it.id)) {
+            return None;
+        }
+        let quorums = &self.checks.quorums;
+        if quorums.is_empty() {
+            return (!self.proposed_voters().is_empty()).then_some(NEEDS_PROPOSED_VOTERS);
+        }
+        let voters = &self.members().membership().voters;
+        let has_keepright_vote = |it: &Machine| {
+            let is_available = quorums.iter().any(|quorum| quorum.contains(it.id));
+            is_available && !it.runs_zookeeper && voters.contains(it.id)
+        };
+        (!self.machines.iter().any(has_keepright_vote)).then_some(VOTES_ARE_NOT_REPEATED)
     }
 
     pub(super) fn has_zookeeper_leader(&self) -> bool {
