@@ -51,6 +51,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         }
         let gap = self.open_gap(flow, proposal.batch.last_zxid());
         if is_disk_behind {
+            gap.request = None; // The leader will not send this part of its response again.
             return StepOutcome::Ignored(Ignored::DiskBehind);
         }
         gap.keep(proposal.after, message, flow.early_bytes);
