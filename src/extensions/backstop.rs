@@ -29,8 +29,8 @@ impl<P: Payload> Zab<P> {
     ///
     /// It is at least 1 if a peer has followed two earlier processes of this server without a commit.
     /// Otherwise a leader that keeps crashing, and restarts before the others have voted, would win
-    /// every election. While any server has such a penalty, so does one that lacks committed
-    /// transactions. It must not win, because it would have to download them first.
+    /// every election. While a peer has any penalty, so does a server that lacks that peer's
+    /// commits. It must not win at once, because it would have to download them first.
     pub(crate) fn penalty(&self, me: ServerId, state: &State<P>) -> u8 {
         let election = &state.election;
         let crashed = || state.statuses().flat_map(|(_, it)| &it.crashed_leaders);
@@ -42,12 +42,12 @@ impl<P: Payload> Zab<P> {
             election.failures
         } else {
             let last = state.storage.history.last_zxid();
-            let is_behind = || state.statuses().any(|(_, it)| it.facts.committed > last);
+            let mut ahead = state.statuses().filter(|(_, it)| it.facts.committed > last);
             let is_own =
                 |it: &LeaderProcess| it.id == me && it.incarnation != self.incarnation(state);
             let has_crashes = crashed().next().is_some()
                 || election.unproductive.values().any(|it| it.has_restarted);
-            u8::from(crashed().any(is_own) || (has_crashes && is_behind()))
+            u8::from(crashed().any(is_own) || ahead.any(|(_, it)| has_crashes || it.penalty > 0))
         }
     }
 }

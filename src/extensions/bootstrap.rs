@@ -66,6 +66,15 @@ impl<P: Payload> State<P> {
 }
 
 impl<P: Payload> Zab<P> {
+    /// Returns whether the server `me` reports to its peers that it has data.
+    ///
+    /// A non-voter needs a transaction for that. It may have adopted the first epoch before any
+    /// voter did, and the voters would then wait for a server that can never lead.
+    pub fn reports_data(&self, me: ServerId, state: &State<P>) -> bool {
+        let storage = &state.storage;
+        storage.end() > Zxid::ZERO || storage.has_data() && self.voter_config(state).votes(me)
+    }
+
     /// Returns whether the bootstrap rule forbids a server to start an ensemble.
     pub(crate) fn must_not_bootstrap(&self, state: &State<P>) -> bool {
         state

@@ -51,7 +51,7 @@ pub struct LinkLayer {
     pub(crate) transport: Arc<Mutex<Transport>>,
     /// Received frames that are not yet processed, each with its sender.
     arrived: VecDeque<(ServerId, Received)>,
-    pub(super) assembly: Assembly,
+    pub(crate) assembly: Assembly,
     /// The tick of the last announcement of chunks, and the peers that have had all of them.
     announced_at: u32,
     informed: ServerSet,
@@ -132,7 +132,7 @@ impl LinkLayer {
         }
         // At the slow pace all peers serve, so none of them needs the very latest description.
         if has_ticked || transport.own.pace != Pace::Slow {
-            transport.own.has_data = state.storage().has_data();
+            transport.own.has_data = zab.reports_data(me, state);
             transport.own.ensemble = state.storage().ensemble();
             transport.own.voters = Some(zab.voter_config(state).voters());
             self.holds_repetitions = zab.config.peer_timeout >= MIN_PEER_TIMEOUT;

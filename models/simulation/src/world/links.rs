@@ -288,10 +288,9 @@ impl World<'_> {
     /// Reports what a heartbeat of the transport states about a peer.
     fn report_contact(&mut self, index: usize, peer: usize) {
         if let [Some(own), Some(other)] = [index, peer].map(|it| &self.machines[it].process) {
-            let contact = Contact {
-                peer: self.setup.ids[peer],
-                has_data: other.state().zab().storage().has_data(),
-            };
+            let peer = self.setup.ids[peer];
+            let has_data = other.replica.zab().reports_data(peer, other.state().zab());
+            let contact = Contact { peer, has_data };
             if own.state().zab().search.is_some() {
                 self.step(index, Input::Contact(contact));
             }

@@ -65,7 +65,7 @@ pub fn actions(model: &Environment, world: &World, actions: &mut Vec<Action>) {
             actions.push(Action::Heartbeat(server));
         }
         for (peer, theirs) in others().filter_map(|id| Some((id, world.state(id)?))) {
-            let has_data = theirs.storage().has_data();
+            let has_data = model.actor(peer).reports_data(peer, theirs);
             // A response from an empty server can only end a timed search sooner.
             if has_data || !is_timed(state) {
                 let contact = Contact { peer, has_data };
