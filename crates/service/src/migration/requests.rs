@@ -23,12 +23,15 @@ use keepright_wire::jute;
 use keepright_wire::jute::codec::Writer;
 use keepright_wire::jute::{CreateMode, Request, opcode};
 use keepright_wire::znode::{SessionId, Tree};
-use std::collections::VecDeque;
+use stateright::actor::Id;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Takes the place of the leader's service for one connection to a ZooKeeper leader.
 #[derive(Debug, Default)]
 pub struct Translator {
     inbox: Inbox,
+    /// The connection that has last resumed each session. ZooKeeper knows only its server.
+    owners: BTreeMap<SessionId, Id>,
     /// The syncs that have no response yet, oldest first.
     syncs: VecDeque<Purpose>,
 }
@@ -55,7 +58,9 @@ impl Translator {
             PeerMsg::Forward(forward) => {
                 let stream = forward.stream;
                 for write in self.inbox.on_forward(forward)? {
-                    bytes.extend(packets(&write)?);
+                    if self.is_from_owner(&write, tree) {
+                        bytes.extend(packets(&write)?);
+                    }
                 }
                 let through = self.inbox.taken();
                 return Some(PeerMsg::Accepted { stream, through });
@@ -73,6 +78,19 @@ impl Translator {
             _ => {} // ZooKeeper has no counterpart.
         }
         None
+    }
+
+    /// Returns false for a write from a connection whose session another one has resumed. Such a
+    /// write must not follow the resumption, and the resumption closes its connection.
+    fn is_from_owner(&mut self, write: &Submission, tree: &Tree) -> bool {
+        if matches!(write.write, Write::Resume { .. }) {
+            if self.owners.len() > 2 * tree.sessions().len() {
+                self.owners.retain(|it, _| tree.sessions().contains_key(it));
+            }
+            self.owners.insert(write.session, write.connection);
+        }
+        let owner = self.owners.get(&write.session);
+        owner.is_none_or(|it| *it == write.connection)
     }
 
     /// Returns the response for the service when the leader has responded to a sync.

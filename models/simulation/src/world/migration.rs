@@ -350,7 +350,8 @@ impl World<'_> {
 
     /// Returns whether a server has accepted a later epoch than the one in which a quorum of
     /// ZooKeeper servers serves. Only an operator can end that epoch. If the server runs ZooKeeper
-    /// too, the leader alone is enough, because no message shows that promise to the others.
+    /// too, the leader alone is enough, because no message shows that promise to the others. For
+    /// the same reason, a ZooKeeper server that is locked out counts toward that quorum.
     fn is_locked_out(&self, machine: &Machine) -> bool {
         let accepted = machine
             .zookeeper
@@ -366,7 +367,13 @@ impl World<'_> {
             .oracle
             .leader()
             .is_some_and(|it| earlier.contains(ServerId(it)));
-        self.members().membership().is_quorum(&earlier) || machine.runs_zookeeper && has_leader
+        let is_also_out = |it: &&Machine| {
+            let zookeeper = it.zookeeper.as_ref();
+            has_leader && zookeeper.is_some_and(|it| !it.serves() && it.epochs().1 >= accepted)
+        };
+        let also_out = self.machines.iter().filter(is_also_out).map(|it| it.id);
+        let counted = earlier.union(&also_out.collect());
+        self.members().membership().is_quorum(&counted) || machine.runs_zookeeper && has_leader
     }
 }
 
