@@ -6,6 +6,9 @@ use keepright_server::config::{Config, ConfigFile, Environment};
 use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
+/// The variable through which a server passes [`Config::awaits_snapshot`] to its next process.
+const AWAITS_SNAPSHOT: &str = "KEEPRIGHT_AWAITS_SNAPSHOT";
+
 pub const HELP: &str = "\
 Without --config, the server keeps its data in ./keepright-data. You can change this and any other
 key with -D, or with the environment variables of the official ZooKeeper container image.
@@ -43,12 +46,14 @@ pub struct Options {
 
 /// Runs the server until it is stopped or fails.
 pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
+    configure_allocator();
     let environment = Environment::of_process();
     let load = || match &options.config {
         Some(path) => Config::load_with(path, &options.define),
         None => environment.load(&options.define),
     };
-    let config = load()?;
+    let mut config = load()?;
+    config.awaits_snapshot = std::env::var_os(AWAITS_SNAPSHOT).is_some_and(|it| it == "1");
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }
@@ -70,14 +75,31 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         None => environment.config_file(&options.define),
     };
     let result = keepright_server::run(config, file, options.journal.as_deref(), on_hangup);
-    // systemd has been notified that the server is stopping, so it must start the next process.
-    if matches!(result, Err(RunError::CorruptMemory(_)))
-        && std::env::var_os("NOTIFY_SOCKET").is_none()
-    {
-        let error = keepright_platform::process::restart(&[]);
+    let awaits_snapshot = match &result {
+        // systemd has been notified that the server is stopping, so it must start the next process.
+        Err(RunError::CorruptMemory(_)) if std::env::var_os("NOTIFY_SOCKET").is_none() => Some("0"),
+        Err(RunError::NeedsTree) => Some("0"),
+        Err(RunError::NeedsMemory) => Some("1"),
+        _ => None,
+    };
+    if let (Some(value), Err(reason)) = (awaits_snapshot, &result) {
+        tracing::warn!(%reason, "restarting");
+        let error = keepright_platform::process::restart(&[(AWAITS_SNAPSHOT, value)]);
         tracing::error!(%error, "failed to restart");
     }
     Ok(result?)
+}
+
+/// Replaces this process with one whose allocator reuses the memory of old snapshots.
+///
+/// With its default, mimalloc 3 leaves much of that memory unused, and a large tree under random
+/// writes needs a quarter more. It reads its options only at startup. The server continues unchanged
+/// if the user has set this one, or if the restart fails.
+fn configure_allocator() {
+    const OPTION: &str = "MIMALLOC_PAGE_RECLAIM_ON_FREE";
+    if cfg!(feature = "mimalloc") && std::env::var_os(OPTION).is_none() {
+        keepright_platform::process::restart(&[(OPTION, "-1")]);
+    }
 }
 
 /// Sets and returns the log level. `logLevel` takes precedence over `RUST_LOG` and the default.

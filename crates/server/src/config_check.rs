@@ -64,10 +64,10 @@ pub fn capacity_warnings(
     logical_size: u64,
 ) -> Vec<String> {
     let max_disk_bytes = config.and_then(|it| it.disk_bytes).unwrap_or(u64::MAX);
-    let resources = Resources {
-        memory_bytes: memory_limit(config.and_then(|it| it.memory_bytes)),
-        disk: inspect::space(layout, max_disk_bytes).filter(|_| max_disk_bytes > 0),
-    };
+    let resources = Resources::new(
+        memory_limit(config.and_then(|it| it.memory_bytes)),
+        inspect::space(layout, max_disk_bytes).filter(|_| max_disk_bytes > 0),
+    );
     let capacities = [
         ("memory", resources.data_bytes_in_memory()),
         ("volume of dataDir", resources.data_bytes_on_disk()),

@@ -183,7 +183,7 @@ pub(crate) async fn start(
     log_start(&config, &storage, &bound.listeners);
 
     let disk = recovered.space;
-    let resources = Resources { memory_bytes, disk };
+    let resources = Resources::new(memory_bytes, disk);
     let clock = Clock::since_boot();
     let (zab, mut service) = setup::actor_configs(&config, resources, random()?, random_u64()?);
     service.boot_id = clock.boot_id;
@@ -332,7 +332,9 @@ async fn run_loop(
     server.io.network.close();
     let Some(exit) = exit else { return Ok(()) };
     tracing::info!("shutting down; flushing queued writes");
-    systemd::notify_stopping();
+    if !matches!(exit, Exit::Unload | Exit::Reload) {
+        systemd::notify_stopping();
+    }
     if config.audit {
         audit::on_server("serverStop");
     }
@@ -340,6 +342,8 @@ async fn run_loop(
     match exit {
         Exit::Stop => Ok(()),
         Exit::Restart(problem) => Err(RunError::CorruptMemory(problem)),
+        Exit::Unload => Err(RunError::NeedsMemory),
+        Exit::Reload => Err(RunError::NeedsTree),
     }
 }
 

@@ -125,6 +125,9 @@ impl Examined {
         if config.service.is_migrating {
             dir.allow_provisional_snapshots();
         }
+        if config.awaits_snapshot {
+            dir.unload(Tree::outline);
+        }
         let loading = dir.loading();
         if config.snapshots_by_size {
             dir.defer_snapshots(MAX_REPLAY_BYTES);

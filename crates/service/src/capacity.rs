@@ -7,13 +7,16 @@
 //! A capacity depends on the size of the memory and of the volumes, and not on how much of them the
 //! server uses at the moment. Usage lags behind the writes, and it does not fall after a delete.
 //!
+//! The memory has two parts: the capacity for data, and the *working memory*. The size of every
+//! buffer is a fraction of the second.
+//!
 //! Spec: `spec/service/admission.md`.
 
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::storage::DiskSpace;
-use keepright_wire::znode::ErrorCode;
+use keepright_wire::znode::{ErrorCode, TxnBody};
 use keepright_zab::VoterConfig;
 use serde::{Deserialize, Serialize};
 
@@ -23,11 +26,16 @@ pub const REFUSED: ErrorCode = ErrorCode::OperationTimeout;
 /// The part of a capacity whose use raises an alarm.
 pub const ALARM_PERCENT: u64 = 80;
 
-/// The memory for each byte of data. Besides its tree, a server can have the tree of its last
-/// snapshot and one that it is writing or sending. The fourth part is for the log and the clients.
-const MEMORY_PER_DATA_BYTE: u64 = 4;
-/// The memory for each byte of transactions between two snapshots.
-const MEMORY_PER_LOG_BYTE: u64 = 32;
+/// The working memory of any server, in addition to a fifth of its memory.
+const FIXED_WORKING_BYTES: u64 = 144 << 20;
+/// The working memory for each byte of transactions between two snapshots.
+const WORKING_PER_LOG_BYTE: u64 = 24;
+/// The working memory for each byte that old versions of the tree may take before writes slow down.
+const WORKING_PER_OLD_BYTE: u64 = 4;
+/// The memory that the change of one znode takes while a snapshot has its old version.
+const COPY_BYTES: u64 = 2048;
+/// The bytes by which a leader changes the tree between two heartbeats while memory is short.
+const SLOW_BYTES_PER_HEARTBEAT: u64 = 128 << 10;
 /// The memory for each session. A session without a connection uses a small part of this.
 const MEMORY_BYTES_PER_SESSION: u64 = 4096;
 /// The capacity of the disk for each session. A session takes 12 bytes in a snapshot.
@@ -35,12 +43,14 @@ const DISK_BYTES_PER_SESSION: u64 = 128;
 /// The number of sessions that even a server without free space accepts, so that it can be cleaned
 /// up.
 const MIN_SESSIONS: u64 = 1000;
-/// The memory for each byte of watches.
+/// The memory for each byte of watches, while there is little data.
 const MEMORY_PER_WATCH_BYTE: u64 = 4;
+/// The working memory for each byte of watches, when the data has filled the capacity.
+const WORKING_PER_WATCH_BYTE: u64 = 6;
 /// The memory for watches that every server has.
 const MIN_WATCH_BYTES: u64 = 1 << 20;
-/// The memory for each byte of one buffer: that of the requests, or that of the responses.
-const MEMORY_PER_BUFFER_BYTE: u64 = 32;
+/// The working memory for each byte of one buffer: that of the requests, or that of the responses.
+const WORKING_PER_BUFFER_BYTE: u64 = 24;
 /// The size of such a buffer on any server. It holds a few messages of the default maximum size.
 const MIN_BUFFER_BYTES: u64 = 4 << 20;
 /// One client may have this multiple of what remains free. That is enough to raise an alarm.
@@ -63,6 +73,16 @@ pub(crate) fn share_of(free: u64, own: u64) -> u64 {
     free.saturating_mul(SHARE_PER_FREE).saturating_sub(own) / (SHARE_PER_FREE + 1)
 }
 
+/// Returns an estimate of the bytes of the tree that a transaction copies.
+pub(crate) fn copied_by(body: &TxnBody) -> u64 {
+    let znodes = match body {
+        TxnBody::Multi(parts) => parts.len(),
+        TxnBody::CloseSession { ephemerals } => ephemerals.len(),
+        _ => 1,
+    };
+    znodes as u64 * COPY_BYTES
+}
+
 /// The memory and the disk space that a server may use. `None` means that there is no known limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Resources {
@@ -70,13 +90,53 @@ pub struct Resources {
     pub memory_bytes: Option<u64>,
     /// The space for snapshots and logs.
     pub disk: Option<DiskSpace>,
+    /// Whether the znodes, watches and old transactions exceed [`Self::max_used_bytes`].
+    pub is_memory_short: bool,
 }
 
 impl Resources {
+    /// Returns the resources of a server whose memory is not short.
+    pub fn new(memory_bytes: Option<u64>, disk: Option<DiskSpace>) -> Self {
+        Self {
+            memory_bytes,
+            disk,
+            is_memory_short: false,
+        }
+    }
+
     /// Returns the largest [logical size](keepright_wire::znode::Tree::logical_size) that fits in
     /// the memory.
     pub fn data_bytes_in_memory(&self) -> Option<u64> {
-        Some(self.memory_bytes? / MEMORY_PER_DATA_BYTE)
+        let memory = self.memory_bytes?;
+        Some(
+            (memory / 5 * 4)
+                .saturating_sub(FIXED_WORKING_BYTES)
+                .max(memory / 4),
+        )
+    }
+
+    fn working_bytes(&self) -> Option<u64> {
+        Some(self.memory_bytes? - self.data_bytes_in_memory()?)
+    }
+
+    /// Returns the memory that all versions of a tree of this logical size may take, together with the
+    /// watches and the transactions that are kept for learners.
+    pub fn max_used_bytes(&self, logical_size: u64) -> Option<u64> {
+        let old = self.working_bytes()? / WORKING_PER_OLD_BYTE;
+        Some(self.data_bytes_in_memory()?.max(logical_size) + old)
+    }
+
+    /// Returns whether the memory cannot hold two trees of this logical size.
+    pub fn is_large(&self, logical_size: u64) -> bool {
+        (self.data_bytes_in_memory()).is_some_and(|it| logical_size > it / 2)
+    }
+
+    /// Returns the bytes that transactions may copy between two snapshots of a large tree.
+    pub(crate) fn max_copied_bytes(&self, logical_size: u64) -> Option<u64> {
+        let working = self
+            .working_bytes()
+            .filter(|_| self.is_large(logical_size))?;
+        Some((working / WORKING_PER_OLD_BYTE / 2).max(MIN_BUFFER_BYTES))
     }
 
     /// Returns the largest logical size that fits on the disk.
@@ -84,15 +144,20 @@ impl Resources {
         Some(self.disk?.max_snapshot_bytes())
     }
 
-    /// Returns the limit on the [memory of the watches](crate::watches::Watches::bytes).
-    pub fn watch_bytes(&self) -> u64 {
-        let part = self.memory_bytes.map(|it| it / MEMORY_PER_WATCH_BYTE);
-        part.unwrap_or(u64::MAX).max(MIN_WATCH_BYTES)
+    /// Returns the limit on the [memory of the watches](crate::watches::Watches::bytes), and that on
+    /// unread events. Both can use the capacity that a tree of this logical size leaves free.
+    pub fn watch_bytes(&self, logical_size: u64) -> u64 {
+        let part = || {
+            let unused = self.data_bytes_in_memory()?.saturating_sub(logical_size);
+            let own = self.working_bytes()? / WORKING_PER_WATCH_BYTE;
+            Some((own + unused).min(self.memory_bytes? / MEMORY_PER_WATCH_BYTE))
+        };
+        part().unwrap_or(u64::MAX).max(MIN_WATCH_BYTES)
     }
 
     /// Returns the memory for the requests without a response. Unread responses have as much.
     pub fn buffer_bytes(&self) -> usize {
-        let part = self.memory_bytes.map(|it| it / MEMORY_PER_BUFFER_BYTE);
+        let part = self.working_bytes().map(|it| it / WORKING_PER_BUFFER_BYTE);
         usize::try_from(part.unwrap_or(u64::MAX).max(MIN_BUFFER_BYTES)).unwrap_or(usize::MAX)
     }
 
@@ -107,6 +172,7 @@ impl Resources {
             data_bytes: smaller(self.data_bytes_in_memory(), on_disk),
             sessions: sessions.max(MIN_SESSIONS),
             has_log_space: self.disk.is_none_or(|it| !it.is_log_space_low),
+            is_memory_short: self.is_memory_short,
         }
     }
 
@@ -124,7 +190,7 @@ impl Resources {
 
     /// Returns the maximum size of the transactions between two snapshots, which is at least 1.
     pub(crate) fn max_interval_bytes(&self) -> u64 {
-        let in_memory = self.memory_bytes.map(|it| it / MEMORY_PER_LOG_BYTE);
+        let in_memory = self.working_bytes().map(|it| it / WORKING_PER_LOG_BYTE);
         smaller(in_memory, self.disk.map(|it| it.max_interval_bytes())).max(1)
     }
 }
@@ -138,6 +204,9 @@ pub struct Capacity {
     pub sessions: u64,
     /// Whether the log has space for large writes.
     pub has_log_space: bool,
+    /// Whether writes must slow down until a snapshot is complete. For a limit, this is true if it
+    /// is for any voter that can hold the data.
+    pub is_memory_short: bool,
 }
 
 impl Capacity {
@@ -146,6 +215,7 @@ impl Capacity {
         data_bytes: u64::MAX,
         sessions: u64::MAX,
         has_log_space: true,
+        is_memory_short: false,
     };
 }
 
@@ -160,6 +230,9 @@ pub struct Capacities {
     pub rejections: u64,
     /// The latest report of each server, including this one.
     pub(crate) reports: VecMap<ServerId, Capacity>,
+    /// The bytes by which the proposals since the last heartbeat have changed the tree. Only those
+    /// count that were made while memory was short.
+    pub(crate) slowed_bytes: u64,
 }
 
 impl Capacities {
@@ -176,6 +249,20 @@ impl Capacities {
         self.limit = self.of_best_quorum(voters, &servers);
     }
 
+    /// Returns the limit for the next proposal. Returns `None` if that must wait for the reports of a
+    /// quorum, or for the next heartbeat.
+    pub(crate) fn limit_for_proposal(&self) -> Option<Capacity> {
+        self.limit
+            .filter(|it| !it.is_memory_short || self.slowed_bytes < SLOW_BYTES_PER_HEARTBEAT)
+    }
+
+    /// Returns the servers that can hold neither a tree of this logical size nor the limit.
+    pub(crate) fn too_small(&self, logical_size: u64) -> ServerSet {
+        let needed = self.limit.map_or(0, |it| it.data_bytes.min(logical_size));
+        let reports = self.reports.iter().filter(|(_, it)| it.data_bytes < needed);
+        reports.map(|(id, _)| *id).collect()
+    }
+
     fn of_best_quorum(&self, voters: VoterConfig, servers: &ServerSet) -> Option<Capacity> {
         let reports = || self.reports.iter().filter(|(id, _)| servers.contains(**id));
         let largest = |amount: fn(&Capacity) -> u64| {
@@ -185,8 +272,12 @@ impl Capacities {
             };
             reports().map(|(_, it)| amount(it)).filter(has_quorum).max()
         };
+        let data_bytes = largest(|it| it.data_bytes)?;
+        let mut protected =
+            reports().filter(|(id, it)| voters.votes(**id) && it.data_bytes >= data_bytes);
         Some(Capacity {
-            data_bytes: largest(|it| it.data_bytes)?,
+            data_bytes,
+            is_memory_short: protected.any(|(_, it)| it.is_memory_short),
             sessions: largest(|it| it.sessions)?,
             has_log_space: largest(|it| it.has_log_space.into())? > 0,
         })

@@ -75,6 +75,7 @@ use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::requests::forward::{Outbox, StreamId};
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
+use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::znode::{SessionId, Tree, Txn};
 use keepright_zab::{History, Snapshot, mutant};
@@ -279,12 +280,22 @@ impl Service {
         mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
         leading.waiting.on_committed(self.applied);
         if let Some(capacities) = &self.capacities {
-            leading.limit = capacities.limit?; // The writes wait for the reports of a quorum.
+            leading.limit = capacities.limit_for_proposal()?;
         }
+        let ensemble = &|| EnsembleStatus {
+            too_small: (self.capacities.as_ref()).map_or(ServerSet::EMPTY, |it| {
+                it.too_small(self.tree.logical_size())
+            }),
+            ..ensemble()
+        };
         let lists = self.zookeeper_lists.as_deref();
         let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves, lists)?;
         if let Some(capacities) = &mut self.capacities {
             capacities.rejections += std::mem::take(&mut leading.rejections);
+            if leading.limit.is_memory_short {
+                capacities.slowed_bytes +=
+                    txn.body.weight() as u64 + capacity::copied_by(&txn.body);
+            }
         }
         Some(txn)
     }

@@ -29,6 +29,8 @@ pub struct EnsembleStatus {
     pub synchronized: ServerSet,
     /// The servers that could not yet help to elect another leader, but are expected to soon.
     pub catching_up: ServerSet,
+    /// The servers whose memory or disk cannot hold the data.
+    pub too_small: ServerSet,
 }
 
 impl EnsembleStatus {
@@ -71,6 +73,15 @@ pub(crate) fn prepare(
         let problem = format!(
             "too few of the new voters are up to date (catching up: {behind:?}, down or stalled: \
              {absent:?}); repeat the request when they serve clients"
+        );
+        env.warn("rejected reconfiguration", problem);
+        return Err(ErrorCode::NewConfigNoQuorum);
+    }
+    let too_small = voters.intersection(&ensemble.too_small);
+    if !next.membership().is_quorum(&voters.difference(&too_small)) {
+        let problem = format!(
+            "the servers {too_small:?} cannot hold the data, and the other new voters are no \
+             quorum; enlarge their memory or disks, or delete znodes"
         );
         env.warn("rejected reconfiguration", problem);
         return Err(ErrorCode::NewConfigNoQuorum);

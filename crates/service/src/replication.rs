@@ -5,6 +5,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+use crate::capacity::{Resources, copied_by};
 use crate::jobs::{Job, cost};
 use crate::leader::LeaderState;
 use crate::payload::{TXN_OVERHEAD_BYTES, ZooKeeper};
@@ -90,7 +91,9 @@ pub fn settle(
 pub fn has_unapplied(service: &Service, replication: &impl Replication) -> bool {
     let committed = replication.committed();
     let next = || replication.history().after(service.applied()).next();
-    service.applied() < committed && next().is_some_and(|entry| entry.zxid <= committed)
+    service.applied() < committed
+        && !service.tree.is_outline()
+        && next().is_some_and(|entry| entry.zxid <= committed)
 }
 
 /// Speeds up startup by jumping to `end`, the tree that recovery computed from the whole history.
@@ -120,19 +123,12 @@ pub fn skip_to_recovered(
     let is_its_end = history.contains(end.zxid) && digest == Some(end.state.digest());
     let continues = history.start() <= service.applied() && committed >= end.zxid;
     if is_its_end && continues && !service.is_serving() && service.connections.is_empty() {
-        let size = size_of_tree(history);
-        let max_bytes = service.resources().max_interval_bytes();
-        let shares =
-            entries().map(|entry| snapshot_progress(env.config, size, max_bytes, &entry.txn));
+        let interval = Interval::after(&history.snapshot().state, service.resources());
+        let shares = entries().map(|entry| interval.progress(env.config, &entry.txn));
         *since_snapshot = shares.fold(*since_snapshot, u64::saturating_add);
         service.skip(history, end);
     }
     None
-}
-
-/// Returns the size in bytes of the tree in the last snapshot.
-fn size_of_tree(history: &History<ZooKeeper>) -> u64 {
-    history.snapshot().state.approximate_data_size()
 }
 
 /// Applies newly committed transactions, and takes a snapshot when one is due.
@@ -151,9 +147,12 @@ fn catch_up(
         service.restore(env, snapshot.state.clone(), snapshot.zxid);
         *since_snapshot = 0;
     }
+    if service.tree.is_outline() {
+        return; // Only a snapshot from the leader can replace it.
+    }
     // Most steps commit nothing, and searching the history would dominate their cost.
     if service.applied() < committed {
-        let max_bytes = service.resources().max_interval_bytes();
+        let interval = Interval::after(&history.snapshot().state, service.resources());
         let entries = history.after(service.applied());
         for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= committed) {
             if service.is_backlog_full(env.config) {
@@ -168,8 +167,7 @@ fn catch_up(
                 break;
             }
             service.apply(env, *zxid, txn);
-            let share = snapshot_progress(env.config, size_of_tree(history), max_bytes, txn);
-            *since_snapshot = since_snapshot.saturating_add(share);
+            *since_snapshot = since_snapshot.saturating_add(interval.progress(env.config, txn));
         }
     }
     if *since_snapshot >= env.config.snap_count {
@@ -181,23 +179,44 @@ fn catch_up(
     }
 }
 
-/// Returns how much a transaction counts toward the next snapshot, in units of `snap_count`.
-///
-/// A transaction counts 1, plus its share of the size limit. A snapshot is thus due when the count,
-/// the size or their combination reaches the limit. ZooKeeper instead picks a random point between
-/// half of a limit and the full limit.
-///
-/// All transactions since the last snapshot stay in memory, so the size limit is the size of the
-/// tree, capped by `snap_size`. With their overhead, they also must not exceed `max_bytes`, which
-/// the memory and the disk of the server determine.
-fn snapshot_progress(config: &Config, tree: u64, max_bytes: u64, txn: &Txn) -> u64 {
-    let limit = match config.snap_size {
-        0 => tree.max(MIN_SNAPSHOT_INTERVAL_BYTES),
-        limit => tree.max(MIN_SNAPSHOT_INTERVAL_BYTES).min(limit),
-    };
-    let weight = txn.body.weight();
-    let share = |bytes: usize, limit: u64| (bytes as u64).saturating_mul(config.snap_count) / limit;
-    share(weight, limit).max(share(weight + TXN_OVERHEAD_BYTES, max_bytes)) + 1
+/// The limits on the transactions between two snapshots, in bytes.
+struct Interval {
+    /// The size of the tree in the last snapshot.
+    tree: u64,
+    /// The limit on the transactions with their overhead, which the memory and the disk determine.
+    max_bytes: u64,
+    /// The limit on the parts of that tree which they copy.
+    max_copied_bytes: Option<u64>,
+}
+
+impl Interval {
+    fn after(snapshot: &Tree, resources: Resources) -> Self {
+        Self {
+            tree: snapshot.approximate_data_size(),
+            max_bytes: resources.max_interval_bytes(),
+            max_copied_bytes: resources.max_copied_bytes(snapshot.logical_size()),
+        }
+    }
+
+    /// Returns how much a transaction counts toward the next snapshot, in units of `snap_count`.
+    ///
+    /// A transaction counts 1, plus its largest share of a limit. A snapshot is thus due when the
+    /// count, the size or their combination reaches the limit. ZooKeeper instead picks a random
+    /// point between half of a limit and the full limit.
+    ///
+    /// All transactions since the last snapshot stay in memory, so their size is also limited to
+    /// that of the tree, and to `snap_size`.
+    fn progress(&self, config: &Config, txn: &Txn) -> u64 {
+        let limit = match config.snap_size {
+            0 => self.tree.max(MIN_SNAPSHOT_INTERVAL_BYTES),
+            limit => self.tree.max(MIN_SNAPSHOT_INTERVAL_BYTES).min(limit),
+        };
+        let weight = txn.body.weight() as u64;
+        let share = |bytes: u64, limit: u64| bytes.saturating_mul(config.snap_count) / limit;
+        let logged = share(weight + TXN_OVERHEAD_BYTES as u64, self.max_bytes);
+        let copied = (self.max_copied_bytes).map_or(0, |it| share(copied_by(&txn.body), it));
+        share(weight, limit).max(logged).max(copied) + 1
+    }
 }
 
 /// Returns the initial progress toward the first snapshot. It depends on the server id, so that the
@@ -339,8 +358,17 @@ mod tests {
     #[test]
     fn snapshot_is_due_by_count_or_by_size() {
         let config = Config::new(ServerId(1), 1, Duration::from_secs(1));
-        let share =
-            |config: &Config, tree, bytes| snapshot_progress(config, tree, u64::MAX, &txn(bytes));
+        let interval = |tree| Interval {
+            tree,
+            max_bytes: u64::MAX,
+            max_copied_bytes: None,
+        };
+        let share = |config: &Config, tree, bytes| interval(tree).progress(config, &txn(bytes));
+        let nearly_full = Interval {
+            max_copied_bytes: Some(50 << 20),
+            ..interval(0)
+        };
+        assert_eq!(nearly_full.progress(&config, &txn(10)), 4);
         assert_eq!(share(&config, 0, 10), 1);
         // 32 MiB divided by 100,000 transactions is 335 bytes.
         assert_eq!(share(&config, 0, 400), 2);

@@ -16,6 +16,8 @@ pub struct Overload {
     pub hardware: Vec<Hardware>,
     /// The memberships so far. An operator may move the data to servers that are too small for it.
     pub memberships: Vec<Membership>,
+    /// Whether the machines are large enough for the reserve to hold a lock.
+    pub has_lock: bool,
     pub phase: Phase,
     pub phase_began: Duration,
 }
@@ -33,14 +35,23 @@ pub struct Hardware {
     pub disk: DiskSpace,
     /// From this time until the end of the cleanup, the runtime reports that the log space is low.
     pub low_at: Duration,
+    /// At this time of every ten seconds, the runtime reports for one second that memory is short.
+    short_at: Option<u64>,
 }
 
 impl Overload {
     pub fn draw(machines: usize, seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let has_low_logs = rng.one_in(3);
+        let mut extras = Rng::new(!seed);
+        let has_lock = extras.one_in(3);
+        let scales = if has_lock {
+            [12, 12, 14, 16]
+        } else {
+            [1, 1, 2, 4]
+        };
         let hardware = (0..machines).map(|_| {
-            let scale = rng.pick(&[1, 1, 2, 4]) << 10;
+            let scale = rng.pick(&scales) << 10;
             let (memory, data_dir, log_dir) = rng.pick(&[
                 (48, 1000, None),
                 (1000, 96, None),
@@ -59,11 +70,13 @@ impl Overload {
                 } else {
                     Duration::MAX
                 },
+                short_at: extras.one_in(3).then(|| extras.below(10)),
             }
         });
         Self {
             hardware: hardware.collect(),
             memberships: Vec::new(),
+            has_lock,
             phase: Phase::Filling,
             phase_began: Duration::ZERO,
         }
@@ -71,6 +84,10 @@ impl Overload {
 }
 
 impl Hardware {
+    pub fn is_short(&self, now: Duration) -> bool {
+        self.short_at == Some(now.as_secs() % 10)
+    }
+
     /// Returns whether a server in this state fits. Its memory has two trees and the log since the
     /// last snapshot. Its disk has that log, that snapshot, and one that is being written.
     pub fn holds(&self, state: &State) -> bool {

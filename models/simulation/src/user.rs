@@ -8,7 +8,7 @@ use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
 use keepright_wire::jute::{self, Request, Response};
 use keepright_wire::znode::AuthId;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 /// The shortest one-way latency between a client and a server.
@@ -53,6 +53,7 @@ pub enum FromClient {
     Connect {
         message: Vec<u8>,
         is_superuser: bool,
+        from: IpAddr,
     },
     Requests(Vec<Vec<u8>>),
     Closed,
@@ -76,9 +77,10 @@ impl FromClient {
             Self::Connect {
                 message,
                 is_superuser,
+                from,
             } => vec![ClientInput::Connect {
                 request: jute::decode_connect(&message[4..]).expect("the handshake is valid"),
-                from: Ipv4Addr::LOCALHOST.into(),
+                from,
                 auth_ids: Vec::from_iter(is_superuser.then(AuthId::superuser)),
             }],
             Self::Requests(messages) => messages.iter().map(decode).collect(),
@@ -151,12 +153,22 @@ impl User {
         };
     }
 
-    /// Adds a runaway client, and then the client that will delete its data.
-    pub fn add_runaway(users: &mut Vec<Self>, setup: &Setup, now: Instant, rng: &mut Rng) {
-        for (workload, is_absent) in [(Workload::Growth, false), (Workload::Pings, true)] {
+    /// Adds a client that takes a lock if `has_lock`, a runaway client, and then the client that
+    /// will delete their data.
+    pub fn add_runaway(
+        users: &mut Vec<Self>,
+        setup: &Setup,
+        has_lock: bool,
+        now: Instant,
+        rng: &mut Rng,
+    ) {
+        let lock = has_lock.then_some((Workload::Locks, false));
+        let others = [(Workload::Growth, false), (Workload::Pings, true)];
+        for (workload, is_absent) in lock.into_iter().chain(others) {
             let mut client = Client::new(users.len(), setup.settings.tick * 10, now);
             client.workload = workload;
             client.is_absent = is_absent;
+            client.max_value_bytes = if has_lock { 24_000 } else { 6000 };
             // Applications set ACLs that would stop the cleanup.
             client.is_privileged = users.iter().any(|it| it.client.library.is_some());
             users.push(Self::new(client, None, rng));

@@ -28,6 +28,7 @@ witnesses! {
     FailureWhileReady: "failures while all voters served",
     Rivals: "periods with two leading servers",
     Cleanup: "full ensembles that were restarted and cleaned up",
+    LockWhileFull: "locks that were taken beside a client that had filled the ensemble",
     DiskBehind: "runs in which a disk lacked a commit",
     SlowCatchUp: "learners that needed over a second to catch up",
     Election: "elected leaders",

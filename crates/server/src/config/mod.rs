@@ -107,6 +107,9 @@ pub struct Config {
     /// Whether the size of the tree determines how often snapshot files are written. This is the
     /// case unless `snapCount` or `snapSizeLimitInKb` is set.
     pub snapshots_by_size: bool,
+    /// Whether the server starts without its tree, to make space for a snapshot from its leader. No
+    /// key sets this. See [`RunError::NeedsMemory`](crate::RunError::NeedsMemory).
+    pub awaits_snapshot: bool,
     /// The compression of new snapshots (`snapshot.compression.method`).
     pub snapshot_compression: Compression,
     /// The number of snapshots that a purge keeps, with their logs (`autopurge.snapRetainCount`).
@@ -193,6 +196,7 @@ impl Config {
             security: Security::default(),
             peers: Peers::default(),
             snapshots_by_size: true,
+            awaits_snapshot: false,
             monitoring: Monitoring::default(),
             four_letter_commands: BTreeSet::new(),
             members: None,

@@ -13,6 +13,7 @@ use super::encoding::{self, ChunkId, Frame, Inventory, Item, Logged, TransferId}
 use keepright_service::PeerMsg;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::znode::{BuildError, ReceivedZnode, SessionId, Tree, TreeBuilder};
+use keepright_zab::{Difference, Message};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -71,9 +72,9 @@ struct Ended {
 #[derive(Default)]
 struct Chunk {
     sessions: Vec<(SessionId, i32)>,
-    /// The concatenated paths of the znodes, and the length of each.
-    paths: String,
-    path_lengths: Vec<u32>,
+    /// The path of the first znode. The others follow it in the order of the tree.
+    first_path: Option<String>,
+    znode_count: usize,
     entries: Vec<Logged>,
 }
 
@@ -128,6 +129,21 @@ impl Assembly {
         (!chunks.is_empty()).then(|| Inventory {
             chunks,
             ..Inventory::default()
+        })
+    }
+
+    /// Frees the memory of the transfers that have ended. Returns whether there were any.
+    pub(crate) fn release(&mut self) -> bool {
+        let had_ended = !self.ended.is_empty();
+        self.drop_ended(|_| true);
+        had_ended
+    }
+
+    /// Returns whether a leader has begun to send a snapshot.
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.running.values().any(|it| {
+            matches!(&it.outline, PeerMsg::Zab(Message::Sync(sync))
+                if matches!(sync.step, Difference::Snap { .. }))
         })
     }
 
@@ -263,25 +279,25 @@ impl Running {
             match item {
                 Item::Session(session, timeout_ms) => chunk.sessions.push((session, timeout_ms)),
                 Item::Znode(znode) => {
-                    chunk.paths.push_str(znode.path());
-                    chunk.path_lengths.push(znode.path().len() as u32);
+                    chunk
+                        .first_path
+                        .get_or_insert_with(|| znode.path().to_owned());
+                    chunk.znode_count += 1;
                     self.tree.receive(znode).map_err(Failure::Corrupt)?;
                 }
                 Item::Entry(entry) => chunk.entries.push(entry),
             }
         }
-        chunk.paths.shrink_to_fit();
         Ok(chunk)
     }
 
     /// Adds the znodes of a chunk that has arrived with the earlier `tree`.
     fn copy_znodes(&mut self, chunk: &Chunk, tree: Option<&Tree>) -> Result<(), Failure> {
-        let mut rest = chunk.paths.as_str();
-        for length in &chunk.path_lengths {
-            let path;
-            (path, rest) = rest.split_at(*length as usize);
-            let node = tree.and_then(|it| it.node(path)).ok_or(Failure::Missing)?;
-            self.tree.node(path, node).map_err(Failure::Corrupt)?;
+        let mut paths = std::iter::successors(chunk.first_path.clone(), |it| tree?.path_after(it));
+        for _ in 0..chunk.znode_count {
+            let path = paths.next().ok_or(Failure::Missing)?;
+            let node = tree.and_then(|it| it.node(&path)).ok_or(Failure::Missing)?;
+            self.tree.node(&path, node).map_err(Failure::Corrupt)?;
         }
         Ok(())
     }

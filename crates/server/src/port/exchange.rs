@@ -21,6 +21,7 @@ use keepright_wire::jute;
 use keepright_wire::znode::ErrorCode::{AuthFailed, SessionClosedRequireSaslAuth};
 use keepright_wire::znode::SessionId;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tokio::sync::OwnedSemaphorePermit;
@@ -276,9 +277,14 @@ impl ClientPort {
         self.limit_events(true);
     }
 
+    /// Sets the bytes that the memory allows for queued events.
+    pub fn set_event_limit(&self, bytes: usize) {
+        self.event_limit.store(bytes, Ordering::Relaxed);
+    }
+
     /// Closes connections if their queued events take too much memory.
     pub(super) fn limit_events(&self, includes_readers: bool) {
-        let limit = self.config.service.max_queued_event_bytes;
+        let limit = self.event_limit.load(Ordering::Relaxed);
         let limit = if includes_readers { limit } else { limit / 2 };
         if self.event_memory.exceeds(limit) {
             handle::close_furthest_behind(self.connections.lock().values(), includes_readers);

@@ -146,6 +146,8 @@ pub struct ClientPort {
     deferred_memory: Semaphore,
     lists: Arc<connection::list_cache::ListCache>,
     event_memory: Arc<connection::event_queue::EventMemory>,
+    /// The bytes that those events may take.
+    event_limit: std::sync::atomic::AtomicUsize,
     /// Limits the connections that write many events between two polls of the sockets.
     event_turns: Turns,
     /// Likewise limits the connections that read and decode many bytes.
@@ -264,6 +266,7 @@ impl ClientPort {
             deferred_memory: Semaphore::new(throttling.response_bytes),
             lists: Arc::default(),
             event_memory: Arc::default(),
+            event_limit: config.service.max_queued_event_bytes.into(),
             event_turns: Turns::new(connection::EVENT_BYTES_PER_POLL),
             request_turns: Turns::new(connection::REQUEST_BYTES_PER_POLL),
             throttle: Mutex::new(throttle),

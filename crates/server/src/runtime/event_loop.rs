@@ -9,6 +9,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::io::Io;
+use super::memory::Memory;
 use super::timers::Timers;
 use crate::diagnosis::{Diagnosis, Links};
 use crate::journal::Journal;
@@ -69,6 +70,10 @@ pub enum Exit {
     Stop,
     /// The memory has this corruption, so a new process must reload the data from the files.
     Restart(String),
+    /// A new process must start without the tree, to make space for a snapshot from the leader.
+    Unload,
+    /// This process has started without the tree, and a new one must load it.
+    Reload,
 }
 
 /// The progress of a server toward its exit.
@@ -108,6 +113,7 @@ pub struct EventLoop<S> {
     stage: Stage,
     /// The first corruption of the memory, and the time at which the loop learned of it.
     corruption: Option<(String, Instant)>,
+    pub(super) memory: Memory,
     state_logger: StateLogger,
     diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
@@ -156,6 +162,7 @@ impl<S: Io> EventLoop<S> {
             time: Time::default(),
             stage: Stage::Running,
             corruption: None,
+            memory: Memory::default(),
             state_logger: StateLogger::new(me),
             diagnosis: Diagnosis::default(),
             servers: BTreeMap::new(),
@@ -302,6 +309,7 @@ impl<S: Io> EventLoop<S> {
         self.fire_flexible_timer();
         self.report_progress();
         self.restart_if_corrupt();
+        self.review_memory();
         self.review_shutdown();
         self.message_time = Duration::ZERO;
         self.review_migration();
@@ -406,11 +414,16 @@ impl<S: Io> EventLoop<S> {
         let zab = self.replica.zab();
         let due = *found_at + zab.restart_delay(self.me, self.state().zab());
         if self.io.can_restart() && self.io.now() >= due {
-            match self.stage {
-                Stage::Running => self.start_shutdown(Exit::Restart(problem.clone())),
-                Stage::Waiting(_) => self.start_shutdown(Exit::Stop),
-                Stage::Stopping(..) => {}
-            }
+            self.restart(Exit::Restart(problem.clone()));
+        }
+    }
+
+    /// Ends this process so that another one can start, unless the operator has requested a stop.
+    pub(super) fn restart(&mut self, exit: Exit) {
+        match self.stage {
+            Stage::Running => self.start_shutdown(exit),
+            Stage::Waiting(_) => self.start_shutdown(Exit::Stop),
+            Stage::Stopping(..) => {}
         }
     }
 
@@ -456,7 +469,7 @@ impl<S: Io> EventLoop<S> {
     }
 
     /// Applies `change` to the resources that the actor knows.
-    fn update_resources(&mut self, change: impl FnOnce(&mut Resources)) {
+    pub(super) fn update_resources(&mut self, change: impl FnOnce(&mut Resources)) {
         let before = self.state().service().resources();
         let mut resources = before;
         change(&mut resources);
@@ -579,6 +592,10 @@ impl<S: Io> EventLoop<S> {
         let Some(peer) = ServerId::from_actor(to) else {
             return;
         };
+        if crate::peer::encoding::lacks_tree(message) {
+            self.memory.needs_tree = true;
+            return;
+        }
         self.io.on_peer_message_sent(peer, message);
         if !self.zookeeper_servers.contains(peer) {
             self.link_layer.send(peer, message);

@@ -24,6 +24,7 @@ use keepright_storage::{LogWriter, Save};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::{ClientPorts, PeerAddress, PortKind};
+use keepright_wire::znode::allocated_bytes;
 use keepright_zab::StepOutcome;
 use stateright::actor::Id;
 use std::collections::BTreeMap;
@@ -111,6 +112,15 @@ impl Io for Machine {
         self.log.save_all(saves);
     }
 
+    fn tree_bytes(&self) -> Option<u64> {
+        (!self.is_embedded).then(allocated_bytes)
+    }
+
+    fn can_unload(&self) -> bool {
+        // ZooKeeper's leader waits only for initLimit, and a journal needs the whole tree.
+        cfg!(unix) && self.zookeeper.is_none() && self.has_views
+    }
+
     fn can_restart(&self) -> bool {
         !self.is_embedded
     }
@@ -137,6 +147,11 @@ impl Io for Machine {
         if state.zab().serving() {
             self.log.set_committed(state.zab().committed());
         }
+        let capacity = state.service().resources().data_bytes_in_memory();
+        let is_urgent = capacity.is_some_and(|it| allocated_bytes() > it);
+        self.log.set_urgent(is_urgent);
+        self.port
+            .set_event_limit(state.service().event_limit(replica.config()));
         let applied = state.service().applied();
         if std::mem::replace(&mut self.applied, applied) != applied {
             let entries =

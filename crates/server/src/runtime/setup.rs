@@ -44,19 +44,10 @@ pub fn actor_configs(
 
 /// Reduces the buffers for clients to their parts of the memory, if its size is known.
 pub fn fit_to_memory(config: &mut Config, memory_bytes: Option<u64>) {
-    let disk = None;
-    let buffer = Resources { memory_bytes, disk }.buffer_bytes();
-    let events = memory_bytes.and_then(|it| usize::try_from(it / 4).ok());
-    for (limit, part) in [
-        (&mut config.throttling.large_request_bytes, buffer),
-        (&mut config.throttling.response_bytes, buffer),
-        (
-            &mut config.service.max_queued_event_bytes,
-            events.unwrap_or(usize::MAX),
-        ),
-    ] {
-        *limit = part.min(*limit);
-    }
+    let buffer = Resources::new(memory_bytes, None).buffer_bytes();
+    let throttling = &mut config.throttling;
+    throttling.large_request_bytes = throttling.large_request_bytes.min(buffer);
+    throttling.response_bytes = throttling.response_bytes.min(buffer);
 }
 
 /// Prepares the recovered `storage` for a new process. `incarnation` must be a fresh random value.

@@ -25,9 +25,16 @@ impl ActorStep<'_> {
     pub(super) fn on_capacity_tick(&mut self) {
         self.report_capacity();
         // Rejected writes add little to the log, so the next regular snapshot may be far away.
-        let disk = self.service.resources().disk;
-        if disk.is_some_and(|it| it.needs_snapshot) {
+        let resources = self.service.resources();
+        if resources.is_memory_short || resources.disk.is_some_and(|it| it.needs_snapshot) {
             self.take_snapshot();
+        }
+    }
+
+    /// Allows the next proposals of a leader that has slowed down.
+    pub(super) fn on_capacity_heartbeat(&mut self) {
+        if let Some(capacities) = &mut self.service.capacities {
+            capacities.slowed_bytes = 0;
         }
     }
 

@@ -175,10 +175,8 @@ impl ActorStep<'_> {
         let is_active = !matches!(output, ClientOutput::Events(_)) || self.is_active(session);
         let withheld = self.leases.push(id, output);
         let needs_renewal = is_active && withheld.active.replace(session).is_none();
-        if self
-            .leases
-            .is_flooded(id, self.env.config.max_queued_event_bytes / 2)
-        {
+        let max_bytes = self.service.event_limit(self.env.config) / 2;
+        if self.leases.is_flooded(id, max_bytes) {
             let problem = "closing connection: too many watch events wait for a session renewal";
             self.env.warn(problem, format_args!("session {session}"));
             self.service.forget_connection(self.env.config, id);

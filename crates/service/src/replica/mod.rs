@@ -383,6 +383,7 @@ impl Replica {
                     step.reads.requested = None;
                     step.repeats_renewals = true;
                     step.release_late_clients();
+                    step.on_capacity_heartbeat();
                 }
                 step.replication
                     .step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
@@ -484,6 +485,7 @@ impl Replication for ZabLayer<'_> {
             is_changing: config.next.is_some(),
             synchronized: self.actor.up_to_date_servers(self.state, self.me),
             catching_up: self.actor.catching_up_servers(self.state, self.me),
+            too_small: ServerSet::EMPTY,
         }
     }
 

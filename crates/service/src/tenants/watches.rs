@@ -6,7 +6,7 @@
 
 use super::Resource;
 use crate::watches::WatchKind;
-use crate::{Env, Service};
+use crate::{Config, Env, Service};
 use keepright_wire::jute::{KeeperList, Request, SetWatches};
 use keepright_wire::znode::Identities;
 use stateright::actor::Id;
@@ -17,6 +17,17 @@ use std::collections::BTreeSet;
 const LIMIT_PER_SMALL_CONSUMER: u64 = 16;
 
 impl Service {
+    /// Returns the bytes that the watches may take beside the current tree.
+    fn watch_limit(&self) -> u64 {
+        self.resources().watch_bytes(self.tree.logical_size())
+    }
+
+    /// Returns the bytes that unread events may take beside the current tree.
+    pub fn event_limit(&self, config: &Config) -> usize {
+        let limit = usize::try_from(self.watch_limit()).unwrap_or(usize::MAX);
+        limit.min(config.max_queued_event_bytes)
+    }
+
     /// Returns whether the watches that a read of the connection `id` sets stay within the limits.
     pub(crate) fn admits_watches(
         &mut self,
@@ -34,7 +45,7 @@ impl Service {
             return true;
         }
         self.update_watch_limits(env);
-        let limit = self.resources().watch_bytes();
+        let limit = self.watch_limit();
         let watches = &mut self.watches;
         if watches.tenants.is_empty()
             && watches.has_memory_for(id, &mut requested().map(|(_, path)| path), limit)
@@ -60,7 +71,7 @@ impl Service {
         id: Id,
         all: &SetWatches,
     ) -> bool {
-        let limit = self.resources().watch_bytes();
+        let limit = self.watch_limit();
         let lists = [
             &all.data,
             &all.exists,

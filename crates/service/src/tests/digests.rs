@@ -306,6 +306,7 @@ fn outvoting_needs_a_majority_of_synchronized_servers() {
             is_changing: false,
             synchronized: (1..=all).map(ServerId).collect(),
             catching_up: Default::default(),
+            too_small: Default::default(),
         };
         assert_eq!(differing.are_most(ensemble), are_most, "{differ} of {all}");
     }

@@ -66,6 +66,7 @@ impl crate::replication::Replication for StubReplication {
             members: Default::default(),
             is_changing: false,
             catching_up: Default::default(),
+            too_small: Default::default(),
             synchronized: [1, 2, 3].map(ServerId).into_iter().collect(),
         }
     }

@@ -52,7 +52,7 @@ impl Service {
 
     /// Returns whether the next transaction must wait until the backlog has shrunk.
     pub(crate) fn is_backlog_full(&self, config: &Config) -> bool {
-        self.backlog.memory_bytes() > config.max_queued_event_bytes / 4
+        self.backlog.memory_bytes() > self.event_limit(config) / 4
     }
 
     /// Sends a connection its events from at most `max_batches`, and returns the cost.

@@ -129,6 +129,15 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         self.end.take()
     }
 
+    /// Frees the memory of the recovered snapshot, unless the history is corrupt. `outline` returns
+    /// the state that takes its place, which the codec must refuse to write.
+    pub fn unload(&mut self, outline: impl FnOnce(&P::Snapshot) -> P::Snapshot) {
+        if self.storage().corruption.is_none() {
+            (self.end, self.rebuilt) = (None, None);
+            self.store.unload(outline);
+        }
+    }
+
     /// Returns the recovered protocol state.
     pub fn storage(&self) -> &Storage<P> {
         self.store.saved()

@@ -128,6 +128,16 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         &self.saved
     }
 
+    /// See [`DataDir::unload`](crate::DataDir::unload).
+    pub(crate) fn unload(&mut self, outline: impl FnOnce(&P::Snapshot) -> P::Snapshot) {
+        let history = &mut self.saved.history;
+        let snapshot = Snapshot {
+            zxid: history.snapshot().zxid,
+            state: outline(&history.snapshot().state),
+        };
+        history.compact(snapshot, usize::MAX, Zxid::ZERO);
+    }
+
     /// Returns the values that determine the store's future behavior, so that the model checker can
     /// recognize equal states.
     #[cfg(any(test, feature = "simulation"))]

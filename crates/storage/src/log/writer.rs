@@ -21,7 +21,7 @@ use keepright_types::Zxid;
 use keepright_zab::{Payload, Snapshot, Storage};
 use std::fs::File;
 use std::num::NonZeroU64;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -52,6 +52,7 @@ pub struct LogWriter<P: Payload> {
     committed: Arc<AtomicU64>,
     worker: Worker<Vec<Save<P>>>,
     snapshots: Arc<Status>,
+    is_urgent: Arc<AtomicBool>,
     /// The directory locks. They are declared after the worker, so they are held until everything
     /// is written.
     _locks: Vec<File>,
@@ -78,6 +79,7 @@ where
             snapshots.write(snapshot);
         }
         let status = Arc::clone(&snapshots.status);
+        let is_urgent = Arc::clone(&snapshots.log.is_urgent);
         let layout = store.layout.clone();
         let codec = store.codec.clone();
         let scrub = Arc::default();
@@ -92,6 +94,7 @@ where
             scrub,
             committed,
             snapshots: status,
+            is_urgent,
             _locks: dir.locks,
         })
     }
@@ -129,6 +132,7 @@ where
             scrub: Arc::default(),
             committed: Arc::default(),
             snapshots: Arc::default(),
+            is_urgent: Arc::default(),
             _locks: Vec::new(),
         })
     }
@@ -156,6 +160,7 @@ where
             interval,
             scan,
             tree,
+            is_urgent: Arc::clone(&self.is_urgent),
             wake_writer: Box::new(move || drop(queue.send(Vec::new()))),
         };
         let shared = Arc::clone(&self.scrub);
@@ -174,6 +179,12 @@ where
     /// about a second, for backups.
     pub fn set_committed(&self, zxid: Zxid) {
         self.committed.store(zxid.0, Ordering::Relaxed);
+    }
+
+    /// Selects whether snapshots are written without pauses, and the scrubber skips the tree. Both
+    /// free the memory of old trees sooner.
+    pub fn set_urgent(&self, is_urgent: bool) {
+        self.is_urgent.store(is_urgent, Ordering::Relaxed);
     }
 
     /// Returns the start of the retained history, if the server has files.

@@ -241,8 +241,12 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         ),
     };
     let with_snapshot = Instant::now();
-    let snapshot = newest.readable.map(|(_, snapshot)| snapshot);
+    let (path, snapshot) = newest.readable.unzip();
     let base = snapshot.as_ref().map(|it| it.zxid);
+    let read = |(zxid, path): (_, PathBuf)| {
+        snapshots::read(codec, zxid, &path).map(|state| Snapshot { zxid, state })
+    };
+    let reread = || base.zip(path).map(read).transpose();
     let logs = Logs {
         files: &files,
         snapshots: &snapshots,
@@ -250,7 +254,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         bounds,
         snapshot: metadata.snapshot,
     };
-    let (history, replay, log) = Sequence::read(codec, snapshot, logs)?.finish();
+    let (history, replay, log) = Sequence::read(codec, snapshot, reread, logs)?.finish();
     let loading = LoadStats {
         snapshot: with_snapshot - begin,
         log: with_snapshot.elapsed(),

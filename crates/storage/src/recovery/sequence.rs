@@ -79,25 +79,28 @@ pub(crate) struct Sequence<'a, P: Payload> {
 }
 
 impl<'a, P: Payload> Sequence<'a, P> {
-    /// Reads the logs that follow `snapshot`.
+    /// Reads the logs that follow `snapshot`. A second attempt calls `reread` for that snapshot,
+    /// because a clone would keep each znode that the logs change in memory twice.
     ///
     /// Fails if valid records contradict each other, which no corruption of a disk explains.
     pub(crate) fn read(
         codec: &impl Codec<P>,
         snapshot: Option<Snapshot<P::Snapshot>>,
+        reread: impl FnOnce() -> std::io::Result<Option<Snapshot<P::Snapshot>>>,
         logs: Logs<'a>,
     ) -> Result<Self, StorageError> {
         // A log is named after its first zxid. Unless logs overlap, the last one that starts at or
         // before the snapshot is therefore the first one that can contain later transactions.
         let base = snapshot.as_ref().map_or(Zxid::ZERO, |it| it.zxid);
         let first = logs.files.iter().rposition(|it| it.0 <= base).unwrap_or(0);
-        let found = Self::read_from(codec, snapshot.clone(), logs, first);
+        let found = Self::read_from(codec, snapshot, logs, first);
         if found.as_ref().is_ok_and(|it| it.found.runs.is_empty()) {
             return found;
         }
         let mut skipped = first.saturating_sub(MAX_OVERLAPPING_LOGS)..first;
         if let Some(earlier) =
             skipped.find(|it| overlap::extends_beyond(&logs.files[*it].1, codec, base))
+            && let Ok(snapshot) = reread()
             && let Ok(mut wider) = Self::read_from(codec, snapshot, logs, earlier)
             && wider.found.flaws.is_empty()
         {

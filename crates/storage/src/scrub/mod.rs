@@ -22,8 +22,9 @@ pub(crate) use scan::{Findings, scan};
 use crate::error::StorageError;
 use keepright_wire::znode::{CorruptZnode, Tree};
 use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 /// By default, the pause after a pass is this many times as long as the pass, within these limits.
@@ -122,6 +123,8 @@ pub(crate) struct Scrubber {
     pub(crate) interval: Option<Duration>,
     pub(crate) scan: Scan,
     pub(crate) tree: CurrentTree,
+    /// Whether the server needs the memory of old trees.
+    pub(crate) is_urgent: Arc<AtomicBool>,
     /// Makes the log writer take the suspicions.
     pub(crate) wake_writer: Box<dyn Fn() + Send>,
 }
@@ -172,6 +175,8 @@ impl Scrubber {
             }
             Err(error) => tracing::warn!(%error, "scrubber cannot read the data directory"),
         }
+        // This clone of the tree keeps the old version of each znode that changes meanwhile.
+        let pace = &mut |bytes| !self.is_urgent.load(Ordering::Relaxed) && pace(bytes);
         if let Some(Err(znode)) = (self.tree)().map(|tree| verify_tree(&tree, pace)) {
             shared.corruption.get_or_init(|| znode.to_string());
         }

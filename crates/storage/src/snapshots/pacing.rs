@@ -7,7 +7,7 @@
 //! Spec: `spec/server/server.md`.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The longest sleep between two checks of the log.
@@ -17,12 +17,16 @@ const MIN_LEAD: u64 = 2;
 
 /// The number of bytes that the log writer has appended. Clones share the count.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct LogProgress(Arc<AtomicU64>);
+pub(crate) struct LogProgress {
+    bytes: Arc<AtomicU64>,
+    /// Whether the server needs the memory of the snapshot that is being written.
+    pub(crate) is_urgent: Arc<AtomicBool>,
+}
 
 impl LogProgress {
     /// Records the total number of bytes so far.
     pub(crate) fn set(&self, bytes: u64) {
-        self.0.store(bytes, Relaxed);
+        self.bytes.store(bytes, Relaxed);
     }
 
     /// Ends all pauses until the next [`Self::set`], because a thread waits for the snapshot.
@@ -33,7 +37,7 @@ impl LogProgress {
     /// Returns the pacer for a file that starts now. A pause lasts at most `factor` times as long
     /// as the work before it.
     pub(crate) fn pacer(&self, factor: usize) -> Pacer<'_> {
-        let start = self.0.load(Relaxed);
+        let start = self.bytes.load(Relaxed);
         Pacer {
             log: self,
             start,
@@ -55,7 +59,8 @@ impl Pacer<'_> {
     pub(crate) fn sleeps(&self, length: u64, work: Duration) -> impl Iterator<Item = Duration> {
         let end = self.start.saturating_add(length / MIN_LEAD);
         let sleeps = std::iter::repeat_n(work.min(MAX_SLEEP), self.factor);
-        sleeps.take_while(move |_| self.log.0.load(Relaxed) < end)
+        let log = self.log;
+        sleeps.take_while(move |_| log.bytes.load(Relaxed) < end && !log.is_urgent.load(Relaxed))
     }
 }
 
@@ -71,6 +76,9 @@ mod tests {
         let sleeps = |length| pacer.sleeps(length, MAX_SLEEP).count();
         log.set(5499);
         assert_eq!(sleeps(1000), 9);
+        log.is_urgent.store(true, Relaxed);
+        assert_eq!(sleeps(1000), 0);
+        log.is_urgent.store(false, Relaxed);
         log.set(5500);
         assert_eq!([sleeps(1000), sleeps(2000)], [0, 9]);
         log.end_pauses();

@@ -129,8 +129,12 @@ pub enum SnapshotError {
 ///
 /// # Errors
 /// Returns any error from writing to or flushing `out`. Fails with an error that contains a
-/// [`crate::znode::CorruptZnode`] if a znode has changed in memory.
+/// [`crate::znode::CorruptZnode`] if a znode has changed in memory, and for an
+/// [outline](Tree::outline).
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
+    if tree.is_outline() {
+        return Err(io::Error::other("the tree is not in memory"));
+    }
     let writer = Writer::new();
     let checksum = Adler32::new();
     let mut stream = Output {

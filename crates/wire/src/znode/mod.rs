@@ -40,6 +40,7 @@ pub use error::ErrorCode;
 pub use identities::Identities;
 pub use lifetime::{InvalidTtl, Lifetime, Ttl};
 pub use node::{Metadata, Node};
+pub use page::allocated_bytes;
 pub use path::PathError;
 pub use rebuild::{BuildError, TreeBuilder};
 pub use stat::Stat;

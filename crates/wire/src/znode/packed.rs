@@ -9,10 +9,14 @@
 //! | variable | the name |
 //! | 1 | flags: the kind of data, and the groups of metadata that follow |
 //! | 4 | the znode's contribution to the [digest], which the next change subtracts |
-//! | about 11 | the creation zxid and time, and each group of metadata that has changed |
+//! | about 23 | the creation zxid and time, and each group of metadata that has changed |
 //! | the rest | the data, if it is short |
 //!
 //! Numbers are LEB128 varints. Zxids and times are stored as offsets from the creation.
+//!
+//! The metadata of the data always has its space. Otherwise a tree whose znodes are set for the
+//! first time would move its pages to a larger size class of the allocator, and the blocks of the
+//! smaller class would stay resident until nearly all pages had moved.
 //!
 //! Every change packs the znode again. Long data is therefore stored out of line, so that adding a
 //! child to a large znode does not copy its data.
@@ -32,6 +36,8 @@ pub(super) const MAX_INLINE_BYTES: usize = 1024;
 
 /// The size of the flags and the digest.
 const FIXED_BYTES: usize = 5;
+/// The space for `mzxid`, `mtime` and `version`. Only an old and often changed znode needs more.
+const SET_BYTES: usize = 12;
 /// The top bit of each of eight bytes. In a varint, it marks every byte but the last.
 const CONTINUATION_BITS: u64 = 0x8080_8080_8080_8080;
 
@@ -250,8 +256,12 @@ impl Varints<'_> {
         let passed = numbers.mtime.wrapping_sub(numbers.ctime) as u64;
         let [version, cversion, aversion] =
             [numbers.version, numbers.cversion, numbers.aversion].map(|it| u64::from(it as u32));
-        self.put_group(OWNED, [numbers.ephemeral_owner.0 as u64])
-            | self.put_group(SET, [since(numbers.mzxid), passed, version])
+        let owned = self.put_group(OWNED, [numbers.ephemeral_owner.0 as u64]);
+        let end = self.length + SET_BYTES;
+        let set = self.put_group(SET, [since(numbers.mzxid), passed, version]);
+        self.length = self.length.max(end);
+        owned
+            | set
             | self.put_group(
                 PARENT,
                 [since(numbers.pzxid), cversion, numbers.num_children.into()],
@@ -281,10 +291,14 @@ fn take_all(groups: u8, bytes: &mut &[u8]) -> Metadata {
     if groups & OWNED != 0 {
         numbers.ephemeral_owner = SessionId(take(bytes) as i64);
     }
+    let after_set = bytes.get(SET_BYTES..).unwrap_or_default();
     if groups & SET != 0 {
         numbers.mzxid = Zxid(czxid.0.wrapping_add(take(bytes)));
         numbers.mtime = ctime.wrapping_add(take(bytes) as i64);
         numbers.version = take(bytes) as i32;
+    }
+    if after_set.len() < bytes.len() {
+        *bytes = after_set;
     }
     if groups & PARENT != 0 {
         numbers.pzxid = Zxid(czxid.0.wrapping_add(take(bytes)));
@@ -382,6 +396,15 @@ mod tests {
                 prop_assert!(znode == packed[0].0.znode(&acl));
             }
         }
+    }
+
+    #[test]
+    fn first_change_of_the_data_keeps_the_size() {
+        let mut node = Node::initial();
+        let size = |node: &Node<'_>| Packed::new("/a", b"a", node).bytes.len();
+        let before = size(&node);
+        (node.mzxid, node.mtime, node.version) = (Zxid(3 << 32), 1 << 34, 1000);
+        assert_eq!(size(&node), before);
     }
 
     #[test]

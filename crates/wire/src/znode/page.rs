@@ -15,14 +15,21 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use triomphe::{Arc, ThinArc};
 
-/// The maximum size of a page with several znodes. With the header and two counters, the allocation
-/// is 1,792 bytes, which is a common allocator size class.
-const MAX_PAGE_BYTES: usize = 1792 - size_of::<Header>() - 2 * size_of::<usize>();
+/// The size of a page's header and its two counters.
+const OVERHEAD_BYTES: usize = size_of::<Header>() + 2 * size_of::<usize>();
 
-/// The size above which a page accepts no new znodes. A znode grows by a few bytes when its data is
-/// first set, and without spare capacity that would split every page.
+/// The share of a page in the indexes, whose nodes a change copies too.
+const INDEX_BYTES: usize = 72;
+
+/// The maximum size of a page with several znodes. With its overhead, the allocation is 1,792 bytes,
+/// which is a common allocator size class.
+const MAX_PAGE_BYTES: usize = 1792 - OVERHEAD_BYTES;
+
+/// The size above which a page accepts no new znodes. Znodes often grow by a few bytes, and without
+/// spare capacity that would split every page.
 const FILL_LIMIT_BYTES: usize = MAX_PAGE_BYTES - 256;
 
 /// The size of a cache line.
@@ -37,7 +44,40 @@ struct Header {
     /// The out-of-line data of the page's only znode, if it has any.
     data: Option<Box<Bytes>>,
     /// The number of bytes that the znodes occupy. The rest of the page is spare capacity.
-    length: usize,
+    length: u32,
+    /// The bytes that this page adds to [`ALLOCATED`].
+    allocated: u32,
+}
+
+/// The size of all pages in this process.
+static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns an estimate of the bytes that the znodes of all trees in this process occupy.
+///
+/// A change copies the page of its znode, so an older clone of a tree adds to this amount.
+pub fn allocated_bytes() -> u64 {
+    ALLOCATED.load(Relaxed) as u64
+}
+
+impl Header {
+    fn new(acl: &AclList, long: Option<&Bytes>, length: usize, capacity: usize) -> Self {
+        // An allocator rounds a size up by at most an eighth.
+        let page = (OVERHEAD_BYTES + capacity) * 9 / 8;
+        let allocated = (page + INDEX_BYTES + long.map_or(0, Bytes::len)) as u32;
+        ALLOCATED.fetch_add(allocated as usize, Relaxed);
+        Self {
+            acl: acl.clone(),
+            data: long.cloned().map(Box::new),
+            length: length as u32,
+            allocated,
+        }
+    }
+}
+
+impl Drop for Header {
+    fn drop(&mut self) {
+        ALLOCATED.fetch_sub(self.allocated as usize, Relaxed);
+    }
 }
 
 /// The pages that replace one page after a change.
@@ -50,13 +90,8 @@ impl Page {
     }
 
     fn new(bytes: &[u8], acl: &AclList, long: Option<&Bytes>) -> Self {
-        let acl = acl.clone();
-        let data = long.cloned().map(Box::new);
-        let length = bytes.len();
-        Self(ThinArc::from_header_and_slice(
-            Header { acl, data, length },
-            bytes,
-        ))
+        let header = Header::new(acl, long, bytes.len(), bytes.len());
+        Self(ThinArc::from_header_and_slice(header, bytes))
     }
 
     /// Creates a page from packed znodes that have this page's ACL and no out-of-line data.
@@ -124,11 +159,7 @@ impl Page {
             let spare = FILL_LIMIT_BYTES - length;
             let spare = &[0; FILL_LIMIT_BYTES][..spare - spare % znode.bytes.len()];
             let (before, after) = self.bytes().split_at(offset);
-            let header = Header {
-                acl: self.acl().clone(),
-                data: None,
-                length,
-            };
+            let header = Header::new(self.acl(), None, length, length + spare.len());
             self.0 = pieces::join::<FILL_LIMIT_BYTES, _>(
                 &[before, znode.bytes, after, spare],
                 |bytes| ThinArc::from_header_and_slice(header, bytes),
@@ -180,7 +211,7 @@ impl Page {
                 return false;
             };
             if new_length > length {
-                page.header_mut().length = new_length;
+                page.header_mut().length = new_length as u32;
                 page.slice_mut().copy_within(range.end..length, end);
             }
             page.slice_mut()[range.start..end].copy_from_slice(znode);
@@ -206,7 +237,7 @@ impl Page {
     }
 
     fn bytes(&self) -> &[u8] {
-        &self.0.slice[..self.0.header.header.length]
+        &self.0.slice[..self.0.header.header.length as usize]
     }
 
     pub(super) fn acl(&self) -> &AclList {

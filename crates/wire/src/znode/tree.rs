@@ -43,6 +43,8 @@ pub struct Tree {
     pub(super) acls_size: u64,
     /// The digest of all znodes; see [`crate::znode::digest`].
     digest: u64,
+    /// Whether this is only the [outline](Self::outline) of a tree.
+    pub(super) is_outline: bool,
 }
 
 /// An interned ACL and the number of znodes that use it.
@@ -234,6 +236,12 @@ impl Tree {
         self.data_size + znodes + child_lists + self.owned_size + self.acls_size
     }
 
+    /// Returns an estimate of the memory that [`allocated_bytes`](super::allocated_bytes) omits. The
+    /// versions of a tree share nearly all of it.
+    pub fn index_bytes(&self) -> u64 {
+        self.nodes.child_list_count() as u64 * size::KEY_BYTES + self.owned_size + self.acls_size
+    }
+
     /// Returns the digest of the znodes, as ZooKeeper computes it.
     pub fn digest(&self) -> u64 {
         self.digest
@@ -260,6 +268,19 @@ impl Tree {
     /// Iterates over all znodes with their paths, depth first. Siblings are sorted by name.
     pub fn walk(&self) -> impl Iterator<Item = (String, Node<'_>)> {
         self.walk_packed().map(|(path, znode)| (path, znode.node()))
+    }
+
+    /// Returns the path that follows that of an existing znode in [`Self::walk`].
+    pub fn path_after(&self, znode: &str) -> Option<String> {
+        let child = self.nodes.below(znode).next();
+        let child = child.map(|it| path::join(znode, it.name_as_str()));
+        let mut ancestors = std::iter::successors(Some(znode), |it| path::parent(it));
+        let sibling = |at: &str| {
+            let (parent, (_, name)) = (path::parent(at)?, path::prefix_and_name(at));
+            let next = self.nodes.below_from(parent, name.as_bytes()).nth(1)?;
+            Some(path::join(parent, next.name_as_str()))
+        };
+        child.or_else(|| ancestors.find_map(sibling))
     }
 
     /// Like [`Self::walk`], but also recomputes the digest of each znode from its bytes. Yields an
@@ -313,6 +334,7 @@ impl Tree {
             owned_size: 0,
             acls_size: 0,
             digest: 0,
+            is_outline: false,
         }
     }
 

@@ -27,6 +27,7 @@ use keepright_wire::jute::{
 use keepright_wire::znode::{Acl, AuthId, CONFIG, ErrorCode, Perms, SessionId, acl};
 use library::Traffic;
 use std::collections::VecDeque;
+use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 use watches::Watches;
 
@@ -60,6 +61,10 @@ pub enum Step {
     Disconnect,
 }
 
+/// The znode of the application that takes a lock, and that lock.
+pub const LOCKS: &str = "/l";
+const LOCK: &str = "/l/lock";
+
 /// The requests that a client generates when it has no planned ones.
 #[derive(Clone, Copy, Debug)]
 pub enum Workload {
@@ -76,6 +81,8 @@ pub enum Workload {
     Writes,
     /// Writes that grow the data in every way, as from a client with a leak.
     Growth,
+    /// Takes and releases a lock below [`LOCKS`], from an address of its own.
+    Locks,
     /// Only pings, as from a client that holds a lock.
     Pings,
 }
@@ -124,6 +131,8 @@ pub struct Client {
     /// The time of the last handshake whose connection ended without a response.
     abandoned_handshake: Option<Instant>,
     watches: Watches,
+    /// The zxid and the error of each attempt to take a lock that is not checked yet.
+    pub lock_attempts: Vec<(Zxid, Option<ErrorCode>)>,
     /// Whether it has sent closeSession.
     is_closing: bool,
     /// The library that sends its pings. A client without one sends something at each action.
@@ -199,6 +208,7 @@ impl Client {
             max_value_bytes: 100_000,
             has_reconfigured: false,
             workload: Workload::Anything,
+            lock_attempts: Vec::new(),
         }
     }
 
@@ -298,6 +308,12 @@ impl Client {
         }
     }
 
+    /// Returns the address from which this client connects.
+    pub fn address(&self) -> IpAddr {
+        let takes_locks = matches!(self.workload, Workload::Locks);
+        Ipv4Addr::new(127, 0, 0, 1 + u8::from(takes_locks)).into()
+    }
+
     fn caller(&self) -> Caller {
         caller(self.session, self.is_privileged)
     }
@@ -357,7 +373,8 @@ impl Client {
                 data: vec![0; 1000].into(),
                 version: -1,
             },
-            Workload::Growth => growing_write(rng),
+            Workload::Growth => growing_write(rng, self.max_value_bytes),
+            Workload::Locks => lock_request(rng),
             Workload::Pings => Request::Ping,
         }
     }
@@ -662,6 +679,10 @@ impl Client {
                 zxid,
             });
         }
+        if matches!(&pending.request, Request::Create { path, .. } if path == LOCK) {
+            self.lock_attempts
+                .push((zxid, reply.result.as_ref().err().copied()));
+        }
         self.has_reconfigured =
             matches!(pending.request, Request::Reconfig(_)) && reply.result.is_ok();
         Ok(Vec::new())
@@ -768,10 +789,29 @@ pub fn persistent_create(path: String, bytes: u64) -> Request {
     }
 }
 
-fn growing_write(rng: &mut Rng) -> Request {
+fn lock_request(rng: &mut Rng) -> Request {
+    let path = LOCK.to_owned();
+    match rng.below(8) {
+        // The sibling keeps the list of children, which is as large as the lock.
+        0 => Request::Multi(vec![
+            persistent_create(LOCKS.to_owned(), 0),
+            persistent_create(format!("{LOCKS}/x"), 0),
+        ]),
+        1..4 => Request::Delete { path, version: -1 },
+        _ => Request::Create {
+            path,
+            data: Vec::new().into(),
+            acl: acl::open_unsafe().to_vec(),
+            mode: CreateMode::Ephemeral,
+            with_stat: false,
+        },
+    }
+}
+
+fn growing_write(rng: &mut Rng, max_bytes: u64) -> Request {
     let path = format!("/r{}", rng.below(SHARED_ZNODES));
     let unique = format!("/r{:x}", rng.next_u64());
-    let bytes = rng.below(6000);
+    let bytes = rng.below(max_bytes);
     let version = -1;
     match rng.below(8) {
         0 => Request::SetData {

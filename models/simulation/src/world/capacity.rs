@@ -1,19 +1,20 @@
 //! Gives the machines small memories and disks, and checks the promise `capacity`.
 //!
-//! A runaway client fills the ensemble while the faults of the plan occur. The run then restarts
-//! all servers, a client with a new session deletes the data, and the ensemble must accept data
-//! again.
+//! A runaway client fills the ensemble while the faults of the plan occur, and another
+//! application must still get its lock. The run then restarts all servers, a client with a new
+//! session deletes the data, and the ensemble must accept data again.
 
 use super::{World, millis};
 use crate::overload::Phase;
 use crate::promises::Promise;
-use crate::promises::client::{Workload, persistent_create};
+use crate::promises::client::{LOCKS, Workload, persistent_create};
 use crate::subject::CapacityMutant;
 use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_server::runtime::Event;
 use keepright_service::Input;
-use keepright_service::capacity::Resources;
+use keepright_service::capacity::{REFUSED, Resources};
+use keepright_service::tenants::LIMITS_PATH;
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::DiskSpace;
 use keepright_wire::jute::Request;
@@ -21,6 +22,8 @@ use std::time::Duration;
 
 /// The znode whose creation ends a run.
 const LAST_PATH: &str = "/last";
+/// A logical size below the reserve of every run with a lock.
+const UNRESERVED_BYTES: u64 = 120 << 10;
 /// The time that each phase may take after the ensemble has recovered from the faults.
 const PHASE_LIMIT: Duration = Duration::from_secs(120);
 
@@ -38,6 +41,7 @@ impl World<'_> {
         let is_low = hardware.low_at <= self.now && !has_space_again;
         let resources = Resources {
             memory_bytes: Some(hardware.memory_bytes),
+            is_memory_short: !self.setup.runs_servers && hardware.is_short(self.now),
             disk: Some(DiskSpace {
                 is_log_space_low: is_low,
                 needs_snapshot: is_low && index.is_multiple_of(2),
@@ -87,8 +91,31 @@ impl World<'_> {
             }
         }
         self.overload = Some(overload);
+        self.check_locks();
         self.indices()
             .for_each(|index| self.report_resources(index));
+    }
+
+    /// Checks that the data of other clients does not keep an application from taking a lock.
+    fn check_locks(&mut self) {
+        let attempts = self.users.iter_mut();
+        let attempts = Vec::from_iter(attempts.flat_map(|it| it.client.lock_attempts.drain(..)));
+        for (zxid, error) in attempts {
+            let Some(tree) = self.oracle.tree(zxid) else {
+                continue;
+            };
+            // A subtree that was created within the reserve has no share of its own.
+            let at_creation = tree.node(LOCKS).and_then(|it| self.oracle.tree(it.czxid));
+            let has_share = at_creation.is_some_and(|it| it.logical_size() < UNRESERVED_BYTES);
+            let limits = tree.node(LIMITS_PATH);
+            let is_limited = limits.is_some_and(|it| it.data.starts_with(b"ephemerals="));
+            if error == Some(REFUSED) && has_share && !is_limited {
+                let problem = format!("the leader has refused a lock at {zxid}");
+                self.fail(Promise::Capacity.violation(problem));
+            } else if error.is_none() && self.oracle.last_rejection + millis(1000) > self.now {
+                self.count(Witness::LockWhileFull);
+            }
+        }
     }
 
     /// Continues a run whose ensemble has recovered from all faults. Returns whether it may end.

@@ -107,6 +107,7 @@ impl World<'_> {
             FromClient::Connect {
                 message,
                 is_superuser,
+                from: self.users[number].client.address(),
             },
         );
     }

@@ -26,6 +26,13 @@ pub struct Leadership {
     pub(super) has_paused: bool,
 }
 
+impl Leadership {
+    /// Starts to count the pauses again, because a new process has not learned from them.
+    pub(super) fn on_crash(&mut self) {
+        self.after_pauses = 0;
+    }
+}
+
 impl World<'_> {
     /// Returns the machine that has established the latest epoch.
     pub(super) fn leader(&self) -> Option<usize> {

@@ -208,8 +208,15 @@ impl<'a> World<'a> {
         }
         if plan.has(Feature::Limited) {
             let mut rng = Rng::new(plan.seed.rotate_left(16));
-            self.overload = Some(Overload::draw(self.machines.len(), rng.next_u64()));
-            User::add_runaway(&mut self.users, &self.setup, self.origin, &mut rng);
+            let overload = Overload::draw(self.machines.len(), rng.next_u64());
+            let has_lock = self.overload.insert(overload).has_lock;
+            User::add_runaway(
+                &mut self.users,
+                &self.setup,
+                has_lock,
+                self.origin,
+                &mut rng,
+            );
             self.oracle.allow_rejections();
         }
         for index in self.indices() {

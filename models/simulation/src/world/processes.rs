@@ -147,6 +147,7 @@ impl World<'_> {
     /// saves, and perhaps a part of the next one.
     pub(super) fn crash(&mut self, index: usize, downtime: Duration) {
         self.on_failure(index);
+        self.checks.leadership.on_crash();
         self.break_connections(index);
         self.close_streams(index);
         self.stop_zookeeper(index);

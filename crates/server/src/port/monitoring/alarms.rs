@@ -180,7 +180,7 @@ fn of_capacity(quorum: &QuorumStatus, raise: &mut dyn FnMut(AlarmKind, &str)) {
             ),
             (
                 quorum.watch_bytes,
-                part.watch_bytes(),
+                part.watch_bytes(quorum.logical_size),
                 "bytes of watches",
                 "stop the client that `keepright top --sort watches` shows",
             ),

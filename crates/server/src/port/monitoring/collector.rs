@@ -108,6 +108,10 @@ fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
     let capacities = &status.quorum.capacities;
     let resources = capacities.resources;
     out.gauge("logical_data_size", status.quorum.logical_size);
+    out.gauge(
+        "znode_memory_bytes",
+        keepright_wire::znode::allocated_bytes(),
+    );
     for (name, bytes) in [
         (
             "logical_data_limit",

@@ -7,10 +7,7 @@ use keepright_types::storage::DiskSpace;
 const FULL: Result<(), ErrorCode> = Err(ErrorCode::OperationTimeout);
 
 fn memory_for(data_bytes: u64) -> Input {
-    Input::Resources(Resources {
-        memory_bytes: Some(4 * data_bytes),
-        disk: None,
-    })
+    Input::Resources(Resources::new(Some(4 * data_bytes), None))
 }
 
 fn low_log_space(needs_snapshot: bool) -> Input {
@@ -20,10 +17,7 @@ fn low_log_space(needs_snapshot: bool) -> Input {
         is_log_space_low: true,
         needs_snapshot,
     };
-    Input::Resources(Resources {
-        memory_bytes: None,
-        disk: Some(disk),
-    })
+    Input::Resources(Resources::new(None, Some(disk)))
 }
 
 fn create_of(path: &str, bytes: usize) -> Request {
@@ -297,13 +291,53 @@ fn connection_is_closed_if_there_are_too_many_sessions() {
 }
 
 #[test]
+fn writes_slow_down_while_a_voter_that_can_hold_the_data_is_short_of_memory() {
+    let answered_at_once = |short: u64| {
+        let mut ensemble = Ensemble::holding([1 << 20, 1 << 10, 1 << 20]);
+        let resources = Resources {
+            is_memory_short: true,
+            ..ensemble.service(short).resources()
+        };
+        let client = ensemble.connect(1, 1);
+        ensemble.run(short, Input::Resources(resources));
+        ensemble.outputs.clear();
+        (0..100).for_each(|_| ensemble.send(1, client, set("/", "", -1)));
+        let at_once = ensemble.outputs.len();
+        ensemble.advance(200);
+        assert_eq!(ensemble.outputs.len(), 100);
+        at_once == 100
+    };
+    assert_eq!([1, 2, 3].map(answered_at_once), [false, true, false]);
+}
+
+#[test]
+fn reconfiguration_needs_a_quorum_that_can_hold_the_data() {
+    let mut ensemble = Ensemble::holding([100_000, 10_000, 100_000]);
+    assert_eq!(ensemble.attempt(create_of("/a", 20_000)), Ok(()));
+    let without = |server: &str| {
+        Request::Reconfig(Reconfiguration {
+            leaving: server.to_owned(),
+            version: -1,
+            ..Reconfiguration::default()
+        })
+    };
+    let refused = Err(ErrorCode::NewConfigNoQuorum);
+    assert_eq!(ensemble.attempt(without("1")), refused);
+    assert_eq!(ensemble.attempt(without("2")), Ok(()));
+}
+
+#[test]
+fn watches_get_less_memory_beside_more_data() {
+    let resources = Resources::new(Some(1 << 30), None);
+    let mebibytes = [0, 600, 700].map(|data| resources.watch_bytes(data << 20) >> 20);
+    assert_eq!(mebibytes, [256, 133, 58]);
+}
+
+#[test]
 fn flood_of_sessions_leaves_some_for_other_addresses() {
     for is_local in [false, true] {
         let mut harness = Harness::new(1);
-        let resources = Resources {
-            memory_bytes: Some(1),
-            disk: None,
-        };
+        let resources = Resources::new(Some(1), None);
         let (config, service) = harness.servers.get_mut(&LEADER).unwrap();
         config.local_sessions = is_local;
         service.capacities = Some(Box::new(Capacities {
