@@ -7,6 +7,7 @@ import sys
 
 from benches import (
     build_time,
+    capacity,
     compare,
     control,
     counts,
@@ -25,6 +26,7 @@ COMMANDS = {
     "control": control,
     "layouts": layouts,
     "transfers": transfers,
+    "capacity": capacity,
     "stalls": stalls,
     "counts": counts,
     "instructions": instructions,

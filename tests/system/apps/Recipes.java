@@ -28,7 +28,8 @@ public class Recipes {
     static final int LIMIT = 60;
 
     static CuratorFramework connect() throws Exception {
-        var client = CuratorFrameworkFactory.newClient(System.getenv("HOSTS"), 15_000, 10_000, new RetryNTimes(LIMIT, 1000));
+        var client = CuratorFrameworkFactory.builder().connectString(System.getenv("HOSTS")).namespace("recipes")
+                .sessionTimeoutMs(15_000).connectionTimeoutMs(10_000).retryPolicy(new RetryNTimes(LIMIT, 1000)).build();
         client.start();
         check(client.blockUntilConnected(LIMIT, TimeUnit.SECONDS), "no connection");
         return client;

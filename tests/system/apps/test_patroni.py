@@ -11,9 +11,12 @@ import threading
 import time
 import urllib.request
 
+import pytest
+
 from harness import packages
 from harness.ensemble import free_ports
 from harness.process import eventually
+from harness.runaway import SMALL_MEMORY, filled
 
 NAMES = ["a", "b", "c"]
 # Patroni replaces a primary after the session timeout, which is its `ttl`. The minimum is 20 s.
@@ -158,7 +161,9 @@ def primary_with_replicas(databases):
     return eventually(found, "the databases form a cluster", LIMIT, interval=0.5)
 
 
-def test_failover(servers):
+@pytest.mark.settings(SMALL_MEMORY)
+@pytest.mark.parametrize("is_full", [False, True], ids=["alone", "beside a runaway client"])
+def test_failover(servers, cleanup, is_full):
     packages.debian("postgresql")
     databases = [Database(servers, name) for name in NAMES]
     writer = Writer(databases)
@@ -170,6 +175,8 @@ def test_failover(servers):
         with writer.connect() as connection:
             connection.execute("CREATE TABLE numbers (number integer PRIMARY KEY)")
         writer.start()
+        if is_full:
+            cleanup.enter_context(filled(servers))
         writer.expect_more()
 
         servers.kill_leader()

@@ -1,8 +1,10 @@
 """Tests that a client cannot fill the memory or the disks (spec/service/admission.md)."""
 
 import fcntl
+import itertools
 import os
 import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -10,11 +12,12 @@ from kazoo.exceptions import OperationTimeoutError
 
 from harness.clients import connected
 from harness.ensemble import Ensemble
+from harness.memory import MIB, Confined, create, pipeline, set_data
 from harness.process import attempt, eventually, sh
+from harness.runaway import SMALL_MEMORY, filled
 
 pytestmark = pytest.mark.ci
 
-MIB = 1 << 20
 VALUE = bytes(50_000)
 
 
@@ -70,19 +73,10 @@ def test_a_runaway_client_does_not_exhaust_the_memory(keepright):
     fill_restart_and_clean_up(servers, "memory", overwrites=10)
 
 
-def fill(client):
-    """Add data until even an empty znode is refused."""
-    for size in [100_000, 1000, 0]:
-        with pytest.raises(OperationTimeoutError):
-            for _ in range(1000):
-                client.create("/runaway/", bytes(size), sequence=True, makepath=True)
-
-
-@pytest.mark.settings(f"admission.memoryBytes={16 * MIB}")
+@pytest.mark.settings(SMALL_MEMORY)
 def test_recipes_fail_over_while_a_client_fills_the_ensemble(servers, cleanup):
-    runaway = cleanup.enter_context(connected(servers.hosts))
+    cleanup.enter_context(filled(servers))
     for name in ["before", "after"]:
-        fill(runaway)
         with connected(servers.hosts) as successor:
             waiter = successor.Lock(f"/{name}/lock")
             with connected(servers.hosts) as holder:
@@ -96,7 +90,51 @@ def test_recipes_fail_over_while_a_client_fills_the_ensemble(servers, cleanup):
         servers.kill(leader)
         servers.start(leader)
         servers.wait_serving()
-        runaway.retry(runaway.exists, "/")
+
+
+@pytest.mark.root
+def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
+    with Confined(keepright, 256).running() as servers:
+        value = bytes(500_000)
+        creates = (create(f"/{number}", value) for number in itertools.count())
+        count = pipeline(servers.host(1), creates, window=4)
+        assert 120 < count < 135
+
+        def write(number):
+            writes = (set_data(f"/{(6 * number + it) % count}", value) for it in range(6))
+            return pipeline(servers.host(number % 3 + 1), writes, window=1)
+
+        with ThreadPoolExecutor(165) as pool:
+            assert set(pool.map(write, range(165))) == {6}
+
+
+@pytest.mark.settings(f"admission.memoryBytes={16 * MIB}", "snapCount=100")
+def test_a_follower_unloads_its_tree_to_receive_one_that_does_not_fit_beside_it(servers):
+    leader = servers.wait_serving()
+    follower = leader % 3 + 1
+    with connected(servers.host(leader)) as client:
+        paths = [client.create("/value", VALUE, sequence=True) for _ in range(70)]
+        eventually(lambda: len(servers.digests()) == 1, "the follower has the data")
+        servers.kill(follower)
+        for path in paths * 10:
+            client.set(path, os.urandom(len(VALUE)))
+    servers.start(follower)
+    servers.wait_serving()
+    assert servers.log(follower).count("cannot hold both") == 1
+    eventually(lambda: len(servers.digests()) == 1, "the follower has the new data")
+
+
+def test_a_server_reloads_its_tree_if_no_snapshot_replaces_it(servers, monkeypatch):
+    with connected(servers.hosts) as client:
+        client.create("/value", VALUE)
+    servers.kill(*servers.ids)
+    monkeypatch.setenv("KEEPRIGHT_AWAITS_SNAPSHOT", "1")
+    servers.start_all()
+    with connected(servers.hosts) as client:
+        assert client.set("/value", b"").version == 1
+    servers.wait_serving()
+    assert all("needs its own tree" in servers.log(sid) for sid in servers.ids)
+    eventually(lambda: len(servers.digests()) == 1, "the trees are equal")
 
 
 def test_the_checks_warn_before_a_start_with_too_much_data(keepright):

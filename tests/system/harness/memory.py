@@ -1,0 +1,104 @@
+"""Servers in memory cgroups, and a client that is fast enough to fill them."""
+
+import contextlib
+import itertools
+import os
+import re
+import shutil
+import socket
+import struct
+from pathlib import Path
+
+from harness.ensemble import Ensemble
+from zookeeper.wire import OPEN, Op, access, number, several, text
+
+MIB = 1 << 20
+REFUSED = -7
+# The end of a create request: an open ACL, and the flags of a persistent znode.
+PERSISTENT = access(OPEN) + number(0)
+
+
+class Confined(Ensemble):
+    """An ensemble whose servers each have a cgroup with `mebibytes` of memory. It needs root."""
+
+    def __init__(self, binary, mebibytes, lines=()):
+        super().__init__(binary, lines=lines)
+        self.snap_count = None
+        self.mebibytes = mebibytes
+        own = dict(it.split(":", 2)[1:] for it in Path("/proc/self/cgroup").read_text().split())
+        self.is_v1 = "memory" in own
+        parent = f"/sys/fs/cgroup/memory{own['memory']}" if self.is_v1 else "/sys/fs/cgroup"
+        self.groups = {sid: Path(parent, f"keepright-{os.getpid()}-{sid}") for sid in self.ids}
+
+    @contextlib.contextmanager
+    def running(self):
+        limit = "memory.limit_in_bytes" if self.is_v1 else "memory.max"
+        with contextlib.ExitStack() as cleanup:
+            for group in self.groups.values():
+                group.mkdir()
+                cleanup.callback(group.rmdir)
+                (group / limit).write_text(str(self.mebibytes * MIB))
+            with super().running():
+                yield self
+        shutil.rmtree(self.dir)
+
+    def command(self, config):
+        sid = next(it for it in self.ids if config.startswith(self.home(it)))
+        enter = f'echo $$ > {self.groups[sid]}/cgroup.procs && exec "$@"'
+        return ["sh", "-c", enter, "sh", *super().command(config)]
+
+    def take_peak(self):
+        """Return the highest resident memory of any server since the last call, in MiB."""
+        self.check_alive()
+        peaks = []
+        for pid in self.pids:
+            peaks.append(int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]))
+            Path(f"/proc/{pid}/clear_refs").write_text("5")
+        return max(peaks) / 1024
+
+
+def create(path, data):
+    return Op.CREATE, text(path) + text(data) + PERSISTENT
+
+
+def set_data(path, data):
+    return Op.SET_DATA, text(path) + text(data) + number(-1)
+
+
+def in_multis(requests, size):
+    requests = iter(requests)
+    while operations := list(itertools.islice(requests, size)):
+        yield Op.MULTI, several(operations)
+
+
+def pipeline(host, requests, window):
+    """Send requests in a new session, with at most `window` in flight, until one is refused.
+
+    Return the number that have succeeded before that.
+    """
+    with socket.create_connection(tuple(host.rsplit(":", 1)), 120) as connection:
+        responses = connection.makefile("rb")
+
+        def receive():
+            return responses.read(struct.unpack(">i", responses.read(4))[0])
+
+        def has_succeeded():
+            response = receive()
+            # A failed multi has the error of its first operation that stores data after a header.
+            is_failed_multi = response[16:21] == number(Op.ERROR) + b"\0"
+            error = response[21:25] if is_failed_multi else response[12:16]
+            assert error in (number(0), number(REFUSED)), f"a request has failed: {response[:32]}"
+            return error == number(0)
+
+        connection.sendall(text(struct.pack(">iqiqi16s", 0, 0, 40_000, 0, 16, b"")))
+        receive()
+        sent = succeeded = 0
+        for sent, (kind, body) in enumerate(requests, 1):
+            connection.sendall(text(number(sent) + number(kind) + body))
+            if sent - succeeded == window:
+                if not has_succeeded():
+                    return succeeded
+                succeeded += 1
+        while succeeded < sent and has_succeeded():
+            succeeded += 1
+        return succeeded
