@@ -25,6 +25,11 @@ const MAX_SILENT_POLLS: u8 = 2;
 /// The number of polls without a response after which Zab no longer expects that server's vote. A
 /// server that agrees with this one responds only to the query that follows [`MAX_SILENT_POLLS`].
 const UNAVAILABLE_POLLS: u8 = MAX_SILENT_POLLS + 2;
+/// The number of polls after which this server ends a round that has no winner.
+///
+/// A ZooKeeper server repeats its vote only when it receives nothing, which the polls prevent. A
+/// new round replaces the votes that two such servers have lost between them.
+const ROUND_POLLS: u8 = 5;
 /// A round below ZooKeeper's first. Every server responds to it, and none counts its vote.
 const QUERY_ROUND: u64 = 0;
 
@@ -37,6 +42,9 @@ pub(crate) struct Election {
     sent: VecMap<ServerId, Notification>,
     /// Whether Zab was LOOKING at the last review.
     was_looking: bool,
+    /// The number of consecutive polls that have found ZooKeeper voters without a leader, since
+    /// this server last ended a round.
+    undecided_polls: u8,
     /// The ZooKeeper servers that count other quorums. They may do so also when they are
     /// disconnected.
     pub(crate) conflicts: ServerSet,
@@ -185,7 +193,14 @@ impl Election {
             !self.peers.contains_key(&vote.leader) && native != Some((vote.leader, vote.summary))
         };
         // ZooKeeper keeps a vote for a server that has failed or withdrawn until the round ends.
-        let futile = self.votes().map(|(_, vote)| vote).find(is_futile);
+        let is_overdue = self.undecided_polls >= ROUND_POLLS;
+        let futile = (self.votes().map(|(_, vote)| vote)).find(|it| is_overdue || is_futile(it));
+        let continues = futile.is_none() && self.has_looking_voter();
+        self.undecided_polls = if continues {
+            self.undecided_polls + 1
+        } else {
+            0
+        };
         if let Some(vote) = futile
             && host.voter_config().votes(host.id())
         {
@@ -244,6 +259,7 @@ impl Election {
         }
         let is_looking = matches!(host.state().role(), Role::Looking);
         if is_looking && !self.was_looking {
+            self.undecided_polls = 0;
             for peer in self.peers.values_mut() {
                 (peer.latest, peer.silent_polls) = (None, 0);
             }
