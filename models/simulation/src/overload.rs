@@ -46,7 +46,7 @@ impl Overload {
         let mut extras = Rng::new(!seed);
         let has_lock = extras.one_in(3);
         let scales = if has_lock {
-            [12, 12, 14, 16]
+            [48, 48, 56, 64]
         } else {
             [1, 1, 2, 4]
         };

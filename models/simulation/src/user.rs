@@ -168,7 +168,7 @@ impl User {
             let mut client = Client::new(users.len(), setup.settings.tick * 10, now);
             client.workload = workload;
             client.is_absent = is_absent;
-            client.max_value_bytes = if has_lock { 24_000 } else { 6000 };
+            client.max_value_bytes = if has_lock { 96_000 } else { 6000 };
             // Applications set ACLs that would stop the cleanup.
             client.is_privileged = users.iter().any(|it| it.client.library.is_some());
             users.push(Self::new(client, None, rng));

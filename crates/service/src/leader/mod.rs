@@ -315,8 +315,10 @@ impl LeaderState {
         let reserve = self.reserve.take().map(|it| (it, self.tree.clone()));
         // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply_with(zxid, txn, false, count.as_deref());
-        self.reserve = reserve
-            .and_then(|(mut it, before)| it.on_proposed(&before, &self.tree, txn).then_some(it));
+        self.reserve = reserve.and_then(|(mut it, before)| {
+            let is_needed = it.on_proposed(self.limit.data_bytes, &before, &self.tree, txn);
+            is_needed.then_some(it)
+        });
         self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
     }

@@ -82,9 +82,7 @@ impl Reserve {
         growth: &Growth,
     ) -> bool {
         let before = growth.tree.logical_size().max(start(limit));
-        if std::mem::replace(&mut self.limit, limit) != limit {
-            self.end = limit.max(before + MAX_EXCESS_BYTES.min(limit / LIMIT_PER_EXCESS));
-        }
+        self.follow(limit, growth.tree);
         let is_within_shares = |chain: Vec<Consumer>| {
             let used = chain.iter().map(|it| self.used.get(it).copied());
             let free = self.end.saturating_sub(before);
@@ -102,8 +100,15 @@ impl Reserve {
 
     /// Records a proposal that has changed the tree `before` into `after`. Returns whether the data
     /// still reaches the reserve.
-    pub(super) fn on_proposed(&mut self, before: &Tree, after: &Tree, txn: &Txn) -> bool {
-        let start = start(self.limit);
+    pub(super) fn on_proposed(
+        &mut self,
+        limit: u64,
+        before: &Tree,
+        after: &Tree,
+        txn: &Txn,
+    ) -> bool {
+        self.follow(limit, before);
+        let start = start(limit);
         let in_reserve = |tree: &Tree| tree.logical_size().saturating_sub(start) as i64;
         let total = in_reserve(after) - in_reserve(before);
         let mut changes = changes(before, &txn.body);
@@ -123,6 +128,14 @@ impl Reserve {
             self.used.remove(&Consumer::Session(txn.session));
         }
         in_reserve(after) > 0
+    }
+
+    /// Moves the end of the reserve if the limit has changed.
+    fn follow(&mut self, limit: u64, tree: &Tree) {
+        if std::mem::replace(&mut self.limit, limit) != limit {
+            let excess = MAX_EXCESS_BYTES.min(limit / LIMIT_PER_EXCESS);
+            self.end = limit.max(tree.logical_size() + excess);
+        }
     }
 
     /// Returns the consumers of a znode. There are at least two, like those of a client, so a client

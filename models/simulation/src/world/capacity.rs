@@ -23,7 +23,7 @@ use std::time::Duration;
 /// The znode whose creation ends a run.
 const LAST_PATH: &str = "/last";
 /// A logical size below the reserve of every run with a lock.
-const UNRESERVED_BYTES: u64 = 120 << 10;
+const UNRESERVED_BYTES: u64 = 480 << 10;
 /// The time that each phase may take after the ensemble has recovered from the faults.
 const PHASE_LIMIT: Duration = Duration::from_secs(120);
 
