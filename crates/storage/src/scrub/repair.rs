@@ -11,6 +11,7 @@ use crate::directory::layout::Layout;
 use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::log::format::{Codec, HEADER, append_record};
+use crate::log::log_reader::end_of;
 use crate::log::store::Store;
 use crate::metadata::Metadata;
 use crate::recovery::replay::Replay;
@@ -133,6 +134,14 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
                     if gap.contains(&first) {
                         set_aside(&self.disk, &path)?;
                     }
+                }
+                // The remains of a lost record would hide the file's other records after any further
+                // corruption.
+                let logs = self.layout.list_logs()?;
+                if let Some((_, path)) = logs.iter().rfind(|(first, _)| *first < gap.start)
+                    && let Some(end) = end_of(path, &self.codec, Zxid(u64::MAX))?
+                {
+                    self.disk.truncate(path, end)?;
                 }
                 self.write_log(gap.start, &self.layout.log(gap.start))?;
             }
