@@ -235,7 +235,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
             && match self.base {
                 Some(base) => entry.zxid <= base || self.is_next(base, entry.zxid),
                 None if self.is_interrupted => false,
-                None => FIRST_ZXIDS.contains(&entry.zxid) && self.is_next(base, entry.zxid),
+                None => self.may_be_first(entry.zxid) && self.is_next(base, entry.zxid),
             };
         let is_after_hole = !is_next && !continues_snapshot;
         if is_after_hole && self.is_interrupted && self.is_beyond_its_epoch(entry.zxid) {
@@ -321,6 +321,11 @@ impl<'a, P: Payload> Sequence<'a, P> {
     fn is_next(&self, previous: Zxid, next: Zxid) -> bool {
         follows(previous, next, self.logs.lineage, self.logs.snapshots)
             && (!self.is_interrupted || self.predecessor(next) > self.last_read())
+    }
+
+    /// Returns whether `zxid` can follow the empty tree. The first epochs may have had no transaction.
+    fn may_be_first(&self, zxid: Zxid) -> bool {
+        FIRST_ZXIDS.contains(&zxid) || self.predecessor(zxid) == Some(Zxid::ZERO)
     }
 
     /// Returns the zxid before `zxid`, unless it starts an epoch that the lineage does not have.
