@@ -40,7 +40,7 @@ const MAX_WITNESS_TICKS: u32 = 2;
 /// outage of one second, and an isolated leader still steps down within a second of its
 /// replacement.
 const ISOLATION_TICKS: u32 = 17;
-/// A link is down after this many consecutive heartbeats that omit this server, plus those of one
+/// A link is down after this many ticks whose heartbeats all omit this server, plus those of one
 /// round trip. A server that only paused briefly reappears in them sooner.
 const MAX_OMISSIONS: u32 = 4;
 /// The time for which a link that is down keeps its connections. It is ZooKeeper's usual syncLimit.
@@ -154,7 +154,7 @@ pub(super) struct Link {
     quiet_alone: u32,
     /// The peer's longest recent pause, in ticks.
     pause: u32,
-    /// The number of consecutive heartbeats that omitted this server.
+    /// The number of consecutive ticks whose heartbeats omitted this server.
     omissions: u32,
     /// Whether the peer's process seems to have ended. Its next heartbeat disproves that.
     pub(super) has_ended: bool,
@@ -284,9 +284,11 @@ impl Link {
             }
             self.pause = self.pause.max(pause);
         }
+        // The heartbeats that have waited during a pause of this server count as one.
+        let is_new_tick = self.silent > 0 || self.omissions == 0;
         (self.silent, self.quiet, self.has_ended) = (0, 0, false);
         let is_omitted = !heartbeat.receives_from.contains(me);
-        self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(1);
+        self.omissions = u32::from(is_omitted) * self.omissions.saturating_add(is_new_tick.into());
         let before = std::mem::replace(&mut self.latest, heartbeat);
         before.receives_from.difference(&self.latest.receives_from)
     }
