@@ -13,8 +13,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 /// The content of an unreadable sector. It moves with the file, and disappears if it is
-/// overwritten.
-const BAD_SECTOR: [u8; SECTOR_BYTES] = [0xba; SECTOR_BYTES];
+/// overwritten. Its bytes differ, because clients write values that repeat one byte.
+const BAD_SECTOR: [u8; SECTOR_BYTES] = {
+    let mut bytes = [0xba; SECTOR_BYTES];
+    bytes[SECTOR_BYTES - 1] = 0xd5;
+    bytes
+};
 
 thread_local! {
     /// Whether this thread has created a bad sector. On any other thread, its content is just data.

@@ -19,6 +19,9 @@ const WAITS_FOR_PROPOSED_VOTERS: &str = "zookeeper-waits-for-proposed-voters";
 /// The round trips of an election, discovery, synchronization, a new session and its first write.
 const ROUND_TRIPS: u32 = 12;
 
+/// The least time that a lost packet costs ZooKeeper, which is the shortest timeout of Linux's TCP.
+const TCP_RETRANSMISSION: Duration = Duration::from_millis(200);
+
 #[derive(Default)]
 pub struct Checks {
     pub has_ended: bool,
@@ -135,11 +138,14 @@ impl World<'_> {
         let session = self.users[number].client.session();
         let is_ended = self.tenants.iter().any(|it| it.ended.contains(&session));
         let client = &self.users[number].client;
-        // A renewal may then need several attempts, which exceed a third of the timeout.
+        // Retransmissions may then take more than a third of the timeout.
         let is_too_short = self.network.is_degraded(self.now)
             && self.network.loss_percent > 0
-            && client.timeout < 6 * self.round_trip();
-        if self.checks.settled.contains(id) && !is_ended && !is_too_short {
+            && client.timeout < 6 * self.round_trip() + 3 * TCP_RETRANSMISSION;
+        // A sync that a counter rollover has interrupted waits for the next heartbeat.
+        let is_interrupted = client.timeout <= 2 * self.setup.settings.tick
+            && (self.checks.leadership.rollover).is_some_and(|at| self.now < at + client.timeout);
+        if self.checks.settled.contains(id) && !is_ended && !is_too_short && !is_interrupted {
             self.check(client.check_loss_on_healthy_server(
                 self.instant(),
                 id,
@@ -261,9 +267,9 @@ impl World<'_> {
         }
         let checks = &mut self.checks;
         checks.progress.update(self.now, &quorums);
-        let stall = checks
-            .progress
-            .check(self.now, self.oracle.last_acknowledged, limits);
+        // Over congested links, an epoch of a few transactions may suffice only for opening sessions.
+        let committed = (self.oracle.last_acknowledged).max(checks.leadership.congested_rollover);
+        let stall = checks.progress.check(self.now, committed, limits);
         let stall = stall.map_err(|it| self.fail(it.during(self.stalled_zookeeper_election())));
         stall.unwrap_or_default()
     }

@@ -24,6 +24,10 @@ pub struct Leadership {
     after_pauses: u32,
     /// Whether the last fault or planned change since the election was such a pause.
     pub(super) has_paused: bool,
+    /// The last time at which a leader with congested links has committed a whole epoch.
+    pub(super) congested_rollover: Duration,
+    /// The last time at which a counter rollover has ended.
+    pub(super) rollover: Option<Duration>,
 }
 
 impl Leadership {
@@ -44,6 +48,7 @@ impl World<'_> {
         let is_pause = fault.kind == FaultKind::Pause
             && fault.recurs()
             && millis(fault.lasts_ms) <= SHORT_PAUSE.min(self.setup.sync_limit() / 2)
+            && self.machines[index].paused_until <= self.now + millis(fault.lasts_ms)
             && self.leader() == Some(index);
         let own = &mut self.checks.leadership;
         if std::mem::replace(&mut own.has_paused, is_pause) && is_pause {
@@ -64,7 +69,12 @@ impl World<'_> {
             return;
         }
         if std::mem::replace(&mut own.winner, winner) == winner && winner.is_some() {
-            return; // A counter rollover starts an epoch without an election.
+            // A counter rollover starts an epoch without an election.
+            own.rollover = Some(self.now);
+            if winner.is_some_and(|(it, _)| self.now < self.network.narrow_until[it]) {
+                own.congested_rollover = self.now;
+            }
+            return;
         }
         if !applies || own.elected_at <= self.checks.changed_at {
             own.elections = 0;
