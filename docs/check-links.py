@@ -1,4 +1,5 @@
 """Checks the local links and anchors of all HTML pages in a directory."""
+
 import sys
 from html.parser import HTMLParser
 from pathlib import Path
@@ -14,12 +15,18 @@ class Page(HTMLParser):
     def handle_starttag(self, tag, attributes):
         attributes = dict(attributes)
         self.anchors.add(attributes.get("id"))
-        self.links += [attributes[name] for name in ("href", "src") if attributes.get(name)]
+        self.links += [
+            attributes[name] for name in ("href", "src") if attributes.get(name)
+        ]
 
 
 # print.html repeats all other pages, and 404.html can be served at any path.
 folder = Path(sys.argv[1]).resolve()
-pages = {path: Page(path) for path in folder.rglob("*.html") if path.name not in ("print.html", "404.html")}
+pages = {
+    path: Page(path)
+    for path in folder.rglob("*.html")
+    if path.name not in ("print.html", "404.html")
+}
 broken = []
 for path, page in pages.items():
     for link in page.links:
@@ -29,7 +36,9 @@ for path, page in pages.items():
         target = (path.parent / unquote(url.path)).resolve() if url.path else path
         # In the playground, a fragment names a lesson. The tests of the lessons check those links.
         anchor = "" if target.parent.name == "playground" else unquote(url.fragment)
-        if not target.is_file() or (anchor and target in pages and anchor not in pages[target].anchors):
+        if not target.is_file() or (
+            anchor and target in pages and anchor not in pages[target].anchors
+        ):
             broken.append(f"{path.relative_to(folder)}: {link}")
 print("\n".join(broken) or f"all links in {len(pages)} pages are valid")
 sys.exit(bool(broken))

@@ -5,6 +5,7 @@ Usage: smoke.py DIRECTORY [EMULATOR...]
 
 DIRECTORY contains the two programs. The test needs only Python's standard library.
 """
+
 import contextlib
 import http.client
 import json
@@ -31,7 +32,9 @@ def run(*words, script=""):
     """Runs a command that must succeed, and returns its output."""
     options = {"encoding": "utf-8", "capture_output": True, "timeout": LIMIT_S}
     done = subprocess.run(command(*words), input=script, **options)
-    assert done.returncode == 0, f"{words} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    assert done.returncode == 0, (
+        f"{words} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+    )
     return done.stdout
 
 
@@ -43,7 +46,9 @@ def shell(hosts, *lines):
 @contextlib.contextmanager
 def running(*arguments):
     """Starts `keepright`, and kills it at the end of the block or at the time limit."""
-    with subprocess.Popen(command("keepright", *arguments), stdout=subprocess.PIPE) as process:
+    with subprocess.Popen(
+        command("keepright", *arguments), stdout=subprocess.PIPE
+    ) as process:
         timer = threading.Timer(LIMIT_S, process.kill)
         timer.start()
         try:
@@ -68,7 +73,10 @@ def standalone(data):
 
 
 def serves(address):
-    with contextlib.suppress(OSError), socket.create_connection(address, LIMIT_S) as stream:
+    with (
+        contextlib.suppress(OSError),
+        socket.create_connection(address, LIMIT_S) as stream,
+    ):
         stream.sendall(b"srvr")
         return b"Mode: standalone" in stream.makefile("rb").read()
 
@@ -97,7 +105,9 @@ def data_survives_a_kill_and_a_restore(work):
     run("keepright", "fsck", restored)
     for directory in data, restored:
         with standalone(directory) as hosts:
-            assert shell(hosts, *(f"get /{value}" for value in values)).split() == values
+            assert (
+                shell(hosts, *(f"get /{value}" for value in values)).split() == values
+            )
 
 
 def ensemble_replaces_its_leader(work):
@@ -105,9 +115,11 @@ def ensemble_replaces_its_leader(work):
         cluster = json.loads(process.stdout.readline())
         hosts = cluster["connect_string"].split(",")
 
+        host, token = cluster["control"].removeprefix("http://").split("/")
+
         def control(name, **arguments):
-            connection = http.client.HTTPConnection(cluster["control"].removeprefix("http://"))
-            connection.request("POST", f"/{name}", json.dumps(arguments))
+            connection = http.client.HTTPConnection(host)
+            connection.request("POST", f"/{token}/{name}", json.dumps(arguments))
             response = json.load(connection.getresponse())
             assert "error" not in response, response
             return response
@@ -119,7 +131,10 @@ def ensemble_replaces_its_leader(work):
         shell(hosts[new - 1], "create /after two")
         control("restart", server=old)
         control("wait-for-leader")
-        assert shell(hosts[old - 1], "get /before", "get /after").split() == ["one", "two"]
+        assert shell(hosts[old - 1], "get /before", "get /after").split() == [
+            "one",
+            "two",
+        ]
 
 
 def main():

@@ -4,6 +4,7 @@
 An import is a private `use` at the top level of a file. It leads to the file that defines the name,
 also through re-exports. Paths inside functions and calls of methods do not count.
 """
+
 import re
 import sys
 from collections import Counter
@@ -22,13 +23,25 @@ KEYWORDS = set(
 def read_modules():
     """Returns the text without tests of each module, whose key is (crate directory, names...)."""
     modules = {}
-    for file in sorted(it for folder in SOURCES for it in ROOT.glob(f"{folder}/**/*.rs")):
-        if re.search(r"/(tests|testing|simulation)/|/(tests|testing)\.rs", str(file.relative_to(ROOT))):
+    for file in sorted(
+        it for folder in SOURCES for it in ROOT.glob(f"{folder}/**/*.rs")
+    ):
+        if re.search(
+            r"/(tests|testing|simulation)/|/(tests|testing)\.rs",
+            str(file.relative_to(ROOT)),
+        ):
             continue
-        crate = next(folder for folder in file.parents if (folder / "Cargo.toml").exists())
+        crate = next(
+            folder for folder in file.parents if (folder / "Cargo.toml").exists()
+        )
         names = file.relative_to(crate / "src").with_suffix("").parts
-        key = (str(crate.relative_to(ROOT)), *(it for it in names if it not in ("lib", "mod")))
-        text = re.split(r"\n#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", file.read_text())[0]
+        key = (
+            str(crate.relative_to(ROOT)),
+            *(it for it in names if it not in ("lib", "mod")),
+        )
+        text = re.split(
+            r"\n#\[cfg\(test\)\]\n(?:pub\S* )?mod \w+ \{", file.read_text()
+        )[0]
         modules[key] = re.sub(r"#\[cfg\(test\)\]\n.*mod \w+;", "", text)
     return modules
 
@@ -62,21 +75,30 @@ def resolve(modules, key, path):
 def cycles(modules):
     """Returns the strongly connected components of the import graph."""
     edges = {
-        key: {resolve(modules, key, path) for path, public in imports(text) if not public} - {None}
+        key: {
+            resolve(modules, key, path) for path, public in imports(text) if not public
+        }
+        - {None}
         for key, text in modules.items()
     }
     reached = {key: set(targets) for key, targets in edges.items()}
     for seen in reached.values():
         while more := set().union(*(edges[key] for key in seen)) - seen:
             seen |= more
-    return {frozenset(it for it in seen if key in reached[it]) for key, seen in reached.items()}
+    return {
+        frozenset(it for it in seen if key in reached[it])
+        for key, seen in reached.items()
+    }
 
 
 def repeated_lines(modules, normalize):
     """Counts the lines of code in later copies of six consecutive lines, after `normalize`."""
     seen, count = set(), 0
     for text in modules.values():
-        lines, repeated = [normalize(it) for it in re.findall(r"(?m)^ *(?!//)(\S.*)", text)], set()
+        lines, repeated = (
+            [normalize(it) for it in re.findall(r"(?m)^ *(?!//)(\S.*)", text)],
+            set(),
+        )
         for start in range(len(lines) - 5):
             run = tuple(lines[start : start + 6])
             if run in seen:
@@ -88,7 +110,9 @@ def repeated_lines(modules, normalize):
 
 def without_names(line):
     """Replaces each name and literal in a line with the same placeholder."""
-    return re.sub(r'"[^"]*"|\w+', lambda word: word[0] if word[0] in KEYWORDS else "x", line)
+    return re.sub(
+        r'"[^"]*"|\w+', lambda word: word[0] if word[0] in KEYWORDS else "x", line
+    )
 
 
 def main():
@@ -100,7 +124,9 @@ def main():
         print(f"{count:7} lines of code, {lines[crate]:6} with comments  {crate}")
     print(f"{code.total():7} lines of code in total")
     print(f"{repeated_lines(modules, str):7} of them are in repeated runs of six lines")
-    print(f"{repeated_lines(modules, without_names):7} if names and literals are ignored")
+    print(
+        f"{repeated_lines(modules, without_names):7} if names and literals are ignored"
+    )
     problems = [
         "import cycle: " + ", ".join(sorted("/".join(key) for key in cycle))
         for cycle in cycles(modules)

@@ -142,3 +142,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a counter that is near its end"
           runbook_url: docs/src/operators/alerts.md#keeprightcounterends
+      - alert: KeeprightHistoryShort
+        expr: alarm{kind="history"} == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} holds less than an hour of changes"
+          runbook_url: docs/src/operators/alerts.md#keeprighthistoryshort

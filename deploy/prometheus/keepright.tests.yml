@@ -110,6 +110,7 @@ tests:
       - {series: 'alarm{job="keepright", instance="a", kind="disk_stalled"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="disk_empty"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="counter"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="history"}', values: 1x400}
       - {series: 'scrub_repair_count{job="keepright", instance="a"}', values: 0 1x400}
     alert_rule_test:
       - alertname: KeeprightDigestDiffers
@@ -224,3 +225,10 @@ tests:
             exp_annotations:
               summary: a has a counter that is near its end
               runbook_url: docs/src/operators/alerts.md#keeprightcounterends
+      - alertname: KeeprightHistoryShort
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: history, severity: warning}
+            exp_annotations:
+              summary: a holds less than an hour of changes
+              runbook_url: docs/src/operators/alerts.md#keeprighthistoryshort

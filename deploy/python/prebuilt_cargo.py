@@ -12,14 +12,23 @@ import sys
 if sys.argv[1] not in ("build", "rustc"):
     os.execvp("cargo", ["cargo", *sys.argv[1:]])
 
-metadata = subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"])
-package = next(it for it in json.loads(metadata)["packages"] if it["name"] == "keepright")
+metadata = subprocess.check_output(
+    ["cargo", "metadata", "--no-deps", "--format-version=1"]
+)
+package = next(
+    it for it in json.loads(metadata)["packages"] if it["name"] == "keepright"
+)
 artifact = {
     "reason": "compiler-artifact",
     "package_id": package["id"],
     "manifest_path": package["manifest_path"],
     "target": next(it for it in package["targets"] if it["kind"] == ["bin"]),
-    "profile": {"opt_level": "3", "debug_assertions": False, "overflow_checks": False, "test": False},
+    "profile": {
+        "opt_level": "3",
+        "debug_assertions": False,
+        "overflow_checks": False,
+        "test": False,
+    },
     "features": [],
     "filenames": [os.environ["PREBUILT"]],
     "executable": os.environ["PREBUILT"],

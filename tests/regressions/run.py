@@ -26,7 +26,10 @@ DETECTORS = [*PROGRAMS, "cargo_test"]
 PASS_PATTERN = r"^PASSED: |^test result: ok\. [1-9]"
 # For each program, the exit code and the output of a detection. Any other failure is an error.
 DETECTIONS = {
-    CHECKER: (1, r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in "),
+    CHECKER: (
+        1,
+        r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in ",
+    ),
     "cargo": (101, r"^test (.* FAILED)$"),
 }
 DETECTIONS[SERVER_CHECKER] = DETECTIONS[CHECKER]
@@ -51,7 +54,9 @@ def parts(fix):
 
 def pattern(fix):
     """Returns a regular expression that matches a fix regardless of line breaks."""
-    groups = (r"\s*".join(map(re.escape, re.split(r"\s+", part))) for part in parts(fix))
+    groups = (
+        r"\s*".join(map(re.escape, re.split(r"\s+", part))) for part in parts(fix)
+    )
     return re.compile("".join(f"({group})" for group in groups))
 
 
@@ -66,7 +71,11 @@ def problems(fixes, faults):
             yield f"no bug uses the fix {name}"
     for fault in faults:
         name = fault["name"]
-        yield from (f"{name}: there is no fix {fix}" for fix in fault.get("without", []) if fix not in fixes)
+        yield from (
+            f"{name}: there is no fix {fix}"
+            for fix in fault.get("without", [])
+            if fix not in fixes
+        )
         if sum(other["name"] == name for other in faults) > 1:
             yield f"{name}: another bug has the same name"
         if sum(key in fault for key in [*DETECTORS, "missed", "outside"]) != 1:
@@ -88,7 +97,9 @@ def weave(fixes):
         flag = f'static OFF: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| keepright_types::is_disabled("{name}"));'
         switch = f"(if {{ {flag} *OFF }} {{ {fix['instead']} }} else {{ "
         text = woven.get(fix["file"]) or (ROOT / fix["file"]).read_text()
-        woven[fix["file"]], count = pattern(fix).subn(lambda found: found[1] + switch + found[2] + " })" + found[3], text)
+        woven[fix["file"]], count = pattern(fix).subn(
+            lambda found: found[1] + switch + found[2] + " })" + found[3], text
+        )
         if count != 1:
             sys.exit(f"FAILED: the fix {name} overlaps with another one")
     return woven
@@ -111,7 +122,9 @@ def copy_tree(woven):
     """Updates the copy of the source tree. It writes only changed files, so Cargo rebuilds less."""
     obsolete = {path for path in (WORK / "tree").rglob("*") if path.is_file()}
     for folder, folders, files in os.walk(ROOT):
-        folders[:] = [name for name in folders if name != "target" and not name.startswith(".")]
+        folders[:] = [
+            name for name in folders if name != "target" and not name.startswith(".")
+        ]
         for path in (Path(folder, name) for name in files if name != ".git"):
             name = path.relative_to(ROOT).as_posix()
             content = woven[name].encode() if name in woven else path.read_bytes()
@@ -135,17 +148,32 @@ def execute(command, without=()):
         "PROPTEST_MAX_SHRINK_ITERS": "0",
         "RUST_BACKTRACE": "0",
     }
-    streams = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "errors": "replace"}
-    done = subprocess.run(list(map(str, command)), cwd=WORK / "tree", env=environment, **streams)
+    streams = {
+        "stdout": subprocess.PIPE,
+        "stderr": subprocess.STDOUT,
+        "errors": "replace",
+    }
+    done = subprocess.run(
+        list(map(str, command)), cwd=WORK / "tree", env=environment, **streams
+    )
     return done.returncode, done.stdout
 
 
 def build(faults):
     """Builds only the programs and the integration tests that these bugs need."""
-    tests = {name for fault in faults for name in re.findall(r"^--test (\S+)", fault.get("cargo_test", ""))}
-    programs = {PROGRAMS[key].name for fault in faults for key in fault.keys() & PROGRAMS}
+    tests = {
+        name
+        for fault in faults
+        for name in re.findall(r"^--test (\S+)", fault.get("cargo_test", ""))
+    }
+    programs = {
+        PROGRAMS[key].name for fault in faults for key in fault.keys() & PROGRAMS
+    }
     # With a test among the targets, `cargo test --test NAME` has the same features and reuses this build.
-    targets = [*(f"--bin={name}" for name in programs), *(f"--test={name}" for name in tests)]
+    targets = [
+        *(f"--bin={name}" for name in programs),
+        *(f"--test={name}" for name in tests),
+    ]
     if not targets:
         return
     code, output = execute(["cargo", "build", "--locked", *targets])
@@ -172,10 +200,15 @@ def run(command, without=()):
         return None, output  # The explorer has used all of its time.
     failure_code, failure_pattern = DETECTIONS[command[0]]
     if command[0] in (CHECKER, SERVER_CHECKER) and code == 101:
-        failure_code, failure_pattern = code, r"(panicked at .*\n.*)"  # An assertion has failed.
+        failure_code, failure_pattern = (
+            code,
+            r"(panicked at .*\n.*)",
+        )  # An assertion has failed.
     found = re.search(failure_pattern, output, re.MULTILINE)
     if code != failure_code or not found:
-        raise DetectorError(f"`{' '.join(map(str, command))}` exited with {code}:\n{output[-800:]}")
+        raise DetectorError(
+            f"`{' '.join(map(str, command))}` exited with {code}:\n{output[-800:]}"
+        )
     return " ".join(found[found.lastindex].split()), output
 
 
@@ -192,7 +225,9 @@ def detect(fault):
         plan = fault.get("plan")
         if not plan or not run_with_bug((*simulate, "--plan", plan))[0]:
             limits = "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS
-            _, output = run_with_bug((*simulate, *fault.get("search", "").split(), *limits))
+            _, output = run_with_bug(
+                (*simulate, *fault.get("search", "").split(), *limits)
+            )
             found = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
             plan = found[1] if found else "1/1"
             if found:
@@ -236,20 +271,51 @@ def cpu_seconds():
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--check", action="store_true", help="only check that each fix and test exists; do not build")
-    parser.add_argument("--no-build", action="store_true", help="use the copy and the programs of the previous run")
-    parser.add_argument("--skip", action="append", default=[], choices=DETECTORS, help="skip the bugs with this type of detector")
-    parser.add_argument("--only", action="append", choices=DETECTORS, help="build and run only this type of detector")
+    parser.add_argument(
+        "--check",
+        action="store_true",
+        help="only check that each fix and test exists; do not build",
+    )
+    parser.add_argument(
+        "--no-build",
+        action="store_true",
+        help="use the copy and the programs of the previous run",
+    )
+    parser.add_argument(
+        "--skip",
+        action="append",
+        default=[],
+        choices=DETECTORS,
+        help="skip the bugs with this type of detector",
+    )
+    parser.add_argument(
+        "--only",
+        action="append",
+        choices=DETECTORS,
+        help="build and run only this type of detector",
+    )
     parser.add_argument("names", nargs="*", metavar="FAULT", help="run only these bugs")
     arguments = parser.parse_args()
     fixes, faults = load()
     wrong = list(problems(fixes, faults))
-    wrong += [f"there is no fault {name}" for name in set(arguments.names) - {fault["name"] for fault in faults}]
+    wrong += [
+        f"there is no fault {name}"
+        for name in set(arguments.names) - {fault["name"] for fault in faults}
+    ]
     if wrong:
-        sys.exit("\n".join([*wrong, "FAILED: tests/regressions/faults.toml does not match the source tree"]))
+        sys.exit(
+            "\n".join(
+                [
+                    *wrong,
+                    "FAILED: tests/regressions/faults.toml does not match the source tree",
+                ]
+            )
+        )
     woven = weave(fixes)
     if arguments.check:
-        return print(f"PASSED: all {len(fixes)} fixes of {len(faults)} bugs match the source tree")
+        return print(
+            f"PASSED: all {len(fixes)} fixes of {len(faults)} bugs match the source tree"
+        )
     if arguments.names:
         faults = [fault for fault in faults if fault["name"] in arguments.names]
     if arguments.only:
@@ -265,9 +331,17 @@ def main():
         name = fault["name"]
         began = cpu_seconds()
         skipped = fault.keys() & arguments.skip
-        verdicts[name], details = ("skipped", skipped.pop()) if skipped else verify(fault)
-        print(f"{name:34} {cpu_seconds() - began:7.2f}  {verdicts[name]}: {details}", flush=True)
-    totals = ", ".join(f"{count} {verdict}" for verdict, count in Counter(verdicts.values()).most_common())
+        verdicts[name], details = (
+            ("skipped", skipped.pop()) if skipped else verify(fault)
+        )
+        print(
+            f"{name:34} {cpu_seconds() - began:7.2f}  {verdicts[name]}: {details}",
+            flush=True,
+        )
+    totals = ", ".join(
+        f"{count} {verdict}"
+        for verdict, count in Counter(verdicts.values()).most_common()
+    )
     unexpected = [name for name, verdict in verdicts.items() if verdict.isupper()]
     if unexpected:
         sys.exit(f"FAILED: {totals}; see {' '.join(unexpected)}")

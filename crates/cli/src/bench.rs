@@ -1,12 +1,9 @@
 //! `keepright bench`: measures the throughput and latency of an ensemble.
 
-use crate::options::kerberos_options::KerberosOptions;
-use crate::options::tls_options::TlsOptions;
+use crate::options::{Global, Hosts};
 use anyhow::anyhow;
 use hdrhistogram::Histogram;
-use keepright_client::ConnectString;
 use keepright_client::load::{LoadTest, Results, Workload};
-use keepright_platform::outln;
 use serde_json::{Value, json};
 use std::io::{self, ErrorKind};
 use std::process::ExitCode;
@@ -36,9 +33,8 @@ Examples:
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The servers to connect to.
-    #[arg(default_value_t)]
-    hosts: ConnectString,
+    #[command(flatten)]
+    hosts: Hosts,
     /// The number of clients.
     #[arg(long, value_name = "N", default_value_t = 12, value_parser = clap::value_parser!(u16).range(1..))]
     clients: u16,
@@ -57,23 +53,15 @@ pub struct Options {
     /// Send this many requests per second in total, without waiting for replies.
     #[arg(long, value_name = "REQUESTS", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate: Option<u32>,
-    /// Print the results as JSON.
-    #[arg(long)]
-    json: bool,
     /// Make each write create a persistent znode. The znodes remain, so this is only for
     /// benchmarks.
     #[arg(long, hide = true)]
     creates: bool,
-    #[command(flatten)]
-    tls: TlsOptions,
-    #[command(flatten)]
-    kerberos: KerberosOptions,
 }
 
 /// Runs the load test and prints the results.
-pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
-    let connector = options.tls.connector()?;
-    let connector = connector.with_kerberos(options.kerberos.initiator()?);
+pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
+    let connector = global.connector()?;
     let workload = Workload {
         clients: options.clients,
         outstanding: options.outstanding,
@@ -86,22 +74,19 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         data_bytes: options.size as usize,
         rate: options.rate,
     };
-    let test = LoadTest::start(&workload, &options.hosts, &connector).map_err(|error| {
-        let hint = match error.kind() {
-            ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe => {
-                "; check the server's limit of clients per address (maxClientCnxns)"
-            }
-            _ => "",
-        };
-        anyhow!("cannot start all clients: {error}{hint}")
-    })?;
+    let test =
+        LoadTest::start(&workload, &options.hosts.or(global), &connector).map_err(|error| {
+            let hint = match error.kind() {
+                ErrorKind::ConnectionReset | ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe => {
+                    "; check the server's limit of clients per address (maxClientCnxns)"
+                }
+                _ => "",
+            };
+            anyhow!("cannot start all clients: {error}{hint}")
+        })?;
     crate::runtime()?.block_on(wait(Duration::from_secs(options.seconds.into())))?;
     let results = test.stop()?;
-    if options.json {
-        outln!("{}", as_json(&results));
-    } else {
-        outln!("{}", as_table(&results));
-    }
+    global.print(as_table(&results), as_json(&results));
     Ok(u8::from(results.rejected + results.lost > 0).into())
 }
 

@@ -1,5 +1,6 @@
 //! `keepright config check`: validates a configuration without starting a server.
 
+use crate::options::Global;
 use keepright_platform::outln;
 use keepright_server::config::Config;
 use keepright_server::config_check;
@@ -43,7 +44,7 @@ pub struct Options {
     strict: bool,
 }
 
-pub fn run(options: &Options) -> ExitCode {
+pub fn run(options: &Options, global: &Global) -> ExitCode {
     let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
         Ok(config) => {
             let warnings = [
@@ -61,24 +62,33 @@ pub fn run(options: &Options) -> ExitCode {
             (None, errors, faults.warnings)
         }
     };
+    if global.json {
+        outln!(
+            "{}",
+            serde_json::json!({"errors": errors, "warnings": warnings})
+        );
+    }
     for error in &errors {
-        outln!("error: {error}");
+        global.note(format_args!("error: {error}"));
     }
     for warning in &warnings {
-        outln!("warning: {warning}");
+        global.note(format_args!("warning: {warning}"));
     }
     let Some(config) = config.filter(|_| errors.is_empty()) else {
-        outln!("a server would not start");
+        global.note("a server would not start");
         return ExitCode::from(EXIT_INVALID);
     };
     for listener in config_check::listeners(&config) {
-        outln!("{listener}");
+        global.note(listener);
     }
     let ensemble = match &config.members {
         None => "in standalone mode".to_owned(),
         Some(members) => format!("as one of {} servers", members.servers().len()),
     };
-    outln!("server {} would start {ensemble}", config.my_id);
+    global.note(format_args!(
+        "server {} would start {ensemble}",
+        config.my_id
+    ));
     if options.strict && !warnings.is_empty() {
         ExitCode::from(EXIT_WARNINGS)
     } else {

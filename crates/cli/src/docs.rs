@@ -6,6 +6,23 @@ use clap_complete::Shell;
 use keepright_platform::console;
 use std::path::Path;
 
+/// Makes the help list the subcommands under headings. Each group has their names, separated by
+/// spaces. clap has only one heading for subcommands.
+pub fn with_groups(command: Command, groups: &[(&str, &str)]) -> Command {
+    let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
+    for (heading, names) in groups {
+        template += &format!("\n{heading}:\n");
+        for it in names
+            .split(' ')
+            .filter_map(|it| command.find_subcommand(it))
+        {
+            let about = it.get_about().map(ToString::to_string).unwrap_or_default();
+            template += &format!("  {:16}  {about}\n", it.get_name());
+        }
+    }
+    command.help_template(template + "\nGlobal options:\n{options}{after-help}")
+}
+
 /// Prints the completion script for a shell.
 pub fn print_completions(mut command: Command, shell: Shell) {
     let name = command.get_name().to_owned();

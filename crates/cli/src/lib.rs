@@ -14,11 +14,11 @@ mod serve;
 mod shell;
 mod tenants;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use data::backup;
 use data::backup_series;
 use data::data_dir;
-use data::force_new_cluster;
+use data::restore;
 use ensemble::migrate;
 use ensemble::move_leader;
 use ensemble::preflight;
@@ -29,6 +29,7 @@ use ensemble::version;
 use history::undo;
 use keepright_platform::console;
 use keepright_platform::errln;
+use options::Global;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -48,20 +49,39 @@ Exit codes of all commands:
   3   the output could not be written
   64  the command line is invalid";
 
+/// The headings of the help, each with its commands.
+const GROUPS: [(&str, &str); 7] = [
+    ("Run servers", "server cluster config keygen"),
+    ("Read and write znodes", "get ls set shell"),
+    ("Watch the ensemble", "status ready top bench"),
+    ("Control clients", "limit end-session shed-connections"),
+    (
+        "Change the ensemble",
+        "move-leader set-members migrate upgrade",
+    ),
+    (
+        "Protect the data",
+        "backup backups restore history undo purge-history fsck dump reset-data",
+    ),
+    ("Other commands", "idle completions man"),
+];
+
 /// A ZooKeeper-compatible coordination service.
 #[derive(Parser)]
 #[command(name = "keepright", bin_name = "keepright", version, max_term_width = 100, after_help = HELP)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    #[command(flatten)]
+    global: Global,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one server. Without options, it is standalone and accepts clients at 127.0.0.1:2181.
+    /// Run one server. Without options, it is standalone at 127.0.0.1:2181.
     #[command(after_help = serve::HELP)]
     Server(serve::Options),
-    /// Run an ensemble for tests in one process, with a control API that injects faults.
+    /// Run an ensemble for tests in one process, with an API that injects faults.
     #[command(after_help = cluster::HELP)]
     Cluster(cluster::Options),
     /// Show the role, address, version, epoch, lag and latency of each server.
@@ -74,17 +94,23 @@ enum Command {
     #[command(subcommand)]
     Limit(tenants::limit::Command),
     /// End the session of a client, and delete its ephemerals.
-    #[command(after_help = tenants::end_session::HELP)]
+    #[command(after_help = tenants::end_session::HELP, allow_missing_positional = true)]
     EndSession(tenants::end_session::Options),
-    /// Close a percentage of the client connections of one server. Their sessions stay open.
-    #[command(after_help = tenants::shed::HELP)]
+    /// Close a percentage of a server's client connections, but not their sessions.
+    #[command(after_help = tenants::shed::HELP, allow_missing_positional = true)]
     ShedConnections(tenants::shed::Options),
     /// Check whether one server is ready for clients.
     #[command(after_help = ready::HELP)]
     Ready(ready::Options),
-    /// Read and write znodes with the commands of zkCli.sh: ls, get, set, create and others.
+    /// Read and write znodes with all commands of zkCli.sh.
     #[command(after_help = shell::HELP, override_usage = shell::USAGE)]
     Shell(shell::Options),
+    /// Print the data of a znode.
+    Get(shell::Get),
+    /// List the children of a znode.
+    Ls(shell::Ls),
+    /// Change the data of a znode.
+    Set(shell::Set),
     /// Measure the throughput and latency of an ensemble.
     #[command(after_help = bench::HELP)]
     Bench(bench::Options),
@@ -112,39 +138,35 @@ enum Command {
     /// renames the version-2 directory and deletes nothing. The server does not count toward a
     /// quorum until a leader has synchronized it.
     ResetData(data_dir::Directory),
-    /// Start a new ensemble from the data of one stopped server, after a quorum is permanently
-    /// lost.
-    #[command(after_help = force_new_cluster::HELP)]
-    ForceNewCluster(force_new_cluster::Options),
-    /// Generate a secret key with which servers authenticate each other and encrypt their traffic.
+    /// Generate a secret key with which servers authenticate each other.
     #[command(after_help = keygen::HELP)]
     Keygen {
         /// Write the key to this new file, readable only by its owner, instead of printing it.
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
-    /// Restore one subtree to an earlier state, while the ensemble serves (experimental).
+    /// Restore a subtree to an earlier state while the ensemble serves (experimental).
     #[command(after_help = undo::HELP)]
     Undo(undo::Options),
     /// List the changes to a znode or a subtree, or follow them as a feed.
     #[command(after_help = history::HELP)]
     History(history::Options),
     /// Copy a server's data to one file, from its directory or over the network.
-    #[command(after_help = backup::BACKUP_HELP)]
-    Backup(backup::BackupOptions),
+    #[command(after_help = backup::HELP, allow_missing_positional = true)]
+    Backup(backup::Options),
     /// List the backups in a directory, or write one of them to standard output.
     #[command(after_help = backup_series::HELP)]
     Backups(backup_series::Options),
-    /// Create a data directory from a backup, optionally at an earlier transaction.
-    #[command(after_help = backup::RESTORE_HELP)]
-    Restore(backup::RestoreOptions),
+    /// Start a new ensemble from a backup, or from the data of one stopped server.
+    #[command(after_help = restore::HELP, alias = "force-new-cluster")]
+    Restore(restore::Options),
     /// Print the newest snapshot and the transaction log of a data directory.
     #[command(after_help = data_dir::DUMP_HELP)]
     Dump(data_dir::DumpOptions),
-    /// Delete the retained history of all servers, for example because it contains a secret.
+    /// Delete the retained history of all servers, for example to remove a secret.
     #[command(after_help = history::PURGE_HELP)]
-    PurgeHistory(history::Source),
-    /// Wait for a stop signal, so that you can run other commands in a container without a server.
+    PurgeHistory,
+    /// Wait for a stop signal, to keep a container without a server running.
     Idle,
     /// Print a tab-completion script for a shell.
     #[command(
@@ -171,75 +193,78 @@ pub fn main() -> ExitCode {
 }
 
 fn parse_and_run() -> ExitCode {
-    let arguments = Arguments::try_parse().unwrap_or_else(|error| {
+    let matches = docs::with_groups(Arguments::command(), &GROUPS).try_get_matches();
+    let arguments = matches.and_then(|it| Arguments::from_arg_matches(&it));
+    let Arguments { command, global } = arguments.unwrap_or_else(|error| {
         // clap also returns the output of --help and --version as an error.
         console::exit_on_write_error(error.print());
         let code = if error.use_stderr() { EXIT_USAGE } else { 0 };
         std::process::exit(code.into())
     });
-    let log = match &arguments.command {
+    let log = match &command {
         Command::Server(options) => log::for_server(options.log),
         _ => log::for_tool(),
     };
-    run(&arguments.command, &log.filter).unwrap_or_else(|error| {
+    let is_server = matches!(command, Command::Server(_));
+    let failure = match command {
+        Command::Migrate(migrate::Command::Finalize(_)) => 1,
+        Command::Status(_) | Command::Migrate(_) => status::EXIT_UNKNOWN,
+        Command::Fsck(_) | Command::ResetData(_) | Command::Dump(_) => data_dir::EXIT_UNREADABLE,
+        _ => 1,
+    };
+    run(command, &global, &log.filter).unwrap_or_else(|error| {
         // Each message already contains its cause, so the chain of sources is not printed.
-        match arguments.command {
-            Command::Server(_) => tracing::error!("{error}"),
-            _ => errln!("{error}"),
+        if is_server {
+            tracing::error!("{error}");
+        } else {
+            errln!("{error}");
         }
-        ExitCode::from(match arguments.command {
-            _ if error.is::<shell::UsageError>() => EXIT_USAGE,
-            Command::Migrate(migrate::Command::Finalize(_)) => 1,
-            Command::Status(_) | Command::Migrate(_) => status::EXIT_UNKNOWN,
-            Command::Fsck(_) | Command::ResetData(_) | Command::Dump(_) => {
-                data_dir::EXIT_UNREADABLE
-            }
-            _ => 1,
-        })
+        let is_usage = error.is::<shell::UsageError>();
+        ExitCode::from(if is_usage { EXIT_USAGE } else { failure })
     })
 }
 
 /// Runs a command. The commands that report findings choose their own exit code.
-fn run(command: &Command, log_filter: &log::Filter) -> anyhow::Result<ExitCode> {
+fn run(command: Command, global: &Global, log_filter: &log::Filter) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Status(options) => return status::run(options),
-        Command::Migrate(migrate::Command::Status(options)) => return migrate::status(options),
-        Command::Migrate(migrate::Command::Preflight(options)) => return preflight::run(options),
-        Command::Bench(options) => return bench::run(options),
-        Command::Config(config_check::Command::Check(options)) => {
-            return Ok(config_check::run(options));
+        Command::Status(it) => return status::run(&it, global),
+        Command::Migrate(migrate::Command::Status(it)) => return migrate::status(&it, global),
+        Command::Migrate(migrate::Command::Preflight(it)) => return preflight::run(&it, global),
+        Command::Bench(it) => return bench::run(&it, global),
+        Command::Config(config_check::Command::Check(it)) => {
+            return Ok(config_check::run(&it, global));
         }
-        Command::Fsck(directory) => return data_dir::fsck(directory),
-        Command::Dump(options) => return data_dir::dump(options),
-        Command::Server(options) => serve::run(options, log_filter)?,
-        Command::Cluster(options) => runtime()?.block_on(cluster::run(options))?,
-        Command::Shell(options) => shell::run(options)?,
-        Command::MoveLeader(options) => move_leader::run(options)?,
-        Command::Migrate(migrate::Command::Finalize(options)) => {
-            version::finalize_migration(options)?
+        Command::Fsck(it) => return data_dir::fsck(&it, global),
+        Command::Dump(it) => return data_dir::dump(&it, global),
+        Command::Server(it) => serve::run(&it, log_filter)?,
+        Command::Cluster(it) => runtime()?.block_on(cluster::run(&it))?,
+        Command::Shell(it) => shell::run(&it, global)?,
+        Command::Get(it) => shell::run_one(shell::Command::Get(it), global)?,
+        Command::Ls(it) => shell::run_one(shell::Command::Ls(it), global)?,
+        Command::Set(it) => shell::run_one(shell::Command::Set(it), global)?,
+        Command::MoveLeader(it) => move_leader::run(&it, global)?,
+        Command::Migrate(migrate::Command::Finalize(it)) => {
+            version::finalize_migration(&it, global)?
         }
-        Command::Upgrade(version::Command::Status(options)) => version::status(options)?,
-        Command::Upgrade(version::Command::Finalize(options)) => {
-            version::finalize_upgrade(options)?
-        }
-        Command::Top(options) => tenants::top::run(options)?,
-        Command::Limit(command) => tenants::limit::run(command)?,
-        Command::EndSession(options) => tenants::end_session::run(options)?,
-        Command::ShedConnections(options) => tenants::shed::run(options)?,
-        Command::Ready(options) => ready::run(options)?,
-        Command::SetMembers(options) => set_members::run(options)?,
-        Command::ResetData(directory) => data_dir::reset_data(directory)?,
-        Command::ForceNewCluster(options) => force_new_cluster::run(options)?,
+        Command::Upgrade(version::Command::Status(it)) => version::status(&it, global)?,
+        Command::Upgrade(version::Command::Finalize(it)) => version::finalize_upgrade(&it, global)?,
+        Command::Top(it) => tenants::top::run(&it, global)?,
+        Command::Limit(it) => tenants::limit::run(&it, global)?,
+        Command::EndSession(it) => tenants::end_session::run(&it, global)?,
+        Command::ShedConnections(it) => tenants::shed::run(&it, global)?,
+        Command::Ready(it) => ready::run(&it, global)?,
+        Command::SetMembers(it) => set_members::run(&it, global)?,
+        Command::ResetData(it) => data_dir::reset_data(&it, global)?,
         Command::Keygen { file } => keygen::run(file.as_deref())?,
-        Command::History(options) => history::run(options)?,
-        Command::PurgeHistory(source) => history::purge(source)?,
-        Command::Backup(options) => backup::backup(options)?,
-        Command::Backups(options) => backup_series::run(options)?,
+        Command::History(it) => history::run(&it, global)?,
+        Command::PurgeHistory => history::purge(global)?,
+        Command::Backup(it) => backup::run(&it, global)?,
+        Command::Backups(it) => backup_series::run(&it, global)?,
         Command::Idle => runtime()?.block_on(idle())?,
-        Command::Restore(options) => backup::restore(options)?,
-        Command::Undo(options) => undo::run(options)?,
-        Command::Completions { shell } => docs::print_completions(Arguments::command(), *shell),
-        Command::Man { dir } => docs::write_man_pages(Arguments::command(), dir)?,
+        Command::Restore(it) => restore::run(&it, global)?,
+        Command::Undo(it) => undo::run(&it, global)?,
+        Command::Completions { shell } => docs::print_completions(Arguments::command(), shell),
+        Command::Man { dir } => docs::write_man_pages(Arguments::command(), &dir)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -262,4 +287,20 @@ fn stop_signal() -> io::Result<impl Future<Output = ()>> {
     Ok(async move {
         signals.next().await;
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_command_is_valid_and_in_one_group() {
+        let command = Arguments::command();
+        let mut names = Vec::from_iter(command.get_subcommands().map(clap::Command::get_name));
+        let mut grouped = Vec::from_iter(GROUPS.iter().flat_map(|it| it.1.split(' ')));
+        names.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(names, grouped);
+        Arguments::command().debug_assert();
+    }
 }

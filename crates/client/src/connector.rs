@@ -2,7 +2,7 @@
 
 use crate::sasl;
 use crate::wire::Credentials;
-use keepright_security::kerberos::Initiator;
+use keepright_security::kerberos::{Initiator, Login};
 use keepright_security::tls::{Store, TlsError, store};
 use keepright_types::Zxid;
 use keepright_wire::members::Endpoint;
@@ -76,10 +76,7 @@ impl Connector {
         last_zxid_seen: Zxid,
     ) -> io::Result<(Stream, Duration)> {
         // Get the ticket first, so that a failure leaves no session behind.
-        let login = match &self.kerberos {
-            Some(initiator) => Some(sasl::start(initiator, &server.host).await?),
-            None => None,
-        };
+        let login = self.start_login(&server.host).await?;
         let mut stream = self.connect(server).await?;
         let timeout = credentials.handshake(&mut stream, last_zxid_seen).await?;
         if let Some((login, token)) = login {
@@ -88,8 +85,16 @@ impl Connector {
         Ok((stream, timeout))
     }
 
+    /// Returns a Kerberos login for the server on `host` and its first token, if there is an initiator.
+    pub(crate) async fn start_login(&self, host: &str) -> io::Result<Option<(Login, Vec<u8>)>> {
+        match &self.kerberos {
+            Some(initiator) => sasl::start(initiator, host).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
     /// Returns whether this connector uses TLS.
-    pub(crate) fn uses_tls(&self) -> bool {
+    pub fn uses_tls(&self) -> bool {
         self.tls.is_some()
     }
 

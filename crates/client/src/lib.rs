@@ -10,7 +10,8 @@
 //!   control every message.
 //! * [`load`] runs many sessions and measures throughput and latency.
 //!
-//! [`status`] finds out the health of an ensemble with four-letter commands.
+//! [`status`] finds out the health of an ensemble with four-letter commands. [`operator`]
+//! requests backups and the history, which only keepright offers.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -18,6 +19,7 @@ mod connect_string;
 mod connection;
 mod connector;
 pub mod load;
+pub mod operator;
 pub mod requests;
 mod sasl;
 mod session;

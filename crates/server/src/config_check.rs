@@ -39,10 +39,25 @@ pub fn credential_errors(config: &Config) -> Vec<String> {
     errors
 }
 
-/// Returns warnings about a member list that is valid but probably unintended.
+/// Returns warnings about settings that are valid but probably unintended.
 pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = repeated_ports(config);
     warnings.extend(even_voters(config));
+    let obstacles = [
+        (
+            Layout::from(config).history.hours == 0,
+            "history.retentionHours=0",
+        ),
+        (
+            config.monitoring.backup_interval.is_none(),
+            "admin.snapshot.enabled=false",
+        ),
+    ];
+    for (_, setting) in obstacles.iter().filter(|it| it.0) {
+        warnings.push(format!(
+            "with {setting}, `keepright undo` cannot rely on a history; remove the key"
+        ));
+    }
     warnings
 }
 

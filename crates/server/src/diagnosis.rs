@@ -22,7 +22,7 @@ const START_INTERVALS: u32 = 7;
 const REPEAT_INTERVALS: u32 = 60;
 
 const FORCE_NEW_CLUSTER: &str = "stop the remaining servers, list the new members in zoo.cfg (or \
-    in its dynamicConfigFile), and run `keepright force-new-cluster --config zoo.cfg` on the one \
+    in its dynamicConfigFile), and run `keepright restore --config zoo.cfg` on the one \
     with the newest data";
 
 /// The statuses of the peers to which a server has a link.
@@ -165,7 +165,7 @@ impl Obstacle {
     }
 
     /// Returns the first cause that applies. Any sign that the ensemble lives elsewhere comes
-    /// first, because `force-new-cluster` would then be harmful advice.
+    /// first, because `restore` would then be harmful advice.
     fn find<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>, links: &Links) -> Self {
         Self::of_corruption(me, zab, state)
             .or_else(|| Self::of_this_server(state, links))
@@ -190,7 +190,7 @@ impl Obstacle {
                     Gap::list(&lost)
                 ),
                 "restore the corrupt file from a backup; or, to accept the loss, stop all servers \
-                 and run `keepright force-new-cluster --config zoo.cfg` on the one whose first \
+                 and run `keepright restore --config zoo.cfg` on the one whose first \
                  missing zxid in `keepright fsck` is the highest",
             ),
             None => Self::new(
@@ -584,10 +584,10 @@ mod tests {
         assert_mentions(
             &server.diagnose(None, foreign.clone()),
             &["3 are rejected (wrong_ensemble)", "no link to servers 2"],
-            &["unreachable", "force-new-cluster"],
+            &["unreachable", "restore"],
         );
         let down = server.diagnose(None, Problem::PortClosed);
-        assert_mentions(&down, &["2,3 are unreachable", "force-new-cluster"], &[]);
+        assert_mentions(&down, &["2,3 are unreachable", "restore"], &[]);
         let with_quorum = server.diagnose(Some(DiskState::Intact), foreign);
         assert_mentions(&with_quorum, &["a quorum is reachable"], &[]);
     }
@@ -601,7 +601,7 @@ mod tests {
             assert_mentions(
                 &server.diagnose(Some(DiskState::New), Problem::NotAMember(ME)),
                 &["3 are rejected (not_a_member)"],
-                &["empty", "initialize", "force-new-cluster"],
+                &["empty", "initialize", "restore"],
             );
         }
         let down = server.diagnose(Some(DiskState::New), Problem::NoPackets);
@@ -618,7 +618,7 @@ mod tests {
             (Some(DiskState::Wiped), "servers 2 were empty"),
         ] {
             let text = server.diagnose(second, Problem::NoPackets);
-            assert_mentions(&text, &[reason], &["force-new-cluster"]);
+            assert_mentions(&text, &[reason], &["restore"]);
         }
     }
 

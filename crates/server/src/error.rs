@@ -38,6 +38,12 @@ pub enum RunError {
          count other quorums; remove the key"
     )]
     Reconfigured,
+    /// The only snapshot has data, but its name states that it precedes all transactions.
+    #[error(
+        "snapshot.0 in {0} has data, but no zxid, so the servers cannot compare it; run `keepright \
+         restore {0} --config zoo.cfg --yes` on each server"
+    )]
+    UnnamedSnapshot(PathBuf),
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),

@@ -21,6 +21,8 @@ pub struct FsyncMonitor {
     warned: Option<Instant>,
     /// The durations of all flushes, in milliseconds.
     pub times: Distribution,
+    /// For each save, the number of pending saves before it.
+    pub queued: Distribution,
     /// The number of flushes that exceeded the threshold.
     pub slow: u64,
 }
@@ -35,6 +37,7 @@ impl FsyncMonitor {
 
     /// Records that a save was queued for the log writer.
     pub fn on_save(&mut self, now: Instant) {
+        self.queued.add(self.pending.len() as u64);
         self.pending.push_back(now);
     }
 

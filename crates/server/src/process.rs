@@ -16,7 +16,8 @@ use crate::metrics::ProtocolTracker;
 use crate::peer::link_layer::LinkLayer;
 use crate::peer::network::Network;
 use crate::platform::{SignalAction, Signals};
-use crate::port::auth::audit;
+use crate::port::auth::{audit, owner};
+use crate::port::operator::PurgeHistory;
 use crate::port::{AlarmLog, ClientPort, Listener, OutputBuffer, Threads};
 use crate::recovery::{Examined, examine};
 use crate::runtime::control::{Control, Controls};
@@ -120,8 +121,8 @@ fn current_tree(controls: Controls) -> keepright_storage::CurrentTree {
     })
 }
 
-/// Returns the function with which the AdminServer purges the history.
-fn purge_history(controls: Controls) -> admin::PurgeHistory {
+/// Returns the function with which an operator purges the history.
+fn purge_history(controls: Controls) -> PurgeHistory {
     Box::new(move |through| {
         let (reply, response) = tokio::sync::oneshot::channel();
         let _ = controls.send(Control::PurgeHistory(through, reply));
@@ -167,6 +168,7 @@ pub(crate) async fn start(
     let memory_bytes = memory_limit(config.memory_bytes);
     setup::fit_to_memory(&mut config, memory_bytes);
     let is_embedded = sockets.is_some();
+    config.security.owner_password = examined.has_files().then(owner::generate).transpose()?;
     // A journal must record every request before its response is sent, so no read may bypass the
     // actor.
     let has_views = journal.is_none();
@@ -181,6 +183,9 @@ pub(crate) async fn start(
     let recovered = examined.recover(&config, Box::new(on_space))?;
     let storage = setup::initial_storage(&config, recovered.storage, random_u64()?);
     log_start(&config, &storage, &bound.listeners);
+    if let Some(password) = &config.security.owner_password {
+        owner::publish(&config.data_dir, password);
+    }
 
     let disk = recovered.space;
     let resources = Resources::new(memory_bytes, disk);
@@ -225,6 +230,7 @@ pub(crate) async fn start(
     server.set_recovered_state(recovered.end);
     server.step(Input::Resources(resources));
 
+    port.operator.purge.get_or_init(|| purge_history(queue));
     port.watch_certificates();
     for listener in bound.listeners {
         port.open(listener);
@@ -234,7 +240,6 @@ pub(crate) async fn start(
         Arc::clone(&port),
         config.monitoring.clone(),
         bound.admin_tls,
-        purge_history(queue),
     ));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.

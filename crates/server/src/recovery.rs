@@ -11,6 +11,7 @@ use keepright_service::{ZooKeeper, reconfig};
 use keepright_storage::{
     ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
 };
+use keepright_types::Zxid;
 use keepright_types::storage::DiskSpace;
 use keepright_wire::members::{Moves, PeerAddress};
 use keepright_wire::znode::Tree;
@@ -64,6 +65,13 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let digests = config.service.digests;
     let begin = Instant::now();
     let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
+    let history = dir.history();
+    let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
+    // A log can be corrupt or lost, and the repair then fetches its transactions.
+    let is_unnamed = history.last_zxid() == Zxid::ZERO && !dir.has_gaps();
+    if has_data && is_unnamed && !config.is_standalone() && !config.service.is_migrating {
+        return Err(crate::RunError::UnnamedSnapshot(config.data_dir.clone()));
+    }
     crate::version::reconcile(config, dir.history(), dir.is_migrating())?;
     Ok(Examined {
         history: dir.history().clone(),
@@ -87,6 +95,11 @@ pub fn on_corruption(config: &Config) -> OnCorruption {
 }
 
 impl Examined {
+    /// Returns whether the data is in a directory.
+    pub(crate) fn has_files(&self) -> bool {
+        matches!(self.source, Source::Directory(..))
+    }
+
     /// Returns the addresses that the operator has changed since the last reconfiguration.
     pub(crate) fn moves(&self) -> Moves {
         let moves = self.files.as_ref().map(MemberFiles::moves);

@@ -211,7 +211,7 @@ impl StateLogger {
                 reason = divergence.to_string(),
                 hint = "decide which history to keep, then stop each server that has the other \
                         history and run `keepright reset-data` on its dataDir; if the remaining \
-                        servers are not a quorum, first run `keepright force-new-cluster` on the \
+                        servers are not a quorum, first run `keepright restore --config zoo.cfg` on the \
                         one with the newest data",
                 "rejected peer: transaction logs have diverged"
             );
@@ -261,6 +261,6 @@ mod tests {
         });
         let log = std::fs::read_to_string(file.path()).unwrap();
         assert!(log.contains("found an existing ensemble"), "{log}");
-        assert!(!log.contains("force-new-cluster"), "{log}");
+        assert!(!log.contains("restore"), "{log}");
     }
 }

@@ -46,7 +46,7 @@ pub enum StorageError {
     #[error(
         "transactions are missing: zxid {}. {}. A member of an ensemble fetches them from the other \
          servers when it starts. During a migration, run `keepright reset-data {}` instead. If no \
-         server has a copy, restore the files from a backup, or run `keepright force-new-cluster` \
+         server has a copy, restore the files from a backup, or run `keepright restore --config zoo.cfg` \
          to discard all transactions from the first missing one on",
         Gap::list(gaps),
         Vec::from_iter(causes.iter().take(MAX_CAUSES).map(Flaw::to_string)).join("; "),

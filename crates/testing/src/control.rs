@@ -1,8 +1,8 @@
 //! The control API: the methods of [`Ensemble`] over HTTP, for tests in other languages.
 //!
-//! A request is `POST /COMMAND` with a JSON object of arguments, and the response is a JSON object.
-//! The API has no authentication, so it listens only on the loopback interface. It rejects requests
-//! from web pages, which could otherwise reach that interface through the user's browser.
+//! A request is `POST /TOKEN/COMMAND` with a JSON object of arguments, and the response is a JSON
+//! object. Only the process that has started the cluster learns the random token, so neither other
+//! users of the machine nor web pages can use the API. It listens only on the loopback interface.
 
 use crate::ports::HOST;
 use crate::proxy::accept;
@@ -24,6 +24,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
@@ -34,6 +35,7 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 pub struct Control {
     listener: TcpListener,
     url: String,
+    token: Arc<str>,
 }
 
 /// A request. The name of the variant is the path, and its fields are the body.
@@ -153,11 +155,18 @@ impl Control {
     pub async fn bind(port: u16) -> Result<Self, Error> {
         let fail = |error: io::Error| Error::Port("control", port, error);
         let listener = TcpListener::bind((HOST, port)).await.map_err(fail)?;
-        let url = format!("http://{}", listener.local_addr()?);
-        Ok(Self { listener, url })
+        let mut bytes = [0; 16];
+        getrandom::fill(&mut bytes).map_err(io::Error::from)?;
+        let token: Arc<str> = format!("{:032x}", u128::from_ne_bytes(bytes)).into();
+        let url = format!("http://{}/{token}", listener.local_addr()?);
+        Ok(Self {
+            listener,
+            url,
+            token,
+        })
     }
 
-    /// Returns the URL of the API, without a trailing slash.
+    /// Returns the URL of the API, with the token and without a trailing slash.
     pub fn url(&self) -> &str {
         &self.url
     }
@@ -167,7 +176,10 @@ impl Control {
         loop {
             let stream = accept(&self.listener).await;
             let ensemble = Arc::clone(&ensemble);
-            let service = service_fn(move |request| respond(Arc::clone(&ensemble), request));
+            let token = Arc::clone(&self.token);
+            let service = service_fn(move |request| {
+                respond(Arc::clone(&ensemble), Arc::clone(&token), request)
+            });
             tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
         }
     }
@@ -192,9 +204,10 @@ pub fn describe(ensemble: &Ensemble) -> Value {
 
 async fn respond(
     ensemble: Arc<Ensemble>,
+    token: Arc<str>,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
-    let (status, body) = match handle(ensemble, request).await {
+    let (status, body) = match handle(ensemble, &token, request).await {
         Ok(body) => (StatusCode::OK, body),
         Err((status, error)) => (status, json!({"error": error})),
     };
@@ -207,18 +220,20 @@ async fn respond(
 
 async fn handle(
     ensemble: Arc<Ensemble>,
+    token: &str,
     request: Request<Incoming>,
 ) -> Result<Value, (StatusCode, String)> {
-    // A browser adds this header to every POST request.
-    if request.headers().contains_key(header::ORIGIN) {
-        let problem = "web pages may not use this API; remove the Origin header";
+    let path = request.uri().path().trim_matches('/');
+    let (given, name) = path.split_once('/').unwrap_or((path, ""));
+    if !bool::from(given.as_bytes().ct_eq(token.as_bytes())) {
+        let problem = "the token is wrong; use the URL that `keepright cluster` has printed";
         return Err((StatusCode::FORBIDDEN, problem.to_owned()));
     }
     if request.method() != Method::POST {
         let problem = "use POST, for example: curl -X POST URL/status";
         return Err((StatusCode::METHOD_NOT_ALLOWED, problem.to_owned()));
     }
-    let name = request.uri().path().trim_matches('/').to_owned();
+    let name = name.to_owned();
     let invalid = |problem: String| {
         (
             StatusCode::BAD_REQUEST,

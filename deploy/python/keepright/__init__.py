@@ -29,13 +29,17 @@ def program():
     try:
         # The virtual environment need not be activated, so its directory may be missing in PATH.
         for file in metadata.files("keepright") or []:
-            if file.name in ("keepright", "keepright.exe") and os.path.isfile(file.locate()):
+            if file.name in ("keepright", "keepright.exe") and os.path.isfile(
+                file.locate()
+            ):
                 return os.path.normpath(file.locate())
     except metadata.PackageNotFoundError:
         pass
     if path := shutil.which("keepright"):
         return path
-    raise EnsembleError("cannot find the keepright program; install the wheel, or set KEEPRIGHT")
+    raise EnsembleError(
+        "cannot find the keepright program; install the wheel, or set KEEPRIGHT"
+    )
 
 
 class Ensemble:
@@ -49,16 +53,28 @@ class Ensemble:
     """
 
     def __init__(self, servers=3, settings=None, directory=None):
-        command = [program(), "cluster", "--quiet", "--client-port=0", f"--servers={servers}"]
+        command = [
+            program(),
+            "cluster",
+            "--quiet",
+            "--client-port=0",
+            f"--servers={servers}",
+        ]
         command.append("--in-memory" if directory is None else f"--dir={directory}")
         for key, value in (settings or {}).items():
-            command.append(f"-D{key}={str(value).lower() if isinstance(value, bool) else value}")
-        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+            command.append(
+                f"-D{key}={str(value).lower() if isinstance(value, bool) else value}"
+            )
+        self._process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE
+        )
         with self._process.stdout as output:
             line = output.readline()
         if not line:
             code = self._process.wait()
-            raise EnsembleError(f"keepright exited with code {code}; see its standard error")
+            raise EnsembleError(
+                f"keepright exited with code {code}; see its standard error"
+            )
         self._control = json.loads(line)["control"]
         # A proxy from the environment could not reach the loopback interface.
         self._http = urllib.request.build_opener(urllib.request.ProxyHandler({}))

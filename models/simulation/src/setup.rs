@@ -67,6 +67,8 @@ pub struct ServerSetup {
     /// Whether `dataLogDir` differs from `dataDir`.
     pub separates_logs: bool,
     pub compresses: bool,
+    /// Whether the servers keep all history. No file becomes too old or too large during a run.
+    pub retains_history: bool,
     /// Whether clients sometimes write values that span many datagrams.
     pub has_large_values: bool,
     /// The value of `peerFailureTimeoutMs`, if it is set.
@@ -181,6 +183,7 @@ impl Setup {
             has_large_values: rng.one_in(3),
             failure_timeout_ms: None,
             encoding: Duration::from_millis(rng.pick(&[0, 0, 20])),
+            retains_history: rng.clone().one_in(2),
         };
     }
 

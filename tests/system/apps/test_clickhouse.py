@@ -2,6 +2,7 @@
 is killed and while a replica is down. Failed inserts are retried. ClickHouse deduplicates blocks
 through keepright, so both replicas must contain each row once."""
 
+import contextlib
 import os
 import subprocess
 import time
@@ -10,7 +11,9 @@ import urllib.parse
 import urllib.request
 
 from harness import packages
-from harness.ensemble import free_ports
+from harness.clients import connected
+from harness.ensemble import Ensemble, free_ports
+from harness.process import output
 
 BLOCKS, ROWS = 60, 1000
 LIMIT = 120
@@ -139,3 +142,29 @@ def test_replicas(servers):
     finally:
         for one in both:
             one.kill()
+
+
+def test_a_table_replicates_again_after_an_undo(keepright):
+    packages.debian("clickhouse")
+    # As in ZooKeeper's sample configuration, there is no superuser.
+    servers = Ensemble(keepright, lines=lambda sid: ["autopurge.snapRetainCount=3"])
+    with servers.running(), contextlib.ExitStack() as cleanup:
+        a, b = both = [Replica(servers, name) for name in "ab"]
+        for one in both:
+            cleanup.callback(one.kill)
+            one.insist(
+                "CREATE TABLE IF NOT EXISTS t (n UInt64) ENGINE = ReplicatedMergeTree('/tables/t', '{replica}') ORDER BY n"
+            )
+        a.insist("INSERT INTO t VALUES (1)")
+        b.expect("SELECT sum(n) FROM t", "1")
+        options = [f"--server={servers.host(1)}", f"--auth={servers.home(1)}/keepright.auth"]
+        with connected(servers.hosts) as careless:
+            careless.sync("/")
+            good, session = hex(careless.last_zxid), hex(careless.client_id[0])
+            careless.delete("/tables/t", recursive=True)
+        undo = ["undo", "/tables/t", "--to", good, "--session", session, "--end-sessions", "--yes"]
+        print(output(keepright, *undo, *options))
+        a.insist("INSERT INTO t VALUES (2)")
+        b.insist("INSERT INTO t VALUES (4)")
+        for one in both:
+            one.expect("SELECT sum(n) FROM t", "7")

@@ -95,23 +95,6 @@ def check_znodes(browser, site):
     browser.shows("signing out hides it again", denied)
 
 
-def check_history(browser):
-    def show_history():
-        browser.shows("the page is complete", "document.querySelector('[aria-busy=false]')")
-        browser.click("#changes button")
-
-    submit(browser, {"#path": "/app/gone"})
-    show_history()
-    browser.shows("only the superuser reads the history", has("#changes", "needs the credentials"))
-    submit(browser, {"#user": "super", "#password": "test"})
-    show_history()
-    browser.shows(
-        "the history of a deleted znode, newest first",
-        f"{has('#changes li', 'delete')} && {has('#changes pre', 'second')}",
-    )
-    on_both_screens(browser, "znodes-history")
-
-
 def check_status(browser, servers):
     def health(value):
         return f"document.querySelector('[data-of=health][data-is={value}]')"
@@ -169,5 +152,4 @@ def test_znode_browser_and_status_page(browser, start_servers, keepright):
         shell.ask(SCRIPT + "sync", "^Sync is OK$")
         browser.resize(1280, 900)
         check_znodes(browser, f"http://localhost:{ports[0]}")
-        check_history(browser)
         check_status(browser, servers)

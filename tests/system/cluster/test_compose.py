@@ -39,5 +39,18 @@ def test_compose(keepright, monkeypatch, cleanup):
                 assert set(client.get_children("/")) == written, fault
     assert min(written).encode() in urlopen("http://localhost:8080/znodes.json?path=/").read()
 
+    with connected("127.0.0.1:2182") as application:
+        application.create("/app/table", b"kept", makepath=True)
+        application.create("/app/offset", b"0")
+        good = hex(application.last_zxid)
+        with connected("127.0.0.1:2183") as careless:
+            careless.delete("/app/table")
+            session = hex(careless.client_id[0])
+        application.set("/app/offset", b"58")
+        undo = f"undo /app --to {good} --session {session} --yes --auth /data/keepright.auth"
+        sh(f"{COMPOSE} exec -T zoo1 keepright {undo}")
+        application.sync("/app")
+        assert [application.get(f"/app/{it}")[0] for it in ("table", "offset")] == [b"kept", b"58"]
+
     sh(f"{COMPOSE} kill zoo3")
     assert "server 3: no answer" in attempt(keepright, "status").stdout

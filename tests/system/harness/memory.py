@@ -52,7 +52,9 @@ class Confined(Ensemble):
         self.check_alive()
         peaks = []
         for pid in self.pids:
-            peaks.append(int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]))
+            peaks.append(
+                int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
+            )
             Path(f"/proc/{pid}/clear_refs").write_text("5")
         return max(peaks) / 1024
 

@@ -15,21 +15,17 @@ from kazoo.security import make_acl
 
 from harness import TLS, packages
 from harness.clients import connected
-from harness.ensemble import free_ports
 from harness.process import LIMIT, Program, eventually, output, run
 from harness.realm import AES_TYPES, REALM, SERVICE, TRUSTED_REALM
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NO_AUTH, AUTH_FAILED, AUTH_REQUIRED = -102, -115, -124
 OPERATOR, PARTNER = "operator/admin", f"ann@{TRUSTED_REALM}"
-(ADMIN_PORT,) = free_ports(1)
-# Server 1 has the default names, an AdminServer and TLS. Server 2 shortens names, and server 3
+# Server 1 has the default names and TLS. Server 2 shortens names, and server 3
 # requires a login.
 SETTINGS = {
     1: [
         f"superUser.1={OPERATOR}@{REALM}",
-        "admin.enableServer=true",
-        f"admin.serverPort={ADMIN_PORT}",
         "client.portUnification=true",
         f"ssl.keyStore.location={TLS}/server.pem",
         f"ssl.trustStore.location={TLS}/ca.pem",
@@ -222,7 +218,10 @@ def test_tools(realm, servers):
 
 
 def test_backup(realm, servers):
-    url, file = f"http://localhost:{ADMIN_PORT}", os.path.join(realm.dir, "backup.tar.gz")
+    url, file = (
+        f"--server=localhost:{servers.client_ports[1]}",
+        os.path.join(realm.dir, "backup.tar.gz"),
+    )
     for principal, code in [("ann", 1), (OPERATOR, 0)]:
         realm.kinit(principal)
         expect(

@@ -172,7 +172,7 @@ def test_servers_without_metadata_and_epochs_do_not_start_a_new_ensemble(servers
     assert not any(map(servers.mode, servers.ids))
     servers.stop(*servers.ids)
     config = f"{servers.home(3)}/zoo.cfg"
-    assert tool(servers, "force-new-cluster", "--config", config, "--yes")[0] == 0
+    assert tool(servers, "restore", "--config", config, "--yes")[0] == 0
     for sid in (1, 2):
         assert tool(servers, "reset-data", servers.home(sid))[0] == 0
     servers.start_all()
@@ -198,7 +198,7 @@ def test_the_operator_accepts_a_reported_loss(keepright, cleanup, count):
     code, output = tool(servers, "fsck", servers.home(1))
     assert code == 1 and f"missing: zxid {lost:#x}." in output, output
     config = f"{servers.home(1)}/zoo.cfg"
-    code, output = tool(servers, "force-new-cluster", "--config", config, "--yes")
+    code, output = tool(servers, "restore", "--config", config, "--yes")
     assert code == 0 and f"lack zxid {lost:#x}." in output, output
     for sid in servers.ids[1:]:
         assert tool(servers, "reset-data", servers.home(sid))[0] == 0

@@ -122,16 +122,16 @@ def test_clients_keep_their_sessions_when_connections_are_shed(start_servers, cl
     for _ in range(4):
         cleanup.enter_context(connected(servers.host(1))).add_listener(states.append)
 
-    assert is_denied(servers, "shed-connections", url, "50")
+    assert is_denied(servers, "shed-connections", servers.host(1), "50")
     for headers, percentage, code in [({}, 50, "401"), ({"Authorization": SUPERUSER}, 101, "400")]:
         body = json.dumps({"percentage": percentage}).encode()
         request = urllib.request.Request(f"{url}/commands/shed", body, headers)
         with pytest.raises(urllib.error.HTTPError, match=code):
             urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request)
-    assert operate(servers, "shed-connections", url, "50") == "connections closed: 2"
+    assert operate(servers, "shed-connections", servers.host(1), "50") == "connections closed: 2"
     eventually(lambda: states.count(KazooState.CONNECTED) == 2, "the clients reconnect")
     assert sorted(states) == [KazooState.CONNECTED] * 2 + [KazooState.SUSPENDED] * 2
-    assert "operation=shedConnections\tcount=2\tresult=success" in servers.log(1)
+    assert "operation=shedConnections\tznode=/\tresult=invoked" in servers.log(1)
 
 
 @pytest.mark.settings("enforceQuota=true", "4lw.commands.whitelist=mntr,conf,quor,busy")
@@ -172,7 +172,7 @@ def test_metrics_name_a_bounded_number_of_namespaces(servers, cleanup):
         for name, value in servers.metrics(1).items()
         if (match := re.fullmatch("zk_cnt_(.*)_write_per_namespace", name))
     }
-    assert len(counts) == 101 and counts["late%20%22one%22"] >= 200
+    assert len(counts) == 101 and counts["late.20.22one.22"] >= 200
     assert "identities" not in top(servers)["sessions"][0], "dump is not allowed"
 
 

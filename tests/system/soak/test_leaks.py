@@ -89,7 +89,7 @@ def metrics(ensemble, sid):
         "descriptors": int(found["zk_open_file_descriptor_count"]),
         "watches": int(found["zk_watch_count"]),
         "sessions": int(found["zk_global_sessions"]),
-        "zxid": int(found["zk_current_zxid"], 16),
+        "zxid": int(found["zk_current_zxid"]),
     }
 
 

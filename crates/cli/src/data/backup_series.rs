@@ -1,7 +1,7 @@
 //! A directory of backups that are named by their time: `backup --keep` and `keepright backups`.
 
+use crate::options::Global;
 use anyhow::{Result, anyhow, bail};
-use keepright_platform::outln;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -26,10 +26,10 @@ pub struct Options {
 }
 
 /// Prints the names of all backups, or the content of one.
-pub fn run(options: &Options) -> Result<()> {
+pub fn run(options: &Options, global: &Global) -> Result<()> {
     let Some(name) = &options.name else {
         for name in list(&options.dir)? {
-            outln!("{name}");
+            global.print(&name, name.as_str().into());
         }
         return Ok(());
     };
@@ -55,13 +55,13 @@ pub fn next_path(dir: &Path) -> Result<PathBuf> {
 }
 
 /// Deletes the oldest backups until `keep` remain. `newest` stays even if the clock was set back.
-pub fn prune(dir: &Path, newest: &Path, keep: u16) -> Result<()> {
+pub fn prune(dir: &Path, newest: &Path, keep: u16, global: &Global) -> Result<()> {
     let paths = list(dir)?.into_iter().rev().map(|name| dir.join(name));
     let older = paths.filter(|path| path != newest);
     for path in older.skip(usize::from(keep) - 1) {
         let name = path.display();
         fs::remove_file(&path).map_err(|error| anyhow!("cannot delete {name}: {error}"))?;
-        outln!("deleted {name}");
+        global.note(format_args!("deleted {name}"));
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! The commands that work on a data directory: `fsck`, `dump` and `reset-data`.
 
+use crate::options::Global;
 use keepright_platform::console;
 use keepright_platform::{errln, outln};
 use keepright_server::config_check;
@@ -7,6 +8,7 @@ use keepright_storage::inspect::dump::{self, DumpError, Selection};
 use keepright_storage::inspect::{self, FileState};
 use keepright_storage::{Layout, StorageError};
 use keepright_types::Zxid;
+use serde_json::json;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -63,9 +65,6 @@ enum FileKind {
 pub struct DumpOptions {
     #[command(flatten)]
     directory: Directory,
-    /// Print one JSON object per line.
-    #[arg(long)]
-    json: bool,
     /// Print only the newest snapshot or only the log.
     #[arg(long)]
     only: Option<FileKind>,
@@ -90,9 +89,31 @@ const EXIT_CORRUPT: u8 = 1;
 pub const EXIT_UNREADABLE: u8 = 2;
 
 /// Checks a data directory and prints the findings.
-pub fn fsck(directory: &Directory) -> anyhow::Result<ExitCode> {
+pub fn fsck(directory: &Directory, global: &Global) -> anyhow::Result<ExitCode> {
     let layout = directory.layout()?;
     let report = inspect::fsck(&layout)?;
+    let warnings = config_check::capacity_warnings(&layout, None, report.logical_size);
+    let code = if report.is_valid() { 0 } else { EXIT_CORRUPT };
+    if global.json {
+        let files = report.findings.iter().map(|finding| {
+            let mut fields = match &finding.state {
+                FileState::Valid(content) => json!({"state": "valid", "detail": content.to_string()}),
+                FileState::Repairable(note) => json!({"state": "repairable", "detail": note.to_string()}),
+                FileState::Corrupt { offset, problem, hint } => {
+                    json!({"state": "corrupt", "detail": problem.to_string(), "offset": offset, "repair": hint.to_string()})
+                }
+            };
+            fields["file"] = finding.file.display().to_string().into();
+            fields
+        });
+        let start_error = report.start.as_ref().err().map(ToString::to_string);
+        let files = Vec::from_iter(files);
+        outln!(
+            "{}",
+            json!({"files": files, "in_use": report.in_use, "start_error": start_error, "warnings": warnings})
+        );
+        return Ok(code.into());
+    }
     if report.in_use {
         outln!("a server is using this directory; its last file is still being written");
     }
@@ -121,29 +142,33 @@ pub fn fsck(directory: &Directory) -> anyhow::Result<ExitCode> {
         }
         Err(error) => outln!("A SERVER CANNOT START FROM THIS DIRECTORY: {error}"),
     }
-    for warning in config_check::capacity_warnings(&layout, None, report.logical_size) {
+    for warning in warnings {
         outln!("warning: {warning}");
     }
-    Ok(if report.is_valid() { 0 } else { EXIT_CORRUPT }.into())
+    Ok(code.into())
 }
 
 /// Renames a server's data, so that the server starts with an empty directory.
-pub fn reset_data(directory: &Directory) -> anyhow::Result<()> {
+pub fn reset_data(directory: &Directory, global: &Global) -> anyhow::Result<()> {
     for (from, to) in directory.layout()?.move_aside()? {
-        outln!("renamed {} to {}", from.display(), to.display());
+        let [from, to] = [from, to].map(|it| it.display().to_string());
+        global.print(
+            format!("renamed {from} to {to}"),
+            json!({"from": from, "to": to}),
+        );
     }
-    outln!("at its next start, this server resynchronizes from the leader");
+    global.note("at its next start, this server resynchronizes from the leader");
     Ok(())
 }
 
 /// Prints the snapshot and the transactions of a data directory.
-pub fn dump(options: &DumpOptions) -> anyhow::Result<ExitCode> {
+pub fn dump(options: &DumpOptions, global: &Global) -> anyhow::Result<ExitCode> {
     let selection = Selection {
         snapshot: options.only != Some(FileKind::Log),
         log: options.only != Some(FileKind::Snapshot),
         from: options.from,
         to: options.to,
-        json: options.json,
+        json: global.json,
     };
     let mut out = BufWriter::new(io::stdout().lock());
     match dump::dump(&options.directory.layout()?, selection, &mut out) {

@@ -3,5 +3,4 @@
 pub(crate) mod backup;
 pub(crate) mod backup_series;
 pub(crate) mod data_dir;
-pub(crate) mod download;
-pub(crate) mod force_new_cluster;
+pub(crate) mod restore;

@@ -2,6 +2,7 @@
 
 use crate::ensemble::preflight;
 use crate::ensemble::status::{self, cell, format_table};
+use crate::options::Global;
 use keepright_client::status::migration::{self, MigrationStatus, Step};
 use keepright_client::status::{
     EnsembleStatus, Health, QueryOptions, ServerStatus, locate_members, query_all,
@@ -59,25 +60,25 @@ pub struct Options {
     /// Check the replacement of this server. By default, the ensemble must be able to spare any
     /// one.
     #[arg(long, value_name = "ID", conflicts_with = "finalize")]
-    server: Option<u64>,
+    replace: Option<u64>,
     /// Check whether the migration may be finalized.
     #[arg(long)]
     finalize: bool,
 }
 
 /// Prints the state of the migration. The exit code shows whether the next step is safe.
-pub fn status(options: &Options) -> anyhow::Result<ExitCode> {
-    let (ensemble, query) = options.query.discover()?;
+pub fn status(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
+    let (ensemble, query) = options.query.discover(global)?;
     let is_unknown = ensemble.health == Health::Unknown;
     let step = if options.finalize {
         Step::Finalize
-    } else if let Some(id) = options.server {
+    } else if let Some(id) = options.replace {
         Step::ReplaceOnly(ServerId(id))
     } else {
         Step::Replace
     };
     let status = evaluate(ensemble, &query, step)?;
-    if options.query.json {
+    if global.json {
         outln!("{}", serde_json::to_string_pretty(&status)?);
     } else {
         let rows = status.servers.iter().map(|it| {

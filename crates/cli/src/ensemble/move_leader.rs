@@ -1,16 +1,13 @@
 //! `keepright move-leader`: transfers leadership to another server.
 
-use crate::options::auth_file;
-use crate::options::kerberos_options::KerberosOptions;
-use crate::options::tls_options::TlsOptions;
+use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail};
-use keepright_client::status::{self, QueryOptions};
-use keepright_client::{ConnectString, RequestError, Session};
-use keepright_platform::outln;
+use keepright_client::status;
+use keepright_client::{RequestError, Session};
 use keepright_types::ServerId;
 use keepright_wire::jute::Request;
 use keepright_wire::znode::ErrorCode;
-use std::path::PathBuf;
+use serde_json::json;
 use std::time::{Duration, Instant};
 
 pub const HELP: &str = "\
@@ -33,33 +30,26 @@ Examples:
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// One or more servers, as HOST or HOST:PORT, separated by commas.
-    hosts: ConnectString,
+    #[command(flatten)]
+    hosts: Hosts,
     /// The id of the server that should become the leader.
     id: Option<u64>,
-    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
-    /// input.
-    #[arg(long, value_name = "FILE")]
-    auth: Option<PathBuf>,
     /// How long to wait for the new leader.
     #[arg(long, value_name = "SECONDS", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
-    #[command(flatten)]
-    tls: TlsOptions,
-    #[command(flatten)]
-    kerberos: KerberosOptions,
 }
 
 /// Requests the transfer, waits for the new leader, and prints the outcome.
-pub fn run(options: &Options) -> Result<()> {
-    let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
-    let connector = options.tls.connector()?;
-    let connector = connector.with_kerberos(options.kerberos.initiator()?);
-    let query = QueryOptions {
-        timeout: Duration::from_secs(3),
-        connector: connector.clone(),
+pub fn run(options: &Options, global: &Global) -> Result<()> {
+    let login = global.login()?;
+    // A number alone is an id, because it is not a host name.
+    let only_id = || options.hosts.hosts.as_ref()?.servers[0].host.parse().ok();
+    let (hosts, id) = match (options.id, only_id()) {
+        (None, Some(id)) => (global.hosts(), Some(id)),
+        (id, _) => (options.hosts.or(global), id),
     };
-    let discover = || status::discover(&options.hosts.servers, &query);
+    let query = login.query();
+    let discover = || status::discover(&hosts.servers, &query);
     let before = discover()?;
     let old = status::leader(&before.servers).ok_or_else(|| anyhow!("{}", before.summary))?;
     let old_name = old.name();
@@ -70,25 +60,28 @@ pub fn run(options: &Options) -> Result<()> {
             "{old_name} runs {version}, which cannot transfer leadership; stop it to force an election"
         );
     }
-    if old.id.is_some() && old.id == options.id {
-        outln!("{old_name} is already the leader");
+    if old.id.is_some() && old.id == id {
+        global.print(
+            format!("{old_name} is already the leader"),
+            json!({ "leader": id }),
+        );
         return Ok(());
     }
-    let to = options.id.map(ServerId);
+    let to = id.map(ServerId);
     let serving = before.servers.iter().filter(|server| server.role.serves());
     let serving: Vec<_> = serving
         .filter_map(|server| server.address.clone())
         .collect();
     let seconds = options.timeout;
     let timeout = Duration::from_secs(seconds.into());
-    let session = Session::open(&serving, connector, timeout, Box::new(drop))?;
-    if let Some(Err(error)) = auth.map(|auth| session.call(auth)) {
-        return Err(explain(error, options.id));
+    let session = Session::open(&serving, login.connector, timeout, Box::new(drop))?;
+    if let Some(Err(error)) = login.auth.map(|auth| session.call(auth)) {
+        return Err(explain(error, id));
     }
     match session.call(Request::MoveLeader { to }) {
         // The leader may have stepped down even if its reply was lost.
         Ok(_) | Err(RequestError::ConnectionLoss) => {}
-        Err(error) => return Err(explain(error, options.id)),
+        Err(error) => return Err(explain(error, id)),
     }
     let start = Instant::now();
     let check_timeout = || {
@@ -116,7 +109,7 @@ pub fn run(options: &Options) -> Result<()> {
     };
     let pause = start.elapsed().as_secs_f64();
     session.close();
-    match options.id {
+    match id {
         Some(id) if new_id.is_some_and(|new| new != id) => {
             bail!("{new_name} was elected instead of server {id}; try again")
         }
@@ -126,9 +119,7 @@ pub fn run(options: &Options) -> Result<()> {
         ),
         None if new_name == old_name => bail!("{old_name} was elected again; try again"),
         _ => {
-            outln!(
-                "leadership moved from {old_name} to {new_name}; writes paused for at most {pause:.2} s"
-            )
+            global.print(format!("leadership moved from {old_name} to {new_name}; writes paused for at most {pause:.2} s"), json!({"leader": new_id, "pause_seconds": pause}))
         }
     }
     Ok(())

@@ -1,13 +1,10 @@
 //! `keepright ready`: a health check of one server, for containers that have no other tools.
 
-use crate::options::tls_options::TlsOptions;
+use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail};
-use keepright_client::ConnectString;
 use keepright_client::status::{QueryOptions, Role, query};
-use keepright_platform::outln;
 use keepright_server::config::Environment;
 use keepright_wire::members::Endpoint;
-use std::time::Duration;
 
 pub const HELP: &str = "\
 A server is ready if it serves clients, counts toward a quorum, and its disk is not stalled. Unlike
@@ -25,27 +22,24 @@ Examples:
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// The server, as HOST or HOST:PORT.
-    host: Option<ConnectString>,
+    #[command(flatten)]
+    hosts: Hosts,
     /// How long to wait for each response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
-    #[command(flatten)]
-    tls: TlsOptions,
 }
 
 /// Prints the role of the server if it is ready, and fails otherwise.
-pub fn run(options: &Options) -> Result<()> {
-    let addresses = match &options.host {
+pub fn run(options: &Options, global: &Global) -> Result<()> {
+    let addresses = match options.hosts.hosts.as_ref().or(global.server.as_ref()) {
         Some(hosts) => hosts.servers.clone(),
         None => vec![local_address()?],
     };
-    let query = QueryOptions {
-        timeout: Duration::from_secs(options.timeout.into()),
-        connector: options.tls.connector()?,
-    };
+    let query = global.query(options.timeout)?;
     for address in &addresses {
-        outln!("{address} is ready: {}", check(address, &query)?.name());
+        let role = check(address, &query)?.name();
+        let json = serde_json::json!({"address": address.to_string(), "role": role});
+        global.print(format!("{address} is ready: {role}"), json);
     }
     Ok(())
 }

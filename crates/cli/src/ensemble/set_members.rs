@@ -4,21 +4,22 @@
 //! does nothing if the list is already active, so a deployment tool can run it after every change.
 
 use crate::ensemble::ready;
-use crate::options::auth_file;
+use crate::options::{Global, Login};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::requests::get_data;
-use keepright_client::status::{QueryOptions, locate_members};
-use keepright_client::{Connector, RequestError, Session};
-use keepright_platform::{errln, outln};
+use keepright_client::status::locate_members;
+use keepright_client::{RequestError, Session};
+use keepright_platform::errln;
 use keepright_wire::jute::{Reconfiguration, Request, Response};
-use keepright_wire::members::{Endpoint, Members};
+use keepright_wire::members::{Endpoint, Members, PeerAddress, PortKind};
 use keepright_wire::znode::{CONFIG, ErrorCode};
+use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 pub const HELP: &str = "\
-The command connects to the listed servers, so each line needs a plaintext client port. It waits
+The command connects to the listed servers, so each line needs a client port. It waits
 until all added servers are ready, and then changes the membership in one step. Writes continue.
 The servers need reconfigEnabled=true. Afterwards, their data decides who the members are, and the
 server.N lines in their files do not. If that list is already active, the command changes nothing.
@@ -47,42 +48,45 @@ pub struct Options {
     /// members, --remove-only succeeds without a quorum.
     #[arg(long, value_name = "FILE", requires = "remove_only")]
     deployed: Option<PathBuf>,
-    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
-    /// input.
-    #[arg(long, value_name = "FILE")]
-    auth: Option<PathBuf>,
     /// How long to wait for the servers.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     timeout: u16,
 }
 
 /// Repeats the change until it is complete, is rejected permanently, or the timeout passes.
-pub fn run(options: &Options) -> Result<()> {
+pub fn run(options: &Options, global: &Global) -> Result<()> {
     let wanted = Members::parse(&options.members.join("\n"))?;
+    let login = global.login()?;
     let mut servers = wanted.servers().iter();
-    if let Some((id, _)) = servers.find(|(_, line)| line.client.is_none()) {
+    if let Some((id, _)) = servers.find(|(_, line)| client_port(line, &login).is_none()) {
         bail!("server.{id} has no client port; append ;PORT to its line");
     }
     if let Some(file) = &options.deployed {
         let deployed = read_deployed(file)
             .map_err(|error| anyhow!("cannot read the members in {}: {error}", file.display()))?;
         if deployed.is_none_or(|it| it.lines() == wanted.lines()) {
-            outln!("no deployed server is leaving");
+            global.print("no deployed server is leaving", json!({}));
             return Ok(());
         }
     }
-    let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
-    let addresses: Vec<_> = client_addresses(&wanted).map(|(_, at)| at).collect();
+    let addresses = match &global.server {
+        Some(hosts) => hosts.servers.clone(),
+        None => client_addresses(&wanted, &login)
+            .map(|(_, at)| at)
+            .collect(),
+    };
     let deadline = Instant::now() + Duration::from_secs(options.timeout.into());
     let mut reported = String::new();
     loop {
-        let connector = Connector::default();
+        let connector = login.connector.clone();
         let session = Session::open(&addresses, connector, REQUEST_TIMEOUT, Box::new(drop))?;
-        let result = change(&session, auth.as_ref(), &wanted, options.remove_only);
+        let result = change(&session, &login, &wanted, options.remove_only);
         session.close();
         let error = match result {
             Ok(members) => {
-                outln!("the members are:\n{}", members.lines().trim_end());
+                let lines = members.lines();
+                let json = json!({"members": Vec::from_iter(lines.lines())});
+                global.print(format!("the members are:\n{}", lines.trim_end()), json);
                 return Ok(());
             }
             Err(error) => error,
@@ -115,11 +119,11 @@ fn read_deployed(file: &Path) -> Result<Option<Members>> {
 /// Makes one attempt, and returns the members that are active afterwards.
 fn change(
     session: &Session,
-    auth: Option<&Request>,
+    login: &Login,
     wanted: &Members,
     remove_only: bool,
 ) -> Result<Members> {
-    if let Some(auth) = auth {
+    if let Some(auth) = &login.auth {
         session.call(auth.clone())?;
     }
     session.call(Request::Sync { path: None })?;
@@ -138,9 +142,9 @@ fn change(
     if current.version().is_some() && current.lines() == next.lines() {
         return Ok(current);
     }
-    for (id, address) in client_addresses(&next) {
+    for (id, address) in client_addresses(&next, login) {
         if current.servers().keys().all(|known| known.0 != id) {
-            ready::check(&address, &QueryOptions::from(REQUEST_TIMEOUT))?;
+            ready::check(&address, &login.query())?;
         }
     }
     let request = Request::Reconfig(Reconfiguration {
@@ -164,11 +168,28 @@ fn read(response: Response) -> Result<(Members, i64)> {
     Ok((Members::parse(&text)?, version))
 }
 
-fn client_addresses(members: &Members) -> impl Iterator<Item = (u64, Endpoint)> {
-    let lines = members
-        .servers()
-        .iter()
-        .map(|(id, line)| (id.0, line.clone()));
+/// Returns the client port of a member that suits the connections of `login`.
+fn client_port(line: &PeerAddress, login: &Login) -> Option<Endpoint> {
+    let secure = PortKind::Secure
+        .in_line(line)
+        .filter(|_| login.connector.uses_tls());
+    secure.or(line.client.as_ref()).cloned()
+}
+
+fn client_addresses(
+    members: &Members,
+    login: &Login,
+) -> impl Iterator<Item = (u64, Endpoint)> + use<> {
+    let lines = members.servers().iter().map(|(id, line)| {
+        let client = client_port(line, login);
+        (
+            id.0,
+            PeerAddress {
+                client,
+                ..line.clone()
+            },
+        )
+    });
     let located = locate_members(lines, 0).into_iter();
     located.map(|member| (member.id, member.address))
 }

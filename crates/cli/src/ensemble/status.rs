@@ -1,13 +1,10 @@
 //! `keepright status`: prints the health of an ensemble as a table or as JSON.
 
-use crate::options::kerberos_options::KerberosOptions;
-use crate::options::tls_options::TlsOptions;
+use crate::options::{Global, Hosts};
 use comfy_table::{Table, presets};
-use keepright_client::ConnectString;
 use keepright_client::status::{EnsembleStatus, Health, QueryOptions, ServerStatus, discover};
 use keepright_platform::outln;
 use std::process::ExitCode;
-use std::time::Duration;
 
 pub const HELP: &str = "\
 One address is enough, because each server knows the other members. List all servers if their client
@@ -33,19 +30,11 @@ Examples:
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// One or more servers, as HOST or HOST:PORT, separated by commas.
-    #[arg(default_value_t)]
-    hosts: ConnectString,
-    /// Print JSON instead of a table.
-    #[arg(long)]
-    pub json: bool,
+    #[command(flatten)]
+    hosts: Hosts,
     /// How long to wait for each response.
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
     timeout: u16,
-    #[command(flatten)]
-    tls: TlsOptions,
-    #[command(flatten)]
-    kerberos: KerberosOptions,
 }
 
 /// The exit code if no server reported its role, or if the query failed.
@@ -53,19 +42,16 @@ pub const EXIT_UNKNOWN: u8 = 4;
 
 impl Options {
     /// Queries all servers. Also returns the settings for further queries.
-    pub fn discover(&self) -> anyhow::Result<(EnsembleStatus, QueryOptions)> {
-        let connector = self.tls.connector()?;
-        let connector = connector.with_kerberos(self.kerberos.initiator()?);
-        let timeout = Duration::from_secs(self.timeout.into());
-        let query = QueryOptions { timeout, connector };
-        Ok((discover(&self.hosts.servers, &query)?, query))
+    pub fn discover(&self, global: &Global) -> anyhow::Result<(EnsembleStatus, QueryOptions)> {
+        let query = global.query(self.timeout)?;
+        Ok((discover(&self.hosts.or(global).servers, &query)?, query))
     }
 }
 
 /// Prints the status, and returns an exit code that reflects the health of the ensemble.
-pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
-    let (ensemble, _) = options.discover()?;
-    if options.json {
+pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
+    let (ensemble, _) = options.discover(global)?;
+    if global.json {
         outln!("{}", serde_json::to_string_pretty(&ensemble)?);
     } else {
         outln!("{}\n", table(&ensemble.servers));

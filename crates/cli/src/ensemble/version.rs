@@ -1,18 +1,17 @@
 //! `keepright upgrade` and `keepright migrate finalize`: show and raise the ensemble version.
 
 use crate::ensemble::status::{self, cell, format_table};
-use crate::options::auth_file;
-use crate::options::shared_options::ConnectionOptions;
+use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail, ensure};
 use keepright_client::status::migration::Step;
 use keepright_client::status::versions::Versions;
 use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
-use keepright_client::{ConnectString, RequestError, Session};
+use keepright_client::{RequestError, Session};
 use keepright_platform::outln;
 use keepright_types::version::EnsembleVersion;
 use keepright_wire::jute::Request;
 use keepright_wire::znode::ErrorCode;
-use std::path::PathBuf;
+use serde_json::json;
 
 pub const FINALIZE_HELP: &str = "\
 This command cannot be undone, but it is safe to repeat. It raises the ensemble version with one
@@ -37,23 +36,20 @@ pub enum Command {
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// One or more servers, as HOST or HOST:PORT, separated by commas.
-    hosts: ConnectString,
-    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
-    /// input.
-    #[arg(long, value_name = "FILE")]
-    auth: Option<PathBuf>,
     #[command(flatten)]
-    connection: ConnectionOptions,
+    hosts: Hosts,
+    /// How long to wait for each response.
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    timeout: u16,
 }
 
 /// Prints the versions of each server.
-pub fn status(options: &status::Options) -> Result<()> {
-    let (ensemble, query) = options.discover()?;
+pub fn status(options: &status::Options, global: &Global) -> Result<()> {
+    let (ensemble, query) = options.discover(global)?;
     let versions = crate::runtime()?.block_on(Versions::query(&ensemble.servers, &query));
     let all = ensemble.servers.iter().zip(&versions);
-    if options.json {
-        let all = all.map(|(server, it)| serde_json::json!({ "id": server.id, "versions": it }));
+    if global.json {
+        let all = all.map(|(server, it)| json!({ "id": server.id, "versions": it }));
         outln!("{}", serde_json::to_string_pretty(&Vec::from_iter(all))?);
     } else {
         let rows = all.map(|(server, versions)| {
@@ -76,20 +72,24 @@ pub fn status(options: &status::Options) -> Result<()> {
 }
 
 /// Raises the ensemble version to the latest one that any server supports.
-pub fn finalize_upgrade(options: &Options) -> Result<()> {
-    let target = Target::find(options)?;
+pub fn finalize_upgrade(options: &Options, global: &Global) -> Result<()> {
+    let target = Target::find(options, global)?;
     ensure!(
         target.version > EnsembleVersion::ZOOKEEPER,
         "the ensemble is in a migration; to end it, run `keepright migrate finalize`"
     );
-    target.raise(options)?;
-    outln!("The ensemble version is {}.", target.latest);
+    target.raise(global)?;
+    let version = target.latest;
+    global.print(
+        format!("The ensemble version is {version}."),
+        json!({ "version": version }),
+    );
     Ok(())
 }
 
 /// Raises the ensemble version from ZooKeeper's, unless that has already happened.
-pub fn finalize_migration(options: &Options) -> Result<()> {
-    let target = Target::find(options)?;
+pub fn finalize_migration(options: &Options, global: &Global) -> Result<()> {
+    let target = Target::find(options, global)?;
     if target.version == EnsembleVersion::ZOOKEEPER {
         let status = crate::ensemble::migrate::evaluate(
             target.ensemble.clone(),
@@ -102,11 +102,12 @@ pub fn finalize_migration(options: &Options) -> Result<()> {
             "cannot finalize: {}",
             obstacles.join("; ")
         );
-        target.raise(options)?;
+        target.raise(global)?;
     }
-    outln!(
+    global.print(
         "The migration is final. Disable ZooKeeper on all hosts. Then remove zookeeperPeers, and \
-         restart the servers one at a time."
+         restart the servers one at a time.",
+        json!({ "is_final": true }),
     );
     Ok(())
 }
@@ -122,9 +123,9 @@ struct Target {
 }
 
 impl Target {
-    fn find(options: &Options) -> Result<Self> {
-        let query = options.connection.load()?;
-        let ensemble = discover(&options.hosts.servers, &query)?;
+    fn find(options: &Options, global: &Global) -> Result<Self> {
+        let query = global.query(options.timeout)?;
+        let ensemble = discover(&options.hosts.or(global).servers, &query)?;
         ensure!(
             ensemble.servers.iter().any(|it| it.role.serves()),
             "{}",
@@ -144,8 +145,8 @@ impl Target {
         })
     }
 
-    fn raise(&self, options: &Options) -> Result<()> {
-        let auth = options.auth.as_deref().map(auth_file::read).transpose()?;
+    fn raise(&self, global: &Global) -> Result<()> {
+        let auth = global.login()?.auth;
         let serving = self.ensemble.servers.iter().filter(|it| it.role.serves());
         let serving = Vec::from_iter(serving.filter_map(|it| it.address.clone()));
         let connector = self.query.connector.clone();

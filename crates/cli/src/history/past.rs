@@ -1,51 +1,37 @@
-//! Reads the retained history of an ensemble through its AdminServers.
+//! Reads the retained history of an ensemble through the client ports of its servers.
 //!
 //! Each server has its own range and its own gaps, so a request that fails goes to the next one.
 //!
 //! Spec: `spec/server/history.md`.
 
-use crate::data::download::{self, Rejection};
-use crate::options::kerberos_options::KerberosOptions;
-use crate::options::tls_options::TlsOptions;
-use anyhow::{Error, Result, anyhow, bail, ensure};
-use keepright_client::status::{QueryOptions, Role, ServerStatus, discover, query};
+use crate::options::Login;
+use anyhow::{Error, Result, anyhow, ensure};
+use keepright_client::operator::{Channel, Command, Failure, FailureKind, Settings, Writer};
+use keepright_client::status::{Role, ServerStatus, discover};
 use keepright_platform::errln;
+use keepright_storage::past::receive_subtree;
 pub use keepright_storage::past::{Depth, Point};
 use keepright_types::Zxid;
-use keepright_wire::jute;
-use keepright_wire::jute::Request;
 use keepright_wire::members::Endpoint;
-use keepright_wire::znode::Tree;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use keepright_wire::znode::{SessionId, Tree};
 use serde_json::Value;
-use std::io::{self, BufRead, BufReader, Read};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, BufRead, BufReader};
 use std::time::{Duration, Instant};
-use ureq::http::StatusCode;
 
-/// The time limit for one response with changes, which a server ends after 20 s.
-const CHANGES_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time limit for a subtree or a purge.
-const TIMEOUT: Duration = Duration::from_secs(600);
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for which a feed waits while no server can continue it, and the pause between attempts.
 const MAX_OUTAGE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// The length at which a response with an ensemble id is truncated.
-const MAX_ID_BYTES: u64 = 64;
 
 /// The retained history of an ensemble.
 pub struct Archive {
-    /// The servers, starting with those that the user has named. One without a client address is
-    /// known only by its URL, or not at all.
+    /// The servers, starting with those that the user has named.
     servers: Vec<ServerStatus>,
-    /// The id that each AdminServer must report, unless the user has named only a URL.
-    ensemble: Option<String>,
+    /// The id of the ensemble. Data from ZooKeeper has none yet.
+    pub ensemble: Option<String>,
     /// The named servers that have reported this id. A tool may write the past only to them.
     pub verified: Vec<Endpoint>,
-    options: QueryOptions,
-    auth: Option<Request>,
-    kerberos: KerberosOptions,
-    tls: TlsOptions,
+    login: Login,
 }
 
 /// The state of a listing or a feed.
@@ -57,34 +43,33 @@ struct Listing<'a> {
     position: Option<Point>,
     /// Whether a server has accepted a request.
     has_started: bool,
-    visit: &'a mut dyn FnMut(&Value),
+    visit: &'a mut dyn FnMut(Value),
 }
 
+/// A server's name, and the reason why it has not completed a request.
+type Problem = (String, io::Error);
+
 impl Archive {
-    /// Finds the members of the ensemble of the `named` servers. With `admin`, it uses only the
-    /// AdminServer at that URL, and `named` may be empty.
-    pub fn find(
-        admin: Option<&str>,
-        named: &[Endpoint],
-        auth: Option<Request>,
-        kerberos: &KerberosOptions,
-        tls: &TlsOptions,
-    ) -> Result<Self> {
-        let mut options = QueryOptions::from(STATUS_TIMEOUT);
-        if !named.is_empty() {
-            options.connector = tls.connector()?.with_kerberos(kerberos.initiator()?);
-        }
-        let mut servers = match admin {
-            Some(url) if url.starts_with("http://") || url.starts_with("https://") => {
-                vec![ServerStatus {
-                    admin_url: Some(url.to_owned()),
-                    ..ServerStatus::default()
-                }]
+    /// Finds the members of the ensemble of the `named` servers.
+    pub fn find(named: &[Endpoint], login: Login) -> Result<Self> {
+        let mut ids = BTreeMap::<_, Vec<_>>::new();
+        let mut problems = Vec::new();
+        for address in named {
+            match Channel::open(&login.connector, address) {
+                Ok(it) => ids
+                    .entry(it.greeting.ensemble)
+                    .or_default()
+                    .push(address.clone()),
+                Err(error) => problems.push((address.to_string(), error)),
             }
-            Some(url) => bail!("{url} is not the URL of an AdminServer; use http://HOST:PORT"),
-            None => discover(named, &options)?.servers,
-        };
-        let (ensemble, verified) = identify(named, &options)?;
+        }
+        // A server without an id sorts first, and is skipped if another has one.
+        let (ensemble, verified) = ids.pop_last().ok_or_else(|| combine(&problems))?;
+        if let Some((Some(_), others)) = ids.pop_last() {
+            let [one, other] = [&verified[0], &others[0]];
+            anyhow::bail!("{one} and {other} belong to different ensembles; check their addresses");
+        }
+        let mut servers = discover(named, &login.query())?.servers;
         servers.sort_by_key(|it| {
             let index = named.iter().position(|at| it.address.as_ref() == Some(at));
             index.unwrap_or(usize::MAX)
@@ -93,24 +78,43 @@ impl Archive {
             servers,
             ensemble,
             verified,
-            options,
-            auth,
-            kerberos: kerberos.clone(),
-            tls: tls.clone(),
+            login,
         })
     }
 
-    /// Returns an earlier state, as [`keepright_storage::past::Past::subtree`] describes it.
+    /// Returns an earlier state, as [`keepright_storage::past::Past::send_subtree`] describes it.
     pub fn subtree(&self, path: &str, at: Point, depth: Depth) -> Result<Tree> {
-        let resource = format!("subtree?{}", parameters(path, depth, Some(at)));
-        let read = |url: &str| {
-            let mut body = self.request(url, &resource, None, TIMEOUT)?;
-            let mut zxid = [0; 8];
-            body.read_exact(&mut zxid).map_err(|it| error(url, it))?;
-            jute::read_snapshot(body, Zxid(u64::from_be_bytes(zxid))).map_err(|it| error(url, it))
+        let command = Command::Subtree {
+            path: path.to_owned(),
+            depth: depth.name().to_owned(),
+            at: at.to_string(),
         };
-        self.on_any(&mut self.candidates(), read)
-            .map_err(|it| combine(&it))
+        let read =
+            |server: &_| receive_subtree(&mut BufReader::new(self.request(server, &command)?));
+        on_any(&mut self.candidates(), read).map_err(|it| combine(&it))
+    }
+
+    /// Returns the settings of one of the servers.
+    pub fn settings(&self) -> Result<Settings> {
+        let read = |server: &_| {
+            Ok(serde_json::from_reader(
+                self.request(server, &Command::Settings)?,
+            )?)
+        };
+        on_any(&mut self.candidates(), read).map_err(|it| combine(&it))
+    }
+
+    /// Returns the clients of the sessions that the reachable servers remember.
+    pub fn writers(&self) -> BTreeMap<SessionId, Writer> {
+        let servers = self.candidates().into_iter().filter(|it| it.role.serves());
+        let lists = servers.filter_map(|server| {
+            let response = BufReader::new(self.request(server, &Command::Writers).ok()?);
+            serde_json::from_reader::<_, Vec<Writer>>(response).ok()
+        });
+        lists
+            .flatten()
+            .map(|it| (SessionId(it.session), it))
+            .collect()
     }
 
     /// Passes each transaction after `from` that changes the subtree to `visit`, exactly once. The
@@ -123,7 +127,7 @@ impl Archive {
         depth: Depth,
         from: Option<Point>,
         follows: bool,
-        visit: &mut dyn FnMut(&Value),
+        visit: &mut dyn FnMut(Value),
     ) -> Result<Point> {
         let mut servers = self.candidates();
         if from.is_none() {
@@ -140,13 +144,18 @@ impl Archive {
         let mut outage = None;
         loop {
             let before = listing.position;
-            match self.on_any(&mut servers, |url| self.read_changes(url, &mut listing)) {
+            match on_any(&mut servers, |server| {
+                self.read_changes(server, &mut listing)
+            }) {
                 Ok(Some(end)) => return Ok(end),
                 // A server that has failed may have the changes after the new position.
-                Err(errors) if listing.position == before => {
-                    let is_gone = errors.iter().all(|it| has_status(it, StatusCode::GONE));
-                    let error = combine(&errors);
-                    ensure!(follows && listing.has_started && !is_gone, error);
+                Err(problems) if listing.position == before => {
+                    let is_gone = |(_, it): &Problem| Failure::kind_of(it) == FailureKind::Gone;
+                    let error = combine(&problems);
+                    ensure!(
+                        follows && listing.has_started && !problems.iter().all(is_gone),
+                        error
+                    );
                     let since = outage.get_or_insert_with(|| {
                         errln!("warning: retrying for {} s: {error}", MAX_OUTAGE.as_secs());
                         Instant::now()
@@ -159,190 +168,116 @@ impl Archive {
         }
     }
 
-    /// Purges the history of each server. Yields its URL, and the zxid up to which all transactions
-    /// are gone.
-    pub fn purge(&self) -> impl Iterator<Item = Result<(String, Point)>> {
+    /// Purges the history of each server, and passes its id and the last purged zxid to `on_purged`.
+    /// Fails if any member keeps its history.
+    pub fn purge(&self, mut on_purged: impl FnMut(u64, Zxid)) -> Result<()> {
+        let mut remaining = BTreeSet::from_iter(self.settings()?.members);
         // The leader has the latest deletion, and the others wait until they have it too.
         let mut servers = Vec::from_iter(&self.servers);
         servers.sort_by_key(|it| it.role != Role::Leader);
-        let mut through = Point::Now;
-        servers.into_iter().map(move |server| {
-            let url = self.url_of(server)?;
-            let resource = format!("purge?point={through}");
-            let body = self.request(&url, &resource, Some(String::new()), TIMEOUT)?;
-            let text = io::read_to_string(body).map_err(|it| error(&url, it))?;
-            through = text
-                .trim()
-                .parse()
-                .map_err(|_| error(&url, "invalid response"))?;
-            Ok((url, through))
-        })
+        let mut through = 0;
+        for server in servers {
+            let purge = || -> io::Result<(u64, u64)> {
+                let response = self.request(server, &Command::Purge { through })?;
+                Ok((response.greeting.server, serde_json::from_reader(response)?))
+            };
+            match purge() {
+                Ok((id, zxid)) => {
+                    through = zxid;
+                    remaining.remove(&id);
+                    on_purged(id, Zxid(zxid));
+                }
+                Err(error) => errln!("{}: {error}", server.name()),
+            }
+        }
+        let remaining = Vec::from_iter(remaining.iter().map(u64::to_string)).join(", ");
+        ensure!(
+            remaining.is_empty(),
+            "these servers still have their history: {remaining}; name all servers with --server"
+        );
+        Ok(())
     }
 
     /// Reads one response. Returns the end of the listing if it is complete.
-    fn read_changes(&self, url: &str, listing: &mut Listing) -> Result<Option<Point>> {
-        let Listing {
-            path,
-            depth,
-            follows,
-            position,
-            ..
-        } = *listing;
-        let resource = format!(
-            "changes?{}&follow={follows}",
-            parameters(path, depth, position)
-        );
-        let body = self.request(url, &resource, None, CHANGES_TIMEOUT)?;
+    fn read_changes(
+        &self,
+        server: &ServerStatus,
+        listing: &mut Listing,
+    ) -> io::Result<Option<Point>> {
+        let command = Command::Changes {
+            path: listing.path.to_owned(),
+            depth: listing.depth.name().to_owned(),
+            from: listing.position.map(|it| it.to_string()),
+            follows: listing.follows,
+        };
+        let response = self.request(server, &command)?;
         listing.has_started = true;
-        for line in BufReader::new(body).lines() {
-            let line = line.map_err(|it| error(url, it))?;
-            let txn: Value = serde_json::from_str(&line).map_err(|it| error(url, it))?;
-            let Some(Ok(position)) = txn["zxid"].as_str().map(str::parse) else {
-                let error = error(url, txn["error"].as_str().unwrap_or("invalid response"));
-                ensure!(txn["resume"].is_string(), error);
-                bail!(Rejection {
-                    status: StatusCode::GONE,
-                    message: error.to_string()
-                });
-            };
+        for line in BufReader::new(response).lines() {
+            let txn: Value = serde_json::from_str(&line?)?;
+            let position = txn["zxid"].as_str().unwrap_or_default().parse();
+            let position = position.map_err(io::Error::other)?;
+            let is_current = txn["is_current"].as_bool();
             let is_new = listing.position.replace(position) != Some(position);
-            if is_new && (follows || txn["changes"][0].is_object()) {
-                (listing.visit)(&txn);
+            if is_new && (listing.follows || txn["changes"][0].is_object()) {
+                (listing.visit)(txn);
             }
-            if let Some(is_current) = txn["is_current"].as_bool() {
-                return Ok((is_current && !follows).then_some(position));
+            if let Some(is_current) = is_current {
+                return Ok((is_current && !listing.follows).then_some(position));
             }
         }
-        Err(error(url, "the response is incomplete"))
+        Err(io::Error::other("the response is incomplete"))
     }
 
     /// Returns the servers whose addresses are known, in the order in which to try them.
     fn candidates(&self) -> Vec<&ServerStatus> {
-        let mut servers = Vec::from_iter(&self.servers);
-        servers.retain(|it| it.address.is_some() || it.admin_url.is_some());
+        let mut servers = Vec::from_iter(self.servers.iter().filter(|it| it.address.is_some()));
         servers.sort_by_key(|it| !it.role.serves());
         servers
     }
 
-    /// Passes the URL of one server after another to `attempt` until that succeeds. A server that
-    /// fails moves to the end of `servers`.
-    fn on_any<T>(
-        &self,
-        servers: &mut [&ServerStatus],
-        mut attempt: impl FnMut(&str) -> Result<T>,
-    ) -> Result<T, Vec<Error>> {
-        let mut errors = Vec::new();
-        while errors.len() < servers.len() {
-            match self.url_of(servers[0]).and_then(|url| attempt(&url)) {
-                Ok(result) => return Ok(result),
-                Err(error) if has_status(&error, StatusCode::UNAUTHORIZED) => {
-                    return Err(vec![error]);
-                }
-                Err(error) => errors.push(error),
+    /// Sends a command, after it has checked the server's identity. Behind a tunnel, the address of a
+    /// member can lead to another ensemble, which has other data at the same zxids.
+    fn request(&self, server: &ServerStatus, command: &Command) -> io::Result<Channel> {
+        let unknown = || io::Error::other("its client address is unknown");
+        let address = server.address.as_ref().ok_or_else(unknown)?;
+        let channel = Channel::open(&self.login.connector, address)?;
+        let found = &channel.greeting;
+        let is_expected = self.ensemble.is_some() && server.id.is_none_or(|it| it == found.server);
+        if found.ensemble != self.ensemble || !is_expected && !self.verified.contains(address) {
+            return Err(io::Error::other(format!(
+                "{address} is not known to be this member of the ensemble; name it with --server"
+            )));
+        }
+        channel.run(self.login.auth.as_ref(), command)
+    }
+}
+
+/// Passes one server after another to `attempt` until that succeeds. A server that fails moves to
+/// the end of `servers`.
+fn on_any<T>(
+    servers: &mut [&ServerStatus],
+    mut attempt: impl FnMut(&ServerStatus) -> io::Result<T>,
+) -> Result<T, Vec<Problem>> {
+    let mut problems = Vec::new();
+    while problems.len() < servers.len() {
+        match attempt(servers[0]) {
+            Ok(result) => return Ok(result),
+            Err(error) if Failure::kind_of(&error) == FailureKind::Denied => {
+                return Err(vec![(servers[0].name(), error)]);
             }
-            servers.rotate_left(1);
+            Err(error) => problems.push((servers[0].name(), error)),
         }
-        Err(errors)
+        servers.rotate_left(1);
     }
-
-    /// Requests the URL of a server's AdminServer, because the server may have restarted.
-    fn url_of(&self, server: &ServerStatus) -> Result<String> {
-        let name = server.name();
-        let current = match &server.address {
-            Some(address) => &crate::runtime()?.block_on(query(address, &self.options)),
-            None => server,
-        };
-        let Some(url) = &current.admin_url else {
-            let problem = current
-                .note
-                .as_deref()
-                .unwrap_or("it has none, or the command quor is disabled");
-            bail!("cannot find the AdminServer of {name}: {problem}; specify its URL with --admin");
-        };
-        Ok(url.clone())
-    }
-
-    fn request(
-        &self,
-        url: &str,
-        resource: &str,
-        body: Option<String>,
-        timeout: Duration,
-    ) -> Result<impl Read + use<>> {
-        let mut path = format!("/history/{resource}");
-        if let Some(ensemble) = &self.ensemble {
-            self.verify(url, ensemble)?;
-            path += &format!("&ensemble={ensemble}");
-        }
-        // A server accepts each Kerberos token only once.
-        let header = download::credentials(url, self.auth.clone(), self.kerberos.initiator()?)?;
-        download::request(url, &path, body, header, &self.tls, timeout)
-    }
-
-    /// Checks that an AdminServer belongs to `ensemble`, without sending credentials. Behind a
-    /// tunnel, its URL can lead to another ensemble, which has other data at the same zxids.
-    fn verify(&self, url: &str, ensemble: &str) -> Result<()> {
-        let path = "/history/ensemble";
-        let body = download::request(url, path, None, None, &self.tls, STATUS_TIMEOUT)?;
-        let found = io::read_to_string(body.take(MAX_ID_BYTES)).map_err(|it| error(url, it))?;
-        ensure!(
-            found == ensemble,
-            "{url} does not belong to ensemble {ensemble} of the named servers; specify the URL \
-             of one of their AdminServers with --admin"
-        );
-        Ok(())
-    }
+    Err(problems)
 }
 
-/// Returns the ensemble id that the `named` client ports report, and those that report it. There
-/// is no id only if `named` is empty.
-fn identify(named: &[Endpoint], options: &QueryOptions) -> Result<(Option<String>, Vec<Endpoint>)> {
-    let mut ensemble = None;
-    let mut verified = Vec::new();
-    let mut errors = Vec::new();
-    for address in named {
-        let server = crate::runtime()?.block_on(query(address, options));
-        let Some(id) = server.ensemble else {
-            let unknown = "it reports no ensemble id; check that 4lw.commands.whitelist has quor";
-            let problem = server.note.as_deref().unwrap_or(unknown);
-            let error = anyhow!("cannot identify the ensemble of {address}: {problem}");
-            // The shell may have its session on any server that serves.
-            ensure!(!server.role.serves(), error);
-            errors.push(error);
-            continue;
-        };
-        ensure!(
-            *ensemble.get_or_insert_with(|| id.clone()) == id,
-            "{} and {address} belong to different ensembles; check their addresses",
-            verified[0]
-        );
-        verified.push(address.clone());
-    }
-    ensure!(ensemble.is_some() || named.is_empty(), combine(&errors));
-    Ok((ensemble, verified))
-}
-
-fn parameters(path: &str, depth: Depth, point: Option<Point>) -> String {
-    let path = utf8_percent_encode(path, NON_ALPHANUMERIC);
-    let point = point.map(|it| format!("&point={it}")).unwrap_or_default();
-    format!("path={path}&depth={}{point}", depth.name())
-}
-
-fn error(url: &str, problem: impl ToString) -> Error {
-    anyhow!(
-        "{url}: {}",
-        problem.to_string().replace(char::is_control, " ")
-    )
-}
-
-fn has_status(error: &Error, status: StatusCode) -> bool {
-    error
-        .downcast_ref::<Rejection>()
-        .is_some_and(|it| it.status == status)
-}
-
-fn combine(errors: &[Error]) -> Error {
-    let lines = Vec::from_iter(errors.iter().map(Error::to_string));
+fn combine(problems: &[Problem]) -> Error {
+    let lines = Vec::from_iter(
+        problems
+            .iter()
+            .map(|(name, error)| format!("{name}: {error}")),
+    );
     match &lines[..] {
         [only] => anyhow!("{only}"),
         _ => anyhow!(

@@ -23,21 +23,7 @@ pub enum Command {
     /// List the children of a znode.
     Ls(Ls),
     /// Print the data of a znode.
-    Get {
-        /// Also print the stat.
-        #[arg(short)]
-        stat: bool,
-        /// Set a watch on the data.
-        #[arg(short)]
-        watch: bool,
-        /// Write exactly the bytes of the data to this new file. - is standard output.
-        #[arg(short, long, value_name = "FILE", conflicts_with = "stat")]
-        output: Option<PathBuf>,
-        /// Read the state at this zxid, RFC 3339 time, or age such as 10m. Needs the superuser.
-        #[arg(long, value_name = "POINT", conflicts_with = "watch")]
-        at: Option<Point>,
-        path: String,
-    },
+    Get(Get),
     /// Print the stat of a znode.
     Stat {
         /// Set a watch that fires when the znode is created, changed or deleted.
@@ -152,6 +138,23 @@ pub enum Command {
     /// Close the session, which deletes its ephemeral znodes, and exit.
     #[command(visible_aliases = ["exit", "close"])]
     Quit,
+}
+
+#[derive(Args)]
+pub struct Get {
+    /// Also print the stat.
+    #[arg(short)]
+    pub stat: bool,
+    /// Set a watch on the data.
+    #[arg(short)]
+    pub watch: bool,
+    /// Write exactly the bytes of the data to this new file. - is standard output.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "stat")]
+    pub output: Option<PathBuf>,
+    /// Read the state at this zxid, RFC 3339 time, or age such as 10m. Needs the superuser.
+    #[arg(long, value_name = "POINT", conflicts_with = "watch")]
+    pub at: Option<Point>,
+    pub path: String,
 }
 
 #[derive(Args)]

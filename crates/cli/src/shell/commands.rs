@@ -33,13 +33,13 @@ impl Shell {
                 watch: ls.watch,
                 with_stat: true,
             }),
-            Command::Get {
+            Command::Get(super::Get {
                 stat,
                 watch,
                 path,
                 output,
                 at,
-            } => {
+            }) => {
                 let response = match at {
                     Some(at) => self.data_at(&path, at)?,
                     None => self.call(

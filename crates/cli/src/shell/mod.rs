@@ -6,16 +6,16 @@ mod completion;
 mod output;
 mod past;
 mod quota;
-mod transfer;
+pub(crate) mod transfer;
 mod watch;
 
 use crate::history::subtree::live::NO_NODE;
-use crate::options::shared_options::ConnectionOptions;
+use crate::options::{Global, Login};
 use anyhow::{Result, anyhow, bail};
-pub use arguments::{Line, UsageError};
+pub use arguments::{Command, Get, Line, Ls, Set, UsageError};
 use clap::{CommandFactory, Parser};
 use completion::Completion;
-use keepright_client::{ConnectString, Listener, Session, SessionEvent};
+use keepright_client::{ConnectString, Connector, Listener, Session, SessionEvent};
 use keepright_platform::console;
 use keepright_platform::errln;
 use keepright_wire::jute;
@@ -25,13 +25,15 @@ use rustyline::history::DefaultHistory;
 use rustyline::{Editor, ExternalPrinter};
 use std::cell::{Cell, RefCell};
 use std::io::{self, BufRead, IsTerminal};
-use std::path::PathBuf;
+use std::time::Duration;
 use watch::Subscriber;
+
+const DEFAULT_TIMEOUT_SECONDS: u16 = 10;
 
 pub const USAGE: &str = "keepright shell [OPTIONS] [HOSTS] [COMMAND]...";
 
 pub const HELP: &str = "\
-HOSTS is a ZooKeeper connect string: HOST[:PORT],...[/CHROOT]. The default is localhost:2181. As
+HOSTS is a ZooKeeper connect string: HOST[:PORT],...[/CHROOT]. The default is --server. As
 with zkCli.sh, you can also write -server HOSTS.
 `keepright shell help` lists the commands, and `keepright shell help create` explains one.
 
@@ -58,19 +60,9 @@ Examples:
 
 #[derive(Clone, clap::Args)]
 pub struct Options {
-    /// Print each result as one line of JSON.
-    #[arg(long)]
-    json: bool,
-    /// A file with the arguments of addauth, such as `digest super:secret`. Use - for standard
-    /// input.
-    #[arg(long, value_name = "FILE")]
-    auth: Option<PathBuf>,
-    /// The AdminServer whose history diff and --at read, such as `http://HOST:8080`. By default,
-    /// the shell asks the servers for it.
-    #[arg(long, value_name = "URL")]
-    admin: Option<String>,
-    #[command(flatten)]
-    connection: ConnectionOptions,
+    /// How long to wait for each response.
+    #[arg(long, value_name = "SECONDS", default_value_t = DEFAULT_TIMEOUT_SECONDS, value_parser = clap::value_parser!(u16).range(1..))]
+    timeout: u16,
     /// The servers, followed by a command and its arguments.
     #[arg(
         value_name = "HOSTS] [COMMAND",
@@ -83,7 +75,7 @@ pub struct Options {
 /// A session and the settings that the commands need.
 struct Shell {
     session: Session,
-    options: Options,
+    connector: Connector,
     servers: Vec<members::Endpoint>,
     /// The latest credentials of the session.
     auth: RefCell<Option<jute::Request>>,
@@ -100,23 +92,47 @@ struct Shell {
 }
 
 /// Runs the command from the arguments, the commands from a pipe, or an interactive session.
-pub fn run(options: &Options) -> Result<()> {
-    let (hosts, command) = split_hosts(&options.rest)?;
+pub fn run(options: &Options, global: &Global) -> Result<()> {
+    let (hosts, command) = split_hosts(&options.rest, global)?;
     // `--json` may also follow the servers.
     let json_flags = command.iter().take_while(|word| *word == "--json").count();
-    let json = options.json || json_flags > 0;
-    let command = &command[json_flags..];
-    let connection = options.connection.load()?;
-    // Help and usage errors do not need a connection.
-    if !command.is_empty() && parse(command)?.is_none() {
-        return Ok(());
-    }
-    let auth = options
-        .auth
-        .as_deref()
-        .map(crate::options::auth_file::read)
-        .transpose()?;
-    let is_interactive = command.is_empty() && io::stdin().is_terminal();
+    let json = global.json || json_flags > 0;
+    let line = match &command[json_flags..] {
+        [] => None,
+        // Help and usage errors do not need a connection.
+        words => match parse(words)? {
+            None => return Ok(()),
+            line => line,
+        },
+    };
+    start(&hosts, options.timeout, json, line, global)
+}
+
+/// Runs one of the commands that also exist outside the shell.
+pub fn run_one(command: Command, global: &Global) -> Result<()> {
+    let line = Line {
+        json: false,
+        command,
+    };
+    start(
+        &global.hosts(),
+        DEFAULT_TIMEOUT_SECONDS,
+        global.json,
+        Some(line),
+        global,
+    )
+}
+
+/// Opens a session, and runs `line`, or else the commands from standard input.
+fn start(
+    hosts: &ConnectString,
+    seconds: u16,
+    json: bool,
+    line: Option<Line>,
+    global: &Global,
+) -> Result<()> {
+    let Login { connector, auth } = global.login()?;
+    let is_interactive = line.is_none() && io::stdin().is_terminal();
     let editor = is_interactive.then(Prompt::new).transpose();
     let mut editor = editor.map_err(|error| anyhow!("cannot use this terminal: {error}"))?;
     let subscriber = Subscriber::default();
@@ -124,16 +140,16 @@ pub fn run(options: &Options) -> Result<()> {
     let shell = Shell {
         session: Session::open(
             &hosts.servers,
-            connection.connector,
-            connection.timeout,
+            connector.clone(),
+            Duration::from_secs(seconds.into()),
             listener,
         )?,
-        options: options.clone(),
+        connector,
         servers: hosts.servers.clone(),
         auth: RefCell::default(),
         chroot: hosts.chroot.clone(),
         json,
-        reads_commands: command.is_empty(),
+        reads_commands: line.is_none(),
         subscriber,
         handles_interrupts: Cell::default(),
         is_interrupted: Cell::default(),
@@ -141,30 +157,33 @@ pub fn run(options: &Options) -> Result<()> {
     if let Some(auth) = auth {
         shell.authenticate("--auth", auth)?;
     }
-    let outcome = match (editor, command) {
+    let outcome = match (editor, line) {
         (Some(editor), _) => {
-            run_interactive(editor, &hosts, &shell);
+            run_interactive(editor, hosts, &shell);
             Ok(())
         }
-        (None, []) => run_script(&shell),
-        (None, words) => shell.execute(words),
+        (None, None) => run_script(&shell),
+        (None, Some(line)) => shell.execute(line),
     };
     shell.session.close();
     outcome
 }
 
 /// Splits the arguments into the servers and the command.
-fn split_hosts(words: &[String]) -> Result<(ConnectString, &[String]), UsageError> {
+fn split_hosts<'a>(
+    words: &'a [String],
+    global: &Global,
+) -> Result<(ConnectString, &'a [String]), UsageError> {
     let (hosts, command) = match words {
-        [flag, hosts, command @ ..] if flag == "-server" || flag == "--server" => (hosts, command),
-        [first, ..] if is_command(first) => return Ok((ConnectString::default(), words)),
+        [flag, hosts, command @ ..] if flag == "-server" => (hosts, command),
+        [first, ..] if is_command(first) => return Ok((global.hosts(), words)),
         [flag, ..] if flag.starts_with('-') => {
             let problem =
                 format!("unknown or incomplete option {flag}; see keepright shell --help");
             return Err(UsageError(problem));
         }
         [hosts, command @ ..] => (hosts, command),
-        [] => return Ok((ConnectString::default(), words)),
+        [] => return Ok((global.hosts(), words)),
     };
     if let [flag, ..] = command
         && flag.starts_with('-')
@@ -199,11 +218,8 @@ fn parse(words: &[String]) -> Result<Option<Line>> {
 }
 
 impl Shell {
-    /// Parses and runs one command, and prints its output.
-    fn execute(&self, words: &[String]) -> Result<()> {
-        let Some(line) = parse(words)? else {
-            return Ok(());
-        };
+    /// Runs one command, and prints its output.
+    fn execute(&self, line: Line) -> Result<()> {
         let json = self.json || line.json;
         self.run(line.command, json)?.print(json);
         Ok(())
@@ -216,7 +232,7 @@ impl Shell {
         match words.first().map(String::as_str) {
             None => {}
             Some("quit" | "exit" | "close") => return Ok(false),
-            Some(_) => self.execute(&words)?,
+            Some(_) => parse(&words)?.map_or(Ok(()), |it| self.execute(it))?,
         }
         Ok(true)
     }

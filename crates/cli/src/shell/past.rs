@@ -5,6 +5,7 @@ use super::transfer::record;
 use super::{NO_NODE, Shell};
 use crate::history::past::{Archive, Depth, Point};
 use crate::history::subtree::{self, Action, Change};
+use crate::options::Login;
 use anyhow::{Result, anyhow};
 use keepright_wire::jute::Response;
 use keepright_wire::znode::{Node, Tree};
@@ -59,16 +60,11 @@ impl Shell {
     }
 
     fn tree_at(&self, path: &str, at: Point, depth: Depth) -> Result<Tree> {
-        let connection = &self.options.connection;
-        let admin = self.options.admin.as_deref();
-        let auth = self.auth.borrow().clone();
-        let archive = Archive::find(
-            admin,
-            &self.servers,
-            auth,
-            &connection.kerberos,
-            &connection.tls,
-        )?;
+        let login = Login {
+            connector: self.connector.clone(),
+            auth: self.auth.borrow().clone(),
+        };
+        let archive = Archive::find(&self.servers, login)?;
         archive.subtree(&self.path(path)?, at, depth)
     }
 

@@ -278,6 +278,11 @@ fn parse_export(input: &[u8], root: &str, ignores_acls: bool) -> Result<Subtree>
 
 fn parse_record(line: &[u8], ignores_acls: bool) -> Result<(String, Znode)> {
     let json: Value = serde_json::from_slice(line).map_err(|_| anyhow!("invalid JSON"))?;
+    znode_of(&json, ignores_acls)
+}
+
+/// Converts a line of an export, or a change from the history, to a path and a znode.
+pub(crate) fn znode_of(json: &Value, ignores_acls: bool) -> Result<(String, Znode)> {
     let at = json["path"].as_str();
     let at = at.ok_or_else(|| anyhow!("the field path is missing"))?;
     path::validate(at)?;
@@ -317,6 +322,8 @@ fn parse_record(line: &[u8], ignores_acls: bool) -> Result<(String, Znode)> {
         acl: acl::shared(acl),
         lifetime,
         sequence,
+        version: 0,
+        acl_version: 0,
         stat: Stat::default(),
     };
     Ok((at.to_owned(), znode))

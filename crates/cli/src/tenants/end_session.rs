@@ -1,10 +1,10 @@
 //! `keepright end-session`: ends the session of another client.
 
-use super::credentials::Credentials;
+use crate::options::{Global, Hosts};
 use anyhow::{Result, bail};
-use keepright_client::status::{QueryOptions, discover};
-use keepright_client::{ConnectString, RequestError, Session};
-use keepright_platform::{errln, outln};
+use keepright_client::status::discover;
+use keepright_client::{RequestError, Session};
+use keepright_platform::errln;
 use keepright_wire::jute::Request;
 use keepright_wire::znode::{ErrorCode, SessionId};
 use std::time::Duration;
@@ -24,16 +24,14 @@ const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// One or more servers, as HOST or HOST:PORT, separated by commas.
-    hosts: ConnectString,
+    #[command(flatten)]
+    hosts: Hosts,
     /// The id of the session, as `keepright top` shows it or in decimal.
     #[arg(value_parser = parse_session, allow_negative_numbers = true)]
     session: SessionId,
-    #[command(flatten)]
-    credentials: Credentials,
 }
 
-fn parse_session(text: &str) -> Result<SessionId, &'static str> {
+pub fn parse_session(text: &str) -> Result<SessionId, &'static str> {
     let id = match text.strip_prefix("0x") {
         Some(digits) => u64::from_str_radix(digits, 16).map(u64::cast_signed),
         None => text.parse(),
@@ -43,18 +41,15 @@ fn parse_session(text: &str) -> Result<SessionId, &'static str> {
 }
 
 /// Ends the session, and prints the outcome.
-pub fn run(options: &Options) -> Result<()> {
+pub fn run(options: &Options, global: &Global) -> Result<()> {
     let session = options.session;
-    let login = options.credentials.login()?;
+    let login = global.login()?;
+    let hosts = options.hosts.or(global).servers;
     let end = |own: &Session| end(own, session);
-    let mut has_ended = login.run(&options.hosts.servers, end)?;
+    let mut has_ended = login.run(&hosts, end)?;
     if !has_ended {
         // Only one server knows a local session.
-        let query = QueryOptions {
-            timeout: Duration::from_secs(3),
-            connector: login.connector.clone(),
-        };
-        let servers = discover(&options.hosts.servers, &query)?.servers;
+        let servers = discover(&hosts, &login.query())?.servers;
         let is_candidate = |it: &&keepright_client::status::ServerStatus| {
             it.role.serves() && it.connections > Some(1)
         };
@@ -65,12 +60,13 @@ pub fn run(options: &Options) -> Result<()> {
     if !has_ended {
         bail!("session {session} is not open; `keepright top` shows the ids of sessions");
     }
-    outln!("ended session {session}");
+    let json = serde_json::json!({ "session": session.to_string() });
+    global.print(format!("ended session {session}"), json);
     Ok(())
 }
 
 /// Repeats the request until the session is not open. Returns whether it has been open.
-fn end(own: &Session, session: SessionId) -> Result<bool> {
+pub fn end(own: &Session, session: SessionId) -> Result<bool> {
     let mut accepted = 0;
     loop {
         match own.call(Request::EndSession { session }) {

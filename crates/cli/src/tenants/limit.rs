@@ -1,13 +1,14 @@
 //! `keepright limit`: shows and changes the limits of identities and subtrees.
 
-use super::credentials::Credentials;
 use crate::ensemble::status::{cell, format_table};
+use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail};
-use keepright_client::{ConnectString, RequestError, Session, requests};
+use keepright_client::{RequestError, Session, requests};
 use keepright_platform::outln;
 use keepright_service::tenants::{LIMITS_PATH, Limits, Resource, Tenant};
 use keepright_wire::jute::{Request, Response};
 use keepright_wire::znode::ErrorCode;
+use serde_json::Value;
 
 const HELP: &str = "\
 The limits apply at once, and the tenant's other limits stay. All clients of a tenant share its
@@ -22,15 +23,9 @@ Examples:
 #[derive(clap::Subcommand)]
 pub enum Command {
     /// Show all limits.
-    List {
-        /// One or more servers, as HOST or HOST:PORT, separated by commas.
-        #[arg(default_value_t)]
-        hosts: ConnectString,
-        #[command(flatten)]
-        credentials: Credentials,
-    },
+    List(Hosts),
     /// Set limits for an identity or a subtree.
-    #[command(after_help = HELP)]
+    #[command(after_help = HELP, allow_missing_positional = true)]
     Set {
         #[command(flatten)]
         values: Values,
@@ -38,17 +33,16 @@ pub enum Command {
         target: Target,
     },
     /// Remove all limits of an identity or a subtree.
+    #[command(allow_missing_positional = true)]
     Remove(Target),
 }
 
 #[derive(clap::Args)]
 pub struct Target {
-    /// One or more servers, as HOST or HOST:PORT, separated by commas.
-    hosts: ConnectString,
+    #[command(flatten)]
+    hosts: Hosts,
     /// A path, ip:ADDRESS, ip:ADDRESS/BITS, digest:USER, sasl:USER, x509:SUBJECT or world:anyone.
     tenant: Tenant,
-    #[command(flatten)]
-    credentials: Credentials,
 }
 
 #[derive(clap::Args)]
@@ -72,10 +66,10 @@ pub struct Values {
 }
 
 /// Makes the change, if there is one, and prints all limits.
-pub fn run(command: &Command) -> Result<()> {
+pub fn run(command: &Command, global: &Global) -> Result<()> {
     let limits = match command {
-        Command::List { hosts, credentials } => credentials.login()?.run(&hosts.servers, read)?.0,
-        Command::Set { target, values } => change(target, &|limits| {
+        Command::List(hosts) => global.login()?.run(&hosts.or(global).servers, read)?.0,
+        Command::Set { target, values } => change(target, global, &|limits| {
             let values = [
                 values.requests,
                 values.writes,
@@ -94,17 +88,29 @@ pub fn run(command: &Command) -> Result<()> {
                 .extend(given);
             Ok(())
         })?,
-        Command::Remove(target) => {
-            change(target, &|limits| match limits.0.remove(&target.tenant) {
-                Some(_) => Ok(()),
-                None => bail!(
-                    "{} has no limits; run `keepright limit list`",
-                    target.tenant
-                ),
-            })?
-        }
+        Command::Remove(target) => change(target, global, &|limits| match limits
+            .0
+            .remove(&target.tenant)
+        {
+            Some(_) => Ok(()),
+            None => bail!(
+                "{} has no limits; run `keepright limit list`",
+                target.tenant
+            ),
+        })?,
     };
-    if limits.0.is_empty() {
+    if global.json {
+        let tenants = limits.0.iter().map(|(tenant, own)| {
+            let names = ["requests", "writes", "write_bytes", "watches", "ephemerals"];
+            let values = Resource::ALL.map(|it| own.get(&it));
+            (
+                tenant.to_string(),
+                Value::from_iter(names.into_iter().zip(values.map(|it| it.copied()))),
+            )
+        });
+        outln!("{}", Value::from_iter(tenants));
+        return Ok(());
+    } else if limits.0.is_empty() {
         outln!("there are no limits");
         return Ok(());
     }
@@ -145,11 +151,14 @@ fn read(session: &Session) -> Result<(Limits, Option<i32>)> {
 }
 
 /// Edits the limits, and returns the result. Starts again if another operator has changed them.
-fn change(target: &Target, edit: &dyn Fn(&mut Limits) -> Result<()>) -> Result<Limits> {
-    target
-        .credentials
+fn change(
+    target: &Target,
+    global: &Global,
+    edit: &dyn Fn(&mut Limits) -> Result<()>,
+) -> Result<Limits> {
+    global
         .login()?
-        .run(&target.hosts.servers, |session| {
+        .run(&target.hosts.or(global).servers, |session| {
             loop {
                 let (mut limits, version) = read(session)?;
                 edit(&mut limits)?;

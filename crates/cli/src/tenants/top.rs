@@ -1,6 +1,7 @@
 //! `keepright top`: prints the busiest sessions and subtrees of an ensemble.
 
 use crate::ensemble::status::{self, cell, format_table};
+use crate::options::Global;
 use anyhow::{Result, bail};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use keepright_client::status::top::{self, Load, MAX_DEPTH, MAX_ROWS, Order, Report};
@@ -47,8 +48,8 @@ fn order_parser() -> impl TypedValueParser<Value = Order> {
 }
 
 /// Takes one sample, and prints it.
-pub fn run(options: &Options) -> Result<()> {
-    let (ensemble, query) = options.ensemble.discover()?;
+pub fn run(options: &Options, global: &Global) -> Result<()> {
+    let (ensemble, query) = options.ensemble.discover(global)?;
     let mut addresses = Vec::new();
     for server in &ensemble.servers {
         match &server.address {
@@ -75,7 +76,7 @@ pub fn run(options: &Options) -> Result<()> {
         .subtrees
         .retain(|it| it.depth() <= options.depth.into());
     report.keep_busiest(options.sort, options.rows.into());
-    if options.ensemble.json {
+    if global.json {
         outln!("{}", serde_json::to_string_pretty(&report)?);
     } else {
         outln!("{}\n\n{}", sessions(&report), subtrees(&report));

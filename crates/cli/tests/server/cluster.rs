@@ -273,11 +273,17 @@ impl Cluster {
     }
 
     /// Sends a request to the control API, and returns the status code and the body.
-    fn post(&self, command: &str, headers: &str, body: &Value) -> (u16, Value) {
+    fn post(&self, command: &str, body: &Value) -> (u16, Value) {
+        self.post_with(None, command, body)
+    }
+
+    fn post_with(&self, other_token: Option<&str>, command: &str, body: &Value) -> (u16, Value) {
         let url = self.ready["control"].as_str().unwrap();
-        let mut stream = dial(url.strip_prefix("http://").unwrap().parse().unwrap());
+        let (host, token) = url["http://".len()..].split_once('/').unwrap();
+        let token = other_token.unwrap_or(token);
+        let mut stream = dial(host.parse().unwrap());
         let length = body.to_string().len();
-        let head = format!("POST /{command} HTTP/1.0\r\n{headers}Content-Length: {length}");
+        let head = format!("POST /{token}/{command} HTTP/1.0\r\nContent-Length: {length}");
         // The server may reject the request and close the connection before a second write.
         stream
             .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
@@ -331,12 +337,14 @@ fn a_cluster_stops_and_removes_its_data_when_its_parent_is_killed() {
 fn the_control_api_injects_faults_and_rejects_bad_requests() {
     let cluster = Cluster::start(keepright(), &["--in-memory", "--servers=1"]);
     let mut client = Client::connect(dial(cluster.address()));
-    let session = cluster.post("status", "", &json!({})).1["sessions"][0]["id"].take();
+    let session = cluster.post("status", &json!({})).1["sessions"][0]["id"].take();
     let body = json!({"session": session});
-    let browser = "Origin: http://example.org\r\n";
-    assert_eq!(cluster.post("drop-connection", browser, &body).0, 403);
+    assert_eq!(
+        cluster.post_with(Some("0"), "drop-connection", &body).0,
+        403
+    );
     client.ask(&Request::Ping);
-    assert_eq!(cluster.post("drop-connection", "", &body), (200, json!({})));
+    assert_eq!(cluster.post("drop-connection", &body), (200, json!({})));
     assert!(client.call(&Request::Ping).is_err());
     let second = |key: &str, value: &str| json!({"server": 2, "settings": {key: value}});
     for (command, body, problem) in [
@@ -353,7 +361,7 @@ fn the_control_api_injects_faults_and_rejects_bad_requests() {
         ),
         ("advance-clock", json!({"ms": u64::MAX}), "1,000 years"),
     ] {
-        let (code, response) = cluster.post(command, "", &body);
+        let (code, response) = cluster.post(command, &body);
         assert_eq!(code, 400);
         assert!(
             response["error"].to_string().contains(problem),
@@ -371,7 +379,7 @@ fn the_control_api_starts_a_given_server_and_stops_it_gracefully() {
     program.arg(&log).arg(executable());
     let cluster = Cluster::start(program, &["--in-memory", "--servers=0"]);
     let call = |command, body| {
-        let (code, response) = cluster.post(command, "", &body);
+        let (code, response) = cluster.post(command, &body);
         assert_eq!(code, 200, "{response}");
         response
     };

@@ -97,18 +97,18 @@ fn only_the_superuser_can_download_a_backup() {
     let wrong = credentials(&dir, "wrong");
     // The scrubber would repair the files that this test corrupts.
     let keys = format!("superDigestAuthFile={right}\nscrub.bytesPerSecond=0\n");
-    let (mut server, port) = with_admin_server(&keys);
+    let mut server = Server::start(&keys);
     // Random data does not compress, so the archive needs several chunks.
     let mut data = vec![0; 300_000];
     let mut random = fs::File::open("/dev/urandom").unwrap();
     random.read_exact(&mut data).unwrap();
     assert!(server.client().ask(&create("/kept", &data)).result.is_ok());
-    let url = format!("http://127.0.0.1:{port}");
+    let url = format!("--server=127.0.0.1:{}", server.port);
     let file = format!("{right}.tar.gz");
     let (_, error, code) = run(&["backup", &url, &file], "");
-    assert!(code == 1 && error.contains("401"), "{error}");
+    assert!(code == 1 && error.contains("needs a superuser"), "{error}");
     let (_, error, code) = run(&["backup", &url, &file, "--auth", &wrong], "");
-    assert!(code == 1 && error.contains("403"), "{error}");
+    assert!(code == 1 && error.contains("needs a superuser"), "{error}");
     let (out, error, _) = run(&["backup", &url, &file, "--auth", &right], "");
     assert!(out.contains("covers every state"), "{error}");
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o077, 0);
@@ -148,43 +148,38 @@ fn restrictions_apply_to_backups_over_the_network() {
             keepright_test_support::root().display()
         )
     };
-    let https = format!(
-        "admin.forceHttps=true\nadmin.needClientAuth=true\nssl.quorum.keyStore.location={}\n\
-         ssl.quorum.trustStore.location={}\nadmin.rateLimiterIntervalInMS=300000\n",
+    let port = free_port();
+    let mut server = Server::start(&format!(
+        "superDigestAuthFile={auth}\nsecureClientPort={port}\nssl.keyStore.location={}\n\
+         ssl.trustStore.location={}\nadmin.enableServer=false\nadmin.rateLimiterIntervalInMS=300000\n",
         tls("server"),
         tls("ca")
-    );
-    let (_server, port) = with_admin_server(&format!("superDigestAuthFile={auth}\n{https}"));
-    let url = format!("https://localhost:{port}");
+    ));
+    drop(server.client());
+    let host = format!("--server=localhost:{port}");
     let file = format!("{auth}.tar.gz");
-    let ca = tls("ca");
-    let cert = tls("client");
-    let arguments = ["backup", &url, &file, "--auth", &auth, "--tls-ca", &ca];
+    let [ca, cert] = ["ca", "client"].map(tls);
+    let arguments = ["backup", &host, &file, "--auth", &auth, "--tls-ca", &ca];
     assert_eq!(run(&arguments, "").2, 1, "the client has no certificate");
-    let arguments = [&arguments[..], &["--tls-cert", &cert]].concat();
-    let (_, error, code) = run(&arguments, "");
+    let (_, error, code) = run(&[&arguments[..], &["--tls-cert", &cert]].concat(), "");
     assert_eq!(code, 0, "{error}");
-    assert!(run(&arguments, "").1.contains("429"));
-    // Only a client that passes the handshake receives this status.
+    // Only a client that passes the handshake receives this error.
     let password = format!("{auth}.password");
     fs::write(&password, "secret").unwrap();
-    let store = format!(
-        "{}/tests/tls/store.jks",
-        keepright_test_support::root().display()
-    );
+    let store = tls("store").replace(".pem", ".jks");
     let own = ["--tls-cert", &store, "--tls-cert-password-file", &password];
-    let (_, error, _) = run(&[&arguments[..7], &own].concat(), "");
-    assert!(error.contains("429"), "{error}");
+    let (_, error, _) = run(&[&arguments[..], &own].concat(), "");
+    assert!(error.contains("rateLimiterIntervalInMS"), "{error}");
 
-    for key in [
-        "admin.snapshot.enabled",
-        "DigestAuthenticationProvider.enabled",
+    for (key, reason) in [
+        ("admin.snapshot.enabled", "disables backups"),
+        ("DigestAuthenticationProvider.enabled", "AuthFailed"),
     ] {
         let keys = format!("superDigestAuthFile={auth}\n{key}=false\n");
-        let (_server, port) = with_admin_server(&keys);
-        let url = format!("http://127.0.0.1:{port}");
-        let (_, error, _) = run(&["backup", &url, "-", "--auth", &auth], "");
-        assert!(error.contains("403"), "{key}: {error}");
+        let (server, _) = with_admin_server(&keys);
+        let host = format!("--server=127.0.0.1:{}", server.port);
+        let (_, error, _) = run(&["backup", &host, "-", "--auth", &auth], "");
+        assert!(error.contains(reason), "{key}: {error}");
     }
 }
 
@@ -315,4 +310,22 @@ fn a_series_keeps_the_newest_backups_and_one_is_restored_after_a_reset() {
     assert!(ended.status.success(), "{ended:?}");
     server.respawn();
     assert!(server.client().ask(&get("/kept")).result.is_ok());
+}
+
+#[test]
+fn data_files_are_private_and_have_the_form_that_other_parsers_expect() {
+    let mut server = Server::start("");
+    assert!(server.client().ask(&create("/a", b"")).result.is_ok());
+    server.stop();
+    let dir = server.dir.path().join("version-2");
+    for file in dir.read_dir().unwrap() {
+        let mode = file.unwrap().metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o077, 0);
+    }
+    assert_eq!(fs::read(dir.join("snapshot.0")).unwrap()[8..16], [0xff; 8]);
+    assert!(
+        fs::read(dir.join("log.100000001"))
+            .unwrap()
+            .ends_with(&[0; 12])
+    );
 }

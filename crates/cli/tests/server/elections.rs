@@ -12,8 +12,11 @@ pub(super) fn await_reason(server: &mut Server, parts: &[&str]) {
 }
 
 #[test]
-fn new_server_follows_before_the_others_list_it() {
-    let lines = member_line(1) + &member_line(2);
+fn new_server_with_the_key_follows_before_the_others_list_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = dir.path().join("key").display().to_string();
+    assert_eq!(run(&["keygen", &key], "").2, 0);
+    let lines = format!("ensembleKeyFile={key}\n") + &member_line(1) + &member_line(2);
     let mut old = [1, 2].map(|id| Server::start_in(member_dir(id), &lines));
     assert!(old[0].client().ask(&create("/a", b"")).result.is_ok());
     let mut new = Server::start_in(member_dir(3), &(lines + &member_line(3)));
@@ -71,15 +74,12 @@ fn last_survivor_of_a_reconfigured_ensemble_logs_the_command_that_works() {
     ensemble.restart(1, "");
     let survivor = &mut ensemble.servers[0];
     fs::write(survivor.dir.path().join("log"), "").unwrap();
-    let command = "keepright force-new-cluster --config";
+    let command = "keepright restore --config";
     await_reason(survivor, &["servers 2 are unreachable", "editing", command]);
     survivor.stop();
     let config = survivor.dir.path().join("zoo.cfg");
     let config = config.to_str().unwrap();
-    assert_eq!(
-        run(&["force-new-cluster", "--config", config, "--yes"], "").2,
-        0
-    );
+    assert_eq!(run(&["restore", "--config", config, "--yes"], "").2, 0);
     survivor.start_again();
     assert!(survivor.client().ask(&get("/kept")).result.is_ok());
 }
@@ -94,6 +94,6 @@ fn servers_name_the_empty_disks_that_prevent_a_quorum() {
     fs::remove_dir_all(servers[1].dir.path().join("version-2")).unwrap();
     servers[1].start_again();
     for server in &mut servers[..2] {
-        await_reason(server, &["servers 2 were empty", "force-new-cluster"]);
+        await_reason(server, &["servers 2 were empty", "restore"]);
     }
 }

@@ -144,7 +144,8 @@ fn fsck_reports_every_corrupt_file_with_offset_and_fix() {
 #[test]
 fn fsck_tolerates_an_interrupted_write_and_reports_a_running_server() {
     let (dir, _, log) = directory();
-    let bytes = fs::read(&log).unwrap();
+    let mut bytes = fs::read(&log).unwrap();
+    bytes.truncate(records_end(&log));
     // Simulate a last record that was never durable.
     fs::write(&log, [&bytes[..], &bytes[16..40]].concat()).unwrap();
     let lock = fs::File::open(dir.path().join("keepright.lock")).unwrap();
@@ -214,8 +215,7 @@ fn dump_selects_by_zxid_and_prints_json() {
 #[test]
 fn dump_prints_the_records_before_a_corruption_and_fails() {
     let (dir, snapshot, log) = directory();
-    let length = fs::metadata(&log).unwrap().len() as usize;
-    flip(&log, length - 4);
+    flip(&log, records_end(&log) - 4);
     let (out, error, code) = on("dump", dir.path());
     assert_eq!(code, 1);
     assert!(out.lines().last().unwrap().starts_with("0x100000004 "));
@@ -223,4 +223,13 @@ fn dump_prints_the_records_before_a_corruption_and_fails() {
     flip(&snapshot, 40);
     let (out, ..) = on("dump", dir.path());
     assert!(out.starts_with("snapshot 0x0 "), "{out}");
+}
+
+/// Returns the offset at which the final zeros of a log start.
+fn records_end(log: &Path) -> usize {
+    1 + fs::read(log)
+        .unwrap()
+        .iter()
+        .rposition(|it| *it != 0)
+        .unwrap()
 }

@@ -1,18 +1,19 @@
 //! Tests the change feed, the access to the history, and its purge on demand.
 
-use super::http::ask_with;
 use super::*;
+use keepright_client::Connector;
+use keepright_client::operator::{Channel, Command as Operation};
 use serde_json::Value;
+use std::os::unix::fs::PermissionsExt;
 use std::process::ChildStdout;
 
 const SUPER: &str = "digest super:test";
 
-/// Starts a server that has had a secret, and returns it with the port of its AdminServer.
-fn start(more: &str) -> (Server, u16) {
-    let admin = free_port();
+/// Starts a server that has had a secret.
+fn start(more: &str) -> Server {
     let digest = AuthId::digest(b"super:test").id;
     let mut server = Server::start(&format!(
-        "admin.serverPort={admin}\ntickTime=2000\naudit.enable=true\n\
+        "tickTime=2000\naudit.enable=true\n\
          DigestAuthenticationProvider.superDigest={digest}\n{more}"
     ));
     let mut client = server.client();
@@ -24,8 +25,7 @@ fn start(more: &str) -> (Server, u16) {
     for request in requests {
         assert!(client.ask(&request).result.is_ok());
     }
-    server.wait_until(|server| server.word("quor").contains("AdminServer"));
-    (server, admin)
+    server
 }
 
 fn tool(server: &Server, arguments: &[&str], credentials: &str) -> (String, String, i32) {
@@ -38,17 +38,16 @@ fn tool(server: &Server, arguments: &[&str], credentials: &str) -> (String, Stri
 
 #[test]
 fn only_the_superuser_reads_the_history_and_each_request_is_audited() {
-    let (mut server, admin) = start("snapCount=5\n");
-    for request in [
-        "GET /history/changes",
-        "GET /history/subtree",
-        "POST /history/purge",
+    let mut server = start("snapCount=5\n");
+    for command in [
+        "history /",
+        "get --at now /",
+        "purge-history",
+        "shed-connections 1",
     ] {
-        assert_eq!(ask_with(admin, request, "").0, 401);
-        assert_eq!(
-            ask_with(admin, request, "Authorization: digest super:guess\r\n").0,
-            403
-        );
+        let words = Vec::from_iter(command.split(' '));
+        let (_, error, code) = tool(&server, &words, "digest super:guess");
+        assert!(code == 1 && error.contains("needs a superuser"), "{error}");
     }
     let (text, error, _) = tool(&server, &["history", "/a b", "--from", "1h"], SUPER);
     let operations = text
@@ -61,8 +60,8 @@ fn only_the_superuser_reads_the_history_and_each_request_is_audited() {
         "{all}"
     );
     for line in [
-        "purgeHistory\tznode=/\tresult=failure",
-        "user=super\tip=127.0.0.1\toperation=readChanges\tznode=/a b",
+        "shedConnections\tznode=/\tresult=failure",
+        "user=digest:super\tip=127.0.0.1\toperation=readChanges\tznode=/a b",
     ] {
         server.wait_until(|server| server.log().contains(line));
     }
@@ -113,7 +112,7 @@ impl Feed {
 
 #[test]
 fn a_feed_resumes_after_a_restart_without_a_gap_or_a_repeat() {
-    let (mut server, _) = start("snapCount=5\n");
+    let mut server = start("snapCount=5\n");
     shell(&server, &["create", "/feed"]);
     let mut feed = Feed::start(&server);
     for round in 0..2 {
@@ -131,7 +130,7 @@ fn the_history_is_complete_after_each_server_has_received_a_snapshot() {
     const WRITES: usize = 800;
     let digest = AuthId::digest(b"super:test").id;
     let mut ensemble = Ensemble::start_with_client_ports_and(&format!(
-        "admin.serverPort=0\ntickTime=2000\nsnapCount=100\n\
+        "tickTime=2000\nsnapCount=100\n\
          DigestAuthenticationProvider.superDigest={digest}\n"
     ));
     ensemble.all_serve();
@@ -173,17 +172,23 @@ fn the_history_is_complete_after_each_server_has_received_a_snapshot() {
 #[test]
 #[ignore = "slow"]
 fn a_server_that_lacks_the_deletion_does_not_report_a_purge() {
-    let (_server, admin) = start("");
-    let header = format!("Authorization: {SUPER}\r\n");
-    assert_eq!(
-        ask_with(admin, "POST /history/purge?point=0x100001000", &header).0,
-        503
-    );
+    let server = start("");
+    let address = format!("127.0.0.1:{}", server.port).parse::<keepright_client::ConnectString>();
+    let channel = Channel::open(&Connector::default(), &address.unwrap().servers[0]).unwrap();
+    let auth = Request::Auth {
+        scheme: "digest".into(),
+        auth: b"super:test".to_vec().into(),
+    };
+    let through = 0x1_0000_1000;
+    let error = channel
+        .run(Some(&auth), &Operation::Purge { through })
+        .err();
+    assert!(error.unwrap().to_string().contains("lags behind"));
 }
 
 #[test]
 fn a_purge_on_demand_removes_a_deleted_secret_from_all_files() {
-    let (mut server, _) = start("");
+    let mut server = start("");
     let host = format!("127.0.0.1:{}", server.port);
     let since = || {
         let status: Value = serde_json::from_str(&run(&["status", "--json", &host], "").0).unwrap();
@@ -212,4 +217,92 @@ fn a_purge_on_demand_removes_a_deleted_secret_from_all_files() {
     );
     server.restart(Signal::SIGKILL);
     assert!(server.client().ask(&get("/29")).result.is_ok());
+}
+
+#[test]
+fn a_purge_fails_if_it_misses_a_member() {
+    let digest = AuthId::digest(b"super:test").id;
+    let keys = format!("DigestAuthenticationProvider.superDigest={digest}\n");
+    // The member list has no client ports.
+    let mut ensemble = Ensemble::start(|_, _| keys.clone());
+    ensemble.all_serve();
+    let (out, error, code) = tool(&ensemble.servers[0], &["purge-history"], SUPER);
+    assert!(out.starts_with("server 1: purged"), "{out}");
+    assert!(
+        code == 1 && error.contains("their history: 2, 3"),
+        "{error}"
+    );
+}
+
+#[test]
+fn a_position_is_valid_only_in_its_ensemble() {
+    let [one, other] = [(); 2].map(|()| start(""));
+    let (lines, ..) = tool(&one, &["history", "/a b", "--json"], SUPER);
+    let first: Value = lines.lines().next().unwrap().parse().unwrap();
+    let resume = [
+        "history",
+        "/a b",
+        "--from",
+        first["position"].as_str().unwrap(),
+    ];
+    assert_eq!(tool(&one, &resume, SUPER).0.lines().count(), 1);
+    let (_, error, code) = tool(&other, &resume, SUPER);
+    assert!(
+        code == 1 && error.contains("belongs to ensemble"),
+        "{error}"
+    );
+}
+
+#[test]
+fn the_owner_of_the_directory_is_the_superuser_with_any_settings() {
+    let mut server = Server::start(
+        "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n4lw.commands.whitelist=srvr\n",
+    );
+    server.wait_until(|it| it.word("srvr").contains("Mode: "));
+    let file = server.dir.path().join("keepright.auth");
+    assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o077, 0);
+    let host = format!("127.0.0.1:{}", server.port);
+    let as_owner = |command: &str| {
+        let mut program = keepright();
+        program
+            .env("KEEPRIGHT_SERVER", &host)
+            .env("KEEPRIGHT_AUTH", &file);
+        let output = program.args(command.split(' ')).output().unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    as_owner("shell create /a old digest:ann:x:r");
+    as_owner("set /a new");
+    assert_eq!(as_owner("get /a"), "new\n");
+    assert!(as_owner("--json ls /").contains("\"a\""));
+    assert!(as_owner("history /a").contains("by ip:127.0.0.1 owner:dataDir"));
+    assert_eq!(as_owner("limit list --json"), "{}\n");
+
+    let stale = fs::read_to_string(&file).unwrap();
+    server.restart(Signal::SIGTERM);
+    assert_eq!(tool(&server, &["history", "/a"], &stale).2, 1);
+}
+
+#[test]
+fn a_short_or_disabled_history_is_reported() {
+    let mut server =
+        Server::start("admission.diskBytes=4000000\nhistory.diskPercent=1\nsnapCount=10\n");
+    let mut client = server.client();
+    server.wait_until(|it| it.word("quor").contains("Retained since"));
+    eventually("the alarm", || {
+        client.ask(&keepright_client::requests::set_data("/", vec![7; 10_000]));
+        server.word("quor").contains("Alarm history: ")
+    });
+    let config = server.dir.path().join("zoo.cfg");
+    let check = |key| {
+        run(
+            &["config", "check", config.to_str().unwrap(), "-D", key],
+            "",
+        )
+        .0
+    };
+    assert!(!check("autopurge.snapRetainCount=3").contains("undo"));
+    for key in ["history.retentionHours=0", "admin.snapshot.enabled=false"] {
+        assert!(check(key).contains("`keepright undo` cannot"), "{key}");
+    }
 }

@@ -20,10 +20,16 @@ pub fn ask(port: u16, request: &str) -> (u16, String) {
 pub fn ask_with(port: u16, request: &str, headers: &str) -> (u16, String) {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     stream.set_read_timeout(Some(LIMIT)).unwrap();
-    let request = format!("{request} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
+    let host = if headers.contains("Host:") {
+        ""
+    } else {
+        "Host: localhost\r\n"
+    };
+    let request = format!("{request} HTTP/1.1\r\n{host}{headers}\r\n");
     stream.write_all(request.as_bytes()).unwrap();
-    let mut response = String::new();
-    stream.read_to_string(&mut response).unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    let response = String::from_utf8_lossy(&response);
     let (head, body) = response.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
     (status, body.to_owned())
@@ -193,8 +199,7 @@ fn unsupported_commands_have_an_error_status_and_change_nothing() {
     for name in [
         "stat_reset",
         "crst",
-        "snapshot",
-        "snap?streaming=true",
+        "snap?streaming=false",
         "restore",
         "system_properties",
     ] {
@@ -370,6 +375,14 @@ fn every_metric_is_in_the_book() {
             let (name, _) = line.split_once('\t').unwrap();
             let name = name.trim_start_matches("zk_");
             let name = &*name.replace("_zookeeper_write_per_", "_write_per_");
+            let name = if name.ends_with("_ack_latency")
+                && name.contains(char::is_numeric)
+                && !name.contains("quorum")
+            {
+                "ack_latency"
+            } else {
+                name
+            };
             let parts = [
                 "avg_", "min_", "max_", "cnt_", "sum_", "p50_", "p95_", "p99_", "p999_",
             ];
@@ -382,5 +395,74 @@ fn every_metric_is_in_the_book() {
             let is_there = |name: &str| book.contains(&format!("`{name}`"));
             assert!(names.clone().any(is_there), "{name} is missing");
         }
+    }
+}
+
+#[test]
+fn only_pages_with_paths_or_sessions_check_the_host_name() {
+    let port = free_port();
+    let mut server = Server::start(&format!(
+        "admin.serverPort={port}\nadmin.allowedHosts=zk.example.com\n"
+    ));
+    drop(server.client());
+    let status =
+        |page, host| ask_with(port, &format!("GET {page}"), &format!("Host: {host}\r\n")).0;
+    for page in [
+        "/commands/dump",
+        "/commands/wchp",
+        "/commands/stats",
+        "/znodes.json",
+    ] {
+        assert_eq!(status(page, "example.org:8080"), 403, "{page}");
+        for host in [
+            "10.0.0.1:8080",
+            "[::1]",
+            "zoo1",
+            "zk.default.svc.cluster.local",
+            "ZK.example.com",
+        ] {
+            assert_eq!(status(page, host), 200, "{page} at {host}");
+        }
+    }
+    for page in ["/ready", "/live", "/commands/ruok", "/commands/monitor"] {
+        assert_eq!(status(page, "example.org:8080"), 200, "{page}");
+    }
+}
+
+#[test]
+fn a_user_who_owns_the_root_can_download_a_snapshot() {
+    let port = free_port();
+    let mut server = Server::start(&format!("admin.serverPort={port}\n"));
+    assert!(
+        server
+            .client()
+            .ask(&create("/important", b""))
+            .result
+            .is_ok()
+    );
+    let download = |user| {
+        let header = format!("Authorization: digest {user}\r\n");
+        ask_with(port, "GET /commands/snapshot?streaming=true", &header)
+    };
+    assert_eq!(ask(port, "GET /commands/snapshot").0, 401);
+    assert_eq!(download("root:x").0, 403, "the open ACL is the default");
+    let acl = format!("digest:{}:cdrwa", AuthId::digest(b"root:x").id);
+    shell(&server, &["setAcl", "/", &acl]);
+    assert_eq!(download("root:y").0, 403);
+    let (status, body) = download("root:x");
+    assert!(status == 200 && body.contains("ZKSN") && body.contains("/important"));
+}
+
+#[test]
+fn collectors_accept_each_line_of_mntr() {
+    let mut server = Server::start("");
+    assert!(server.client().ask(&create("/a b%", b"")).result.is_ok());
+    for line in server.word("mntr").lines().skip(2) {
+        let (name, value) = line.split_once('\t').unwrap();
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || "_.-".contains(it);
+        assert!(
+            name.chars().all(is_plain) && value.parse::<f64>().is_ok(),
+            "{line}"
+        );
     }
 }

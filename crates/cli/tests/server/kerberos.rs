@@ -74,12 +74,9 @@ fn the_shell_logs_in_with_kerberos_and_acls_apply() {
 
 #[test]
 fn a_kerberos_superuser_can_download_a_backup() {
-    let port = keepright_test_support::free_port();
-    let mut server = start(&format!(
-        "admin.enableServer=true\nadmin.serverPort={port}\n"
-    ));
-    server.wait_until(|server| server.log().contains("started HTTP server"));
-    let url = format!("http://localhost:{port}");
+    let mut server = start("");
+    server.wait_until(|server| server.word("srvr").contains("Mode: "));
+    let url = format!("--server=localhost:{}", server.port);
     let file = server.dir.path().join("backup");
     let backup = |ticket| {
         run(
@@ -89,11 +86,11 @@ fn a_kerberos_superuser_can_download_a_backup() {
         )
     };
     let error = backup(ticket("ann")).unwrap_err();
-    assert!(error.contains("is not a superuser"), "{error}");
+    assert!(error.contains("needs a superuser"), "{error}");
     let mut outdated = ticket("admin");
     outdated.key_version = 2;
     let error = backup(outdated).unwrap_err();
-    assert!(error.contains("unknown key version"), "{error}");
+    assert!(error.contains("Kerberos"), "{error}");
     assert!(
         backup(ticket("admin"))
             .unwrap()

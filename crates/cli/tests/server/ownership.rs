@@ -92,7 +92,7 @@ fn no_command_changes_the_directory_of_another_process() {
         for command in [
             "reset-data .",
             "restore /dev/null .",
-            "force-new-cluster --config zoo.cfg --yes",
+            "restore --config zoo.cfg --yes",
             "server --config zoo.cfg",
         ] {
             assert_fails_without_a_change(&dir, command, &format!("process {}", other.id()));

@@ -195,3 +195,16 @@ fn a_key_is_written_to_a_new_file_that_only_its_owner_may_read() {
         "{log}"
     );
 }
+
+#[test]
+fn without_a_key_an_unlisted_server_gets_no_data_and_appears_in_the_status() {
+    let mut ensemble = Ensemble::start_with_client_ports();
+    ensemble.all_serve();
+    ensemble.add(keepright(), 9, "");
+    let host = format!("127.0.0.1:{}", ensemble.servers[0].port);
+    eventually("the report", || {
+        let (out, ..) = run(&["status", &host], "");
+        out.ends_with("server 9 is not a member and is not connected")
+    });
+    assert!(!ensemble.servers[3].word("srvr").contains("Mode: "));
+}

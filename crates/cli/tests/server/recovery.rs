@@ -1,4 +1,4 @@
-//! Tests the recovery from disasters with real servers: `restore` and `force-new-cluster`.
+//! Tests the recovery from disasters with real servers: `restore`.
 
 use super::*;
 
@@ -74,7 +74,7 @@ fn a_survivor_continues_alone_and_with_empty_servers() {
     let seen = holder.ask(&lock()).zxid;
     let config = servers[0].dir.path().join("zoo.cfg");
     let force = |more: &[&str]| {
-        let command = ["force-new-cluster", "--config", config.to_str().unwrap()];
+        let command = ["restore", "--config", config.to_str().unwrap()];
         run(&[&command, more].concat(), "yes\n")
     };
     let (_, error, code) = force(&["--yes"]);

@@ -9,18 +9,9 @@ use std::collections::BTreeMap;
 use std::net::{Shutdown, TcpListener};
 
 fn settings() -> String {
-    format!(
-        "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n\
-         extendedTypesEnabled=true\nznode.container.checkIntervalMs=3600000\ntickTime=2000\n\
-         admin.serverAddress=127.0.0.1\nadmin.serverPort={}\n",
-        free_port()
-    )
-}
-
-fn admin_url(server: &Server) -> String {
-    let config = fs::read_to_string(server.dir.path().join("zoo.cfg")).unwrap();
-    let (_, port) = config.trim_end().rsplit_once("admin.serverPort=").unwrap();
-    format!("http://127.0.0.1:{port}")
+    "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU=\n\
+     extendedTypesEnabled=true\nznode.container.checkIntervalMs=3600000\ntickTime=2000\n"
+        .to_owned()
 }
 
 /// A superuser with a session on one server.
@@ -97,24 +88,33 @@ impl Operator {
         let undo = keepright()
             .args(["undo", "/a", "--yes", "--to", to, "--auth", &self.auth])
             .args(["--server", &proxy.local_addr().unwrap().to_string()])
-            .args(["--admin", &admin_url(server)])
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        // Four-letter commands precede the session, and each has its own connection.
-        let client = loop {
-            let (client, _) = proxy.accept().unwrap();
-            let mut upstream = server.connect().unwrap();
-            let [mut source, mut sink] = [&upstream, &client].map(|it| it.try_clone().unwrap());
-            std::thread::spawn(move || {
-                io::copy(&mut source, &mut sink)?;
-                sink.shutdown(Shutdown::Write)
-            });
-            if io::copy(&mut (&client).take(250_000), &mut upstream).unwrap() == 250_000 {
-                break client;
+        // Only the session sends that much. The other commands have their own connections.
+        let (sender, stalled) = std::sync::mpsc::channel();
+        let port = server.port;
+        std::thread::spawn(move || {
+            for client in proxy.incoming().flatten() {
+                let Ok(mut upstream) = TcpStream::connect((Ipv4Addr::LOCALHOST, port)) else {
+                    return;
+                };
+                let [mut source, mut sink] = [&upstream, &client].map(|it| it.try_clone().unwrap());
+                std::thread::spawn(move || {
+                    io::copy(&mut source, &mut sink)?;
+                    sink.shutdown(Shutdown::Write)
+                });
+                let sender = sender.clone();
+                std::thread::spawn(move || {
+                    match io::copy(&mut (&client).take(250_000), &mut upstream) {
+                        Ok(250_000) => drop(sender.send(client)),
+                        _ => drop(upstream.shutdown(Shutdown::Write)),
+                    }
+                });
             }
-        };
+        });
+        let client = stalled.recv_timeout(LIMIT).unwrap();
         (undo, client)
     }
 
@@ -214,11 +214,16 @@ fn check_random_history(servers: &mut [Server], seed: u64, rounds: usize) {
         let index = rng.below(servers.len() as u64) as usize;
         let mut operator = Operator::new(&mut servers[index]);
         if round % 5 == 0 {
-            for server in &mut *servers {
-                let purge = format!("purge-history --admin {}", admin_url(server));
-                let (_, error, code) = Operator::new(server).run(&purge);
-                assert_eq!(code, 0, "{error}");
-            }
+            let all = Vec::from_iter(servers.iter().map(|it| format!("127.0.0.1:{}", it.port)));
+            let purge = [
+                "purge-history",
+                "--server",
+                &all.join(","),
+                "--auth",
+                &operator.auth,
+            ];
+            let (_, error, code) = run(&purge, "");
+            assert_eq!(code, 0, "{error}");
             let (_, error, code) = operator.run(&format!("undo /a --yes --to {}", states[0].0));
             assert!(code == 1 && error.contains("purged"), "{error}");
             states.clear();
@@ -348,11 +353,12 @@ fn an_undo_stops_at_a_concurrent_change_and_can_be_resumed() {
 fn counters_in_the_millions_and_kinds_survive_an_undo_and_an_import() {
     let mut server = Server::start(&settings());
     let mut operator = Operator::new(&mut server);
-    operator.shell("create -c /a '' world:anyone:cdrw\ncreate -t 9000000 /a/ttl");
+    operator.shell("create -c /a\ncreate -t 9000000 /a/ttl");
     let to = operator.zxid();
     let raise = |to| {
-        Request::Multi(vec![Request::RaiseSequence {
+        Request::Multi(vec![Request::RaiseCounter {
             path: "/a".into(),
+            is_version: false,
             to,
         }])
     };
@@ -372,6 +378,92 @@ fn counters_in_the_millions_and_kinds_survive_an_undo_and_an_import() {
     assert_eq!(
         operator.shell("create -s /copy/"),
         "Created /copy/1500000000"
+    );
+}
+
+#[test]
+fn an_undo_of_one_session_keeps_the_work_of_the_others() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a\ncreate /a/offset 0\ncreate /a/table old\ncreate /a/again old");
+    let to = operator.zxid();
+    operator.shell("set /a/table current");
+    let mut careless = server.client();
+    let wrong = |at| create_with_mode(at, Data::NULL, CreateMode::Persistent);
+    for request in [
+        delete("/a/table"),
+        delete("/a/again"),
+        wrong("/a/junk"),
+        wrong("/a/used"),
+    ] {
+        assert!(careless.ask(&request).result.is_ok());
+    }
+    let until = operator.zxid();
+    operator.shell("set /a/offset 58\ncreate /a/again new\ncreate /a/used/child");
+    let plan = |selection: &str| {
+        operator
+            .run(&format!("undo /a --to {to} {selection} --dry-run"))
+            .0
+    };
+    let session = format!("--session {}", careless.session.id);
+    assert!(plan(&session).contains("1 to create, 0 to update, 1 to delete"));
+    assert!(plan(&format!("--until {until}")).contains("1 to create, 0 to update, 1 to delete"));
+    operator.undo(&format!("{to} {session}"));
+    assert_eq!(
+        operator.shell("ls /a\nget /a/table\nget /a/offset\nget /a/again"),
+        "[again, offset, table, used]\ncurrent\n58\nnew"
+    );
+}
+
+#[test]
+fn a_fenced_writer_stays_fenced_after_an_undo() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a 0\nset /a 1\nset /a 2");
+    let to = operator.zxid();
+    for (mistake, version) in [("delete /a", 2), ("set /a 3\ndelete /a\ncreate /a 2", 4)] {
+        operator.shell(mistake);
+        operator.undo(&to);
+        let found = operator.ask(get("/a"));
+        assert!(
+            matches!(&found, Response::Data(data, stat)
+            if data[..] == *b"2" && stat.version == version),
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn an_undo_to_a_zxid_without_a_transaction_changes_nothing() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a");
+    let mistyped = operator.zxid().replacen("00", "0", 1);
+    let (_, error, code) = operator.run(&format!("undo /a --to {mistyped} --yes"));
+    assert!(code == 1 && error.contains("no transaction has"), "{error}");
+    operator.ask(exists("/a"));
+}
+
+#[test]
+fn an_undo_ends_the_sessions_that_have_lost_ephemerals_on_request() {
+    let mut server = Server::start(&format!("maxSessionTimeout=4000\n{}", settings()));
+    let mut operator = Operator::new(&mut server);
+    let mut replica = server.client();
+    operator.shell("create /a");
+    replica.ask(&create_with_mode(
+        "/a/active",
+        Data::NULL,
+        CreateMode::Ephemeral,
+    ));
+    let to = operator.zxid();
+    operator.shell("deleteall /a");
+    let named = format!("Session {} has lost", replica.session.id);
+    assert!(operator.undo(&to).contains(&named));
+    assert!(replica.ask(&exists("/a")).result.is_ok());
+    let (out, ..) = operator.run(&format!("undo /a --to {to} --yes --end-sessions"));
+    assert!(
+        out.contains(&format!("Ended session {}", replica.session.id)),
+        "{out}"
     );
 }
 
@@ -444,42 +536,114 @@ fn an_undo_restores_many_children_of_a_znode_with_a_long_acl() {
 fn no_tool_uses_the_history_of_another_ensemble() {
     let mut other = Server::start(&settings());
     let stranger = Operator::new(&mut other);
-    stranger.shell("create /a foreign");
     let mut server = Server::start(&settings());
     let mut operator = Operator::new(&mut server);
-    operator.shell("create /a own");
-    let url = admin_url(&other);
-    let assert_fails = |(_, error, code): (String, String, i32), reason: &str| {
-        assert!(code == 1 && error.contains(reason), "{error}");
-    };
-    let undo = "undo /a --to now --yes";
-    for command in [undo, "history /a", "purge-history"] {
-        let result = operator.run(&format!("{command} --admin {url}"));
-        assert_fails(result, "does not belong to ensemble");
-    }
-    let shell = [
-        "shell",
-        "--auth",
-        &operator.auth,
-        "--admin",
-        &url,
-        &operator.host,
-    ];
-    assert_fails(
-        run(&shell, "get --at now /a"),
-        "does not belong to ensemble",
-    );
-    assert_eq!(operator.shell("get /a"), "own");
-
     operator.host += &format!(",{}", stranger.host);
-    assert_fails(operator.run(undo), "belong to different ensembles");
-    let mut unknown = Server::start(&format!("4lw.commands.whitelist=srvr\n{}", settings()));
-    let result = Operator::new(&mut unknown).run(&format!("{undo} --admin {url}"));
-    assert_fails(result, "reports no ensemble id");
+    for command in ["undo /a --to now --yes", "history /a", "purge-history"] {
+        let (_, error, code) = operator.run(command);
+        assert!(
+            code == 1 && error.contains("different ensembles"),
+            "{error}"
+        );
+    }
+}
 
-    let port = url.rsplit(':').next().unwrap().parse().unwrap();
-    assert_eq!(http::ask(port, "GET /history/subtree?ensemble=1").0, 409);
-    // A tool without a session needs only the URL.
-    let history = ["history", "/a", "--auth", &stranger.auth, "--admin", &url];
-    assert!(run(&history, "").0.contains("create"));
+#[test]
+fn the_address_of_a_member_receives_credentials_only_if_it_leads_to_that_member() {
+    let mut ensemble = Ensemble::start_with_client_ports_and(&settings());
+    ensemble.all_serve();
+    let port = ensemble.servers[2].port;
+    ensemble.servers[2].kill();
+    let keys = format!("audit.enable=true\n{}", settings());
+    let mut stranger = Server::start_at(port, keepright(), member_dir(3), &keys);
+    drop(stranger.client());
+    ensemble.leader();
+    let (_, error, code) = Operator::new(ensemble.server(1)).run("purge-history");
+    assert!(code == 1 && error.contains("not known to be"), "{error}");
+    stranger.stop();
+    assert!(!stranger.log().contains("operation=purgeHistory"));
+}
+
+#[test]
+fn an_undo_restores_most_of_the_capacity_with_common_settings() {
+    let mut server = Server::start(&format!(
+        "admission.memoryBytes=16777216\n4lw.commands.whitelist=srvr\nautopurge.snapRetainCount=3\n\
+         autopurge.purgeInterval=12\nsnapCount=20\n{}",
+        settings()
+    ));
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a");
+    for number in 0..64 {
+        operator.ask(create(&format!("/a/{number}"), &[7; 50_000]));
+    }
+    let (to, good) = (operator.zxid(), operator.read().0);
+    operator.shell("deleteall /a");
+    (0..200).for_each(|_| drop(operator.ask(set_data("/", Data::NULL))));
+    server.restart(Signal::SIGTERM);
+    let mut operator = Operator::new(&mut server);
+    operator.undo(&to);
+    assert!(operator.read().0 == good);
+}
+
+#[test]
+fn an_undo_that_would_fail_changes_nothing() {
+    let mut server = Server::start(&format!("enforceQuota=true\n{}", settings()));
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a\ncreate /a/large 12345678");
+    let to = operator.zxid();
+    operator.shell("delete /a/large\ncreate /a/later\nsetquota -B 5 /a");
+    let (out, error, code) = operator.run(&format!("undo /a --to {to} --yes --json"));
+    assert!(code == 1 && error.contains("hard quota is 5"), "{error}");
+    let plan: serde_json::Value = out.parse().unwrap();
+    assert_eq!(plan["changes"][0]["path"], "/a/later");
+    assert_eq!(operator.shell("ls /a"), "[later]");
+}
+
+#[test]
+fn restored_data_never_has_a_weaker_acl_and_its_acl_version_never_goes_back() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a secret\nsetAcl /a digest:ann:x:r");
+    let to = operator.zxid();
+    operator.shell("set /a public\nsetAcl /a world:anyone:r");
+    let before = operator.zxid();
+    operator.undo(&to);
+    let (changes, ..) = operator.run(&format!("history /a --from {before} --json"));
+    let first = changes.lines().next().unwrap();
+    assert!(first.contains(r#"["world:anyone:"]"#), "{changes}");
+    let stat = |operator: &mut Operator| match operator.ask(exists("/a")) {
+        Response::Stat(stat) => stat.aversion,
+        other => panic!("{other:?}"),
+    };
+    let highest = stat(&mut operator);
+    operator.shell("delete /a");
+    operator.undo(&to);
+    assert!(stat(&mut operator) > highest);
+}
+
+#[test]
+fn an_undo_selects_the_changes_of_a_user_whose_session_has_ended() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a\ncreate /a/table");
+    let to = operator.zxid();
+    run(
+        &["shell", &operator.host],
+        "addauth digest bob:x\ndelete /a/table",
+    );
+    operator.shell("create /a/later");
+    assert!(
+        operator
+            .run("history /a")
+            .0
+            .contains("/a/table  by ip:127.0.0.1 digest:bob")
+    );
+    assert_eq!(
+        operator
+            .run(&format!("undo /a --to {to} --user digest:eve -y"))
+            .2,
+        1
+    );
+    operator.undo(&format!("{to} --user digest:bob"));
+    assert_eq!(operator.shell("ls /a"), "[later, table]");
 }

@@ -42,6 +42,8 @@ pub enum AlarmKind {
     Certificate,
     /// A counter is near its end.
     Counter,
+    /// The disk holds less than an hour of history.
+    History,
     /// A kind that only a later release knows.
     Other,
 }
@@ -73,7 +75,7 @@ impl fmt::Display for Alarm {
 
 impl AlarmKind {
     /// The kinds that this release raises.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Corruption,
         Self::DigestMismatch,
         Self::ZooKeeperTree,
@@ -85,6 +87,7 @@ impl AlarmKind {
         Self::Snapshot,
         Self::Certificate,
         Self::Counter,
+        Self::History,
     ];
 
     /// Returns the name of the kind in reports, metrics and the log.
@@ -101,6 +104,7 @@ impl AlarmKind {
             Self::Snapshot => "snapshot",
             Self::Certificate => "certificate",
             Self::Counter => "counter",
+            Self::History => "history",
             Self::Other => "other",
         }
     }
@@ -112,7 +116,7 @@ impl AlarmKind {
 
     /// Returns whether the alarm starts long before anything fails.
     pub fn is_early_warning(self) -> bool {
-        matches!(self, Self::Certificate | Self::Counter)
+        matches!(self, Self::Certificate | Self::Counter | Self::History)
     }
 }
 

@@ -82,20 +82,12 @@ pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
     epoch?.split(',').next()?.parse().ok()
 }
 
-/// Fills in the ensemble, its last election, its retained history and the AdminServer from `quor`.
+/// Fills in the last election and the retained history from `quor`.
 pub(super) fn parse_history(server: &mut ServerStatus, quor: &str) {
     let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
-    server.ensemble = field("Ensemble: ").map(str::to_owned);
     server.last_election = field("Last election: ").map(|it| it.replace(char::is_control, ""));
     let since = field("Retained since: ").and_then(|it| it.split_once(','));
     server.history_since = since.map(|(time, _)| time.replace(char::is_control, ""));
-    // The AdminServer is on the host that has responded.
-    if let Some((scheme @ ("http" | "https"), port)) =
-        field("AdminServer: ").and_then(|it| it.split_once(" on port "))
-        && let (Some(address), Ok(port)) = (server.address.clone(), port.parse())
-    {
-        server.admin_url = Some(format!("{scheme}://{}", Endpoint { port, ..address }));
-    }
 }
 
 /// Returns the server id from a response to `conf`.

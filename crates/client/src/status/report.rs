@@ -46,12 +46,6 @@ pub struct ServerStatus {
     pub last_election: Option<String>,
     /// The time at which the server's retained history starts, in RFC 3339 format and UTC.
     pub history_since: Option<String>,
-    /// The id of the server's ensemble. ZooKeeper has none.
-    #[serde(skip)]
-    pub ensemble: Option<String>,
-    /// The URL of the server's AdminServer.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub admin_url: Option<String>,
     /// The server's links to its peers. ZooKeeper does not report them.
     pub links: Vec<Link>,
 }
@@ -280,6 +274,12 @@ impl EnsembleStatus {
         }
         for server in with_role(Role::NonMember) {
             summary += &format!("; {} is not a member and does not vote", server.name());
+        }
+        let links = servers.iter().flat_map(|server| &server.links);
+        let is_unlisted = |link: &&Link| servers.iter().all(|it| it.id != Some(link.peer));
+        let rejected = links.filter(|link| !link.is_up).filter(is_unlisted);
+        for id in std::collections::BTreeSet::from_iter(rejected.map(|link| link.peer)) {
+            summary += &format!("; server {id} is not a member and is not connected");
         }
         if leaders > 1 {
             summary += &format!("; {leaders} servers claim to be the leader");

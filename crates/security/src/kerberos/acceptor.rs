@@ -11,9 +11,7 @@
 //!
 //! Spec: `spec/server/kerberos.md`. Differs from ZooKeeper: D186 in `spec/deviations.toml`.
 
-use crate::kerberos::messages::{
-    AES_TYPES, BACKUP_BINDINGS, GSS_BINDINGS, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL,
-};
+use crate::kerberos::messages::{AES_TYPES, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
 use crate::kerberos::messages::{aes_key, parse_time, random_number, unix_seconds};
 use crate::kerberos::replay::ReplayCache;
 use crate::kerberos::wrap::{Direction, NO_SECURITY_LAYER};
@@ -120,20 +118,6 @@ impl Acceptor {
         };
         exchange.0 = state;
         Ok(step)
-    }
-
-    /// Verifies a token from [`Initiator::backup_token`](crate::kerberos::Initiator::backup_token)
-    /// at the time `now`, and returns the user name.
-    ///
-    /// # Errors
-    /// Fails if the token is invalid, has been used before, or belongs to a SASL login.
-    pub fn accept_backup_token(&self, token: &[u8], now: SystemTime) -> Result<String, LoginError> {
-        let verified = self.verify(token, unix_seconds(now))?;
-        let checksum = verified.authenticator.cksum.as_ref();
-        if checksum.and_then(|it| it.checksum.get(GSS_BINDINGS)) != Some(BACKUP_BINDINGS) {
-            return Err(LoginError::NotForBackup);
-        }
-        Ok(self.settings.names.user(&verified.principal))
     }
 
     fn on_ticket(&self, token: &[u8], now: i64) -> Result<(State, Step), LoginError> {

@@ -30,10 +30,6 @@ impl Acceptor {
     pub fn step(&self, _: &mut Exchange, _: &[u8], _: SystemTime) -> Result<Step, Unavailable> {
         Err(Unavailable)
     }
-
-    pub fn accept_backup_token(&self, _: &[u8], _: SystemTime) -> Result<String, Unavailable> {
-        Err(Unavailable)
-    }
 }
 
 pub struct Initiator(());
@@ -44,10 +40,6 @@ impl Initiator {
     }
 
     pub fn login(&self, _: &str) -> Result<(Login, Vec<u8>), Unavailable> {
-        Err(Unavailable)
-    }
-
-    pub fn backup_token(&self, _: &str) -> Result<Vec<u8>, Unavailable> {
         Err(Unavailable)
     }
 }

@@ -53,9 +53,6 @@ pub enum LoginError {
     /// The first token belongs to another mechanism.
     #[error("the client does not use Kerberos; this server accepts only the mechanism GSSAPI")]
     OtherMechanism,
-    /// A request for a backup contains a token that was created for another purpose.
-    #[error("the token was not created for a backup")]
-    NotForBackup,
     /// The named part of a token cannot be decoded.
     #[error("the {0} is malformed")]
     Malformed(&'static str),

@@ -7,7 +7,6 @@
 
 use crate::kerberos::ccache::Credential;
 use crate::kerberos::messages::{Authenticator, GSS_CHECKSUM, GSS_FLAGS_OFFSET, GSS_MUTUAL};
-use crate::kerberos::messages::{BACKUP_BINDINGS, GSS_BINDINGS};
 use crate::kerberos::messages::{aes_key, ap_request, encrypt, random_number, unix_seconds};
 use crate::kerberos::reader::read_file;
 use crate::kerberos::wrap::{Direction, NO_SECURITY_LAYER};
@@ -107,15 +106,6 @@ impl Initiator {
         Ok(Login::start(&credential, true, SystemTime::now()))
     }
 
-    /// Returns a token that requests one backup from the server on `host`. This blocks while it
-    /// requests a ticket from the KDC.
-    ///
-    /// # Errors
-    /// Fails if no ticket for the server can be obtained.
-    pub fn backup_token(&self, host: &str) -> Result<Vec<u8>, InitiatorError> {
-        Ok(backup_token(&self.credential(host)?, SystemTime::now()))
-    }
-
     fn credential(&self, host: &str) -> Result<Credential, InitiatorError> {
         let now = unix_seconds(SystemTime::now());
         // The file is read each time, because the user may have renewed the tickets.
@@ -203,12 +193,6 @@ pub(crate) fn authenticator(
         time: now,
         sequence_number: random_number(),
     }
-}
-
-pub(crate) fn backup_token(credential: &Credential, now: SystemTime) -> Vec<u8> {
-    let mut authenticator = authenticator(&credential.client, false, now);
-    authenticator.checksum.checksum[GSS_BINDINGS].copy_from_slice(BACKUP_BINDINGS);
-    first_token(credential, &authenticator, false)
 }
 
 fn first_token(

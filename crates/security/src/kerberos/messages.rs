@@ -6,7 +6,7 @@ use kerbcore::client::unix_to_kerberos_time;
 use kerbcore::der::{self, TAG_BIT_STRING, encode_integer};
 use kerbcore::messages::Ticket;
 use kerbcore::types::{Checksum, EncryptedData, KerberosTime, encode_realm};
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 use time::{Date, Month};
 
@@ -14,11 +14,6 @@ use time::{Date, Month};
 pub(crate) const AES_TYPES: RangeInclusive<i32> = 17..=20;
 /// The checksum type with which an authenticator carries GSS-API flags (RFC 4121, section 4.1.1).
 pub(crate) const GSS_CHECKSUM: i32 = 0x8003;
-/// The position of the channel bindings in the checksum.
-pub(crate) const GSS_BINDINGS: Range<usize> = 4..GSS_FLAGS_OFFSET;
-/// The channel bindings of a token that requests a backup. Such a token is the whole login. Without
-/// them, an eavesdropper could take a token from a client port to another server's AdminServer.
-pub(crate) const BACKUP_BINDINGS: &[u8; 16] = b"keepright backup";
 /// The position of the GSS-API flags in the checksum.
 pub(crate) const GSS_FLAGS_OFFSET: usize = 20;
 /// The GSS-API flag that asks the server to authenticate too.

@@ -86,17 +86,6 @@ fn each_aes_type_logs_in_with_and_without_mutual_authentication() {
 }
 
 #[test]
-fn backup_needs_a_token_of_its_own_which_succeeds_once() {
-    let server = Server::new();
-    let accept = |token: &[u8]| server.acceptor.accept_backup_token(token, at(0));
-    let token = crate::kerberos::initiator::backup_token(&ann().credential(), at(0));
-    assert_eq!(accept(&token), Ok("ann@EXAMPLE.ORG".to_owned()));
-    assert_eq!(accept(&token), Err(LoginError::Replay(principal("ann"))));
-    let (_, login) = ann().login(false, at(0));
-    assert_eq!(accept(&login), Err(LoginError::NotForBackup));
-}
-
-#[test]
 fn ticket_for_another_service_in_the_same_keytab_is_rejected() {
     let server = Server::with_keytab(&keytab(&[(SERVICE, 1, 18), ("web/localhost", 2, 18)]));
     let mut ticket = changed(|it| (it.service, it.key_version) = (principal("web/localhost"), 2));

@@ -6,28 +6,24 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-mod backup;
+mod authorization;
 mod browser;
 mod connections;
-mod history;
 mod html;
 mod pages;
 mod rates;
 mod response;
 mod shed;
+mod snapshot;
 mod status_page;
-mod stream;
-mod superuser;
 mod template;
 
 use crate::config::{HttpAddress, Monitoring};
 use crate::port::{ClientPort, listen};
-use backup::Backups;
+use authorization::Requester;
 use connections::{Connections, Lease};
-use history::History;
-pub use history::PurgeHistory;
-use http_body_util::Either;
-use hyper::body::Incoming;
+use http_body_util::{Either, Full};
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -39,12 +35,9 @@ use pages::Pages;
 use response::{Response, page, text};
 use status_page::StatusPage;
 use std::convert::Infallible;
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use stream::AnyResponse;
-use superuser::Requester;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -56,8 +49,6 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 struct Site {
     port: Arc<ClientPort>,
     pages: Pages,
-    /// The endpoints that read the data directory, which only the AdminServer has.
-    files: Option<(Backups, History)>,
     /// The TLS acceptor, if TLS is configured.
     tls: Option<Arc<ReloadingAcceptor>>,
 }
@@ -91,12 +82,7 @@ impl Acceptors {
 
 /// Starts the configured HTTP servers. A server that cannot bind its port is logged and skipped.
 /// Must be called within a `LocalSet`.
-pub async fn open(
-    port: Arc<ClientPort>,
-    monitoring: Monitoring,
-    acceptors: Acceptors,
-    purge: PurgeHistory,
-) {
+pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring, acceptors: Acceptors) {
     acceptors.iter().for_each(ReloadingAcceptor::watch_files);
     if let Some(admin) = monitoring.admin {
         let tls = acceptors.admin;
@@ -104,14 +90,7 @@ pub async fn open(
         let protocol = admin.protocol();
         let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
         let port = Arc::clone(&port);
-        let history = History::new(Arc::clone(&port), purge);
-        let files = Some((Backups::new(Arc::clone(&port)), history));
-        let site = Site {
-            port,
-            pages,
-            files,
-            tls,
-        };
+        let site = Site { port, pages, tls };
         site.start("AdminServer", protocol, &address).await;
     }
     for metrics in monitoring.metrics {
@@ -120,12 +99,7 @@ pub async fn open(
         let tls = acceptors.metrics.clone().filter(|_| metrics.tls.is_some());
         let pages = Pages::Metrics(Box::new(metrics));
         let port = Arc::clone(&port);
-        let site = Site {
-            port,
-            pages,
-            files: None,
-            tls,
-        };
+        let site = Site { port, pages, tls };
         site.start("Prometheus", protocol, &address).await;
     }
 }
@@ -138,10 +112,6 @@ impl Site {
         match listen(*port, address.host.as_deref()).await {
             Ok(listener) => {
                 let port = listener.local_addr().map_or(*port, |bound| bound.port());
-                if self.files.is_some() {
-                    let scheme = if self.tls.is_some() { "https" } else { "http" };
-                    self.port.admin.get_or_init(|| (scheme, port));
-                }
                 tracing::info!(%server, ?protocol, port, "started HTTP server");
                 tokio::task::spawn_local(Rc::new(self).accept(listener));
             }
@@ -224,7 +194,7 @@ impl Site {
         request: Request<Incoming>,
         requester: Requester,
         lease: &Lease,
-    ) -> AnyResponse {
+    ) -> hyper::Response<Either<Full<Bytes>, snapshot::Download>> {
         if let Pages::Admin(admin, _) = &self.pages
             && shed::is_requested(&request, &admin.commands)
         {
@@ -233,23 +203,18 @@ impl Site {
                 .map(Either::Left);
         }
         lease.on_request();
-        match &self.files {
-            Some((_, history)) if request.uri().path().starts_with(history::PREFIX) => {
-                history.respond(&request, requester, lease).await
-            }
-            Some((backups, _))
-                if request.method() == Method::GET && request.uri().path() == backup::PATH =>
-            {
-                backups.get(&request, requester, lease).await
-            }
-            _ => self
-                .respond(request, requester.address)
-                .await
-                .map(Either::Left),
+        if let Pages::Admin(admin, _) = &self.pages
+            && snapshot::is_requested(&request, &admin.commands)
+        {
+            return match snapshot::get(&self.port, &request, requester, lease).await {
+                Ok(response) => response.map(Either::Right),
+                Err((status, reason)) => text(status, reason + "\n").map(Either::Left),
+            };
         }
+        self.respond(request, requester).await.map(Either::Left)
     }
 
-    async fn respond(&self, request: Request<Incoming>, peer: IpAddr) -> Response {
+    async fn respond(&self, request: Request<Incoming>, requester: Requester) -> Response {
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
             let problem = "this page is read-only: use GET\n";
             let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
@@ -257,7 +222,7 @@ impl Site {
             response.headers_mut().insert(ALLOW, allowed);
             return response;
         }
-        let page = self.pages.get(&self.port, &request, peer).await;
+        let page = self.pages.get(&self.port, &request, requester).await;
         page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
     }
 }

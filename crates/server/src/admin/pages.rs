@@ -2,13 +2,13 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::authorization::{Requester, is_own_host};
 use super::status_page::{self, StatusPage};
 use super::{Response, browser, page, text};
 use crate::config::{AdminServer, MetricsServer};
 use crate::port::ClientPort;
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
-use std::net::IpAddr;
 use std::rc::Rc;
 
 /// The content type of Prometheus's text format.
@@ -29,6 +29,23 @@ const UNSUPPORTED_COMMANDS: [[&str; 2]; 8] = [
     ["system_properties", "sysp"],
 ];
 
+/// The pages and commands that show paths or sessions.
+const REVEALING: [&str; 11] = [
+    "connections",
+    "cons",
+    "dump",
+    "sessions.json",
+    "stat",
+    "stats",
+    "watches",
+    "watches_by_path",
+    "wchc",
+    "wchp",
+    "znodes.json",
+];
+const FOREIGN_HOST: &str = "The Host header does not name this server. Use its address, or add the \
+    name to admin.allowedHosts.";
+
 /// The set of pages that a port serves.
 pub(super) enum Pages {
     Admin(Box<AdminServer>, Rc<StatusPage>),
@@ -36,12 +53,12 @@ pub(super) enum Pages {
 }
 
 impl Pages {
-    /// Returns the response to a request from `peer`, or `None` if the server is shutting down.
+    /// Returns the response to a request, or `None` if the server is shutting down.
     pub(super) async fn get(
         &self,
         port: &ClientPort,
         request: &Request<Incoming>,
-        peer: IpAddr,
+        requester: Requester,
     ) -> Option<Response> {
         let path = request.uri().path();
         let (admin, status) = match self {
@@ -52,11 +69,22 @@ impl Pages {
             }
             Self::Metrics(_) => return Some(not_found()),
         };
+        let name = path.rsplit('/').next().unwrap_or_default();
+        // With TLS, a browser rejects the certificate under a foreign name.
+        if REVEALING.contains(&name)
+            && !requester.uses_tls
+            && !is_own_host(port.config(), request.headers())
+        {
+            let body = serde_json::json!({ "error": FOREIGN_HOST }).to_string();
+            return Some(page(StatusCode::FORBIDDEN, "application/json", body));
+        }
         Some(match path {
             "/" => status_page::html(&status.values(port).await?),
             "/status.json" => json(format!("{:#}", status.values(port).await?)),
             "/znodes" => browser::html(),
-            "/znodes.json" | "/sessions.json" => browser::json(port, request, peer).await?,
+            "/znodes.json" | "/sessions.json" => {
+                browser::json(port, request, requester.address).await?
+            }
             // The liveness probe passes if the event loop responds at all.
             "/live" => {
                 port.readiness().await?;
@@ -82,7 +110,7 @@ async fn command(port: &ClientPort, name: &str) -> Response {
         return json(port.command(name).await);
     };
     let advice = match *name {
-        "snapshot" => "; use `keepright backup`",
+        "snapshot" => " without streaming=true",
         "restore" => "; use `keepright restore`",
         _ => "",
     };

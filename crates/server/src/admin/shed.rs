@@ -4,10 +4,9 @@
 //!
 //! Spec: `spec/service/tenants.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 
+use super::authorization::{Rejection, Requester, authorize};
 use super::response::{Response, page};
-use super::superuser::{self, Rejection, Requester};
 use crate::port::ClientPort;
-use crate::port::auth::audit;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
@@ -31,11 +30,7 @@ pub(super) async fn post(
     request: Request<Incoming>,
     requester: Requester,
 ) -> Response {
-    let result = run(port, request, requester).await;
-    if result.is_err() && port.config().audit {
-        audit::on_shed(requester.address, None);
-    }
-    let (status, mut body) = match result {
+    let (status, mut body) = match run(port, request, requester).await {
         Ok(fields) => (StatusCode::OK, fields),
         Err((status, reason)) => (status, json!({ "error": reason })),
     };
@@ -51,17 +46,12 @@ async fn run(
     // Closing a connection with an unread body could discard the response.
     let (head, body) = request.into_parts();
     let percentage = percentage(body).await;
-    let user = superuser::authenticate(port, &head.headers, requester)?;
+    authorize(port, &head.headers, requester, "shedConnections").await?;
     let percentage = percentage.ok_or_else(|| {
         let problem = "the body must be a JSON object with a percentage from 0 to 100";
         (StatusCode::BAD_REQUEST, problem.to_owned())
     })?;
     let count = port.shed_connections(percentage);
-    let client = requester.address;
-    tracing::warn!(%client, user, percentage, count, "closing connections at an operator's request");
-    if port.config().audit {
-        audit::on_shed(client, Some((&user, count)));
-    }
     Ok(json!({"connections_shed": count, "percentage_requested": percentage, "error": null}))
 }
 

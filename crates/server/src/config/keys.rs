@@ -498,6 +498,10 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// `local` or `all`.
         "admin.znodeBrowser": OneOf(&["off", "local", "all"]) => Parser::monitoring,
             default "`local`; `off` without a plaintext client port", zookeeper "no";
+        /// Further [names of this server](../operators/monitoring.md#host-names), separated by commas,
+        /// or `*`.
+        "admin.allowedHosts": Text => Parser::monitoring,
+            default "none", zookeeper "no";
         /// With `admin.forceHttps`, requires a client certificate trusted by
         /// `ssl.quorum.trustStore.location`.
         "admin.needClientAuth": Switch => Parser::monitoring,

@@ -244,12 +244,6 @@ impl Parser {
         config.snapshots_by_size = snap_size_kb.is_none() && self.text("snapCount").is_none();
         // As in ZooKeeper, at least three snapshots are kept.
         config.snap_retain_count = config.snap_retain_count.max(3);
-        let is_set = |key| self.values.contains_key(key);
-        let has_autopurge =
-            is_set("autopurge.snapRetainCount") || is_set("autopurge.purgeInterval");
-        if has_autopurge && !is_set("history.retentionHours") {
-            config.history.hours = 0;
-        }
         config.throttling.connections.weights = self.connection_weights();
         config.four_letter_commands = self.enabled_commands(config.service.read_only_mode);
 

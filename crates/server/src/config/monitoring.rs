@@ -24,7 +24,7 @@ pub struct Monitoring {
     pub admin: Option<AdminServer>,
     /// The Prometheus endpoints: at most one for HTTP, and one for HTTPS.
     pub metrics: Vec<MetricsServer>,
-    /// The shortest interval between two backups over HTTP (`admin.rateLimiterIntervalInMS`).
+    /// The shortest interval between two backups over the network (`admin.rateLimiterIntervalInMS`).
     /// `None` if they are disabled (`admin.snapshot.enabled`).
     pub backup_interval: Option<Duration>,
     /// The log filter (`logLevel`). It overrides `RUST_LOG`.
@@ -42,6 +42,8 @@ pub struct AdminServer {
     pub tls: Option<Tls>,
     /// Whether the port accepts plaintext HTTP even if TLS is enabled.
     pub allow_plaintext: bool,
+    /// Further names under which clients reach the AdminServer (`admin.allowedHosts`).
+    pub allowed_hosts: Vec<String>,
     /// The clients that may use the znode browser, if `admin.znodeBrowser` is set.
     pub znode_browser: Option<BrowserAccess>,
 }
@@ -196,7 +198,9 @@ impl Parser {
             "local" => BrowserAccess::Local,
             _ => BrowserAccess::Off,
         });
+        let hosts = self.text("admin.allowedHosts").unwrap_or_default();
         Ok(AdminServer {
+            allowed_hosts: hosts.split(',').map(|it| it.trim().to_owned()).collect(),
             znode_browser,
             tls: tls.transpose()?,
             allow_plaintext: !tls_only,

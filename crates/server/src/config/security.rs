@@ -20,6 +20,8 @@ pub struct Security {
     pub digest: DigestAlgorithm,
     /// The digest id (`user:hash`) of the superuser, who bypasses ACLs.
     pub super_digest: Option<String>,
+    /// The password of the owner of the data directory, which a starting server generates.
+    pub owner_password: Option<String>,
     /// The certificate subject of the superuser.
     pub super_subject: Option<String>,
     /// The SASL user names of the superusers.
@@ -77,6 +79,7 @@ impl Parser {
         let mut security = Security {
             digest,
             super_digest: self.super_digest(digest)?,
+            owner_password: None,
             super_subject: self.text("X509AuthenticationProvider.superUser"),
             super_users: self.super_users(),
             sasl: self.has_provider(SASL_PROVIDER) || mechanism.is_some(),

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::{Distribution, Sizes};
+use super::{Aggregate, Distribution, Sizes};
 use keepright_service::leader::NO_CXID;
 use keepright_service::replica::State;
 use keepright_service::{PeerMsg, Replica, ZooKeeper};
@@ -63,6 +63,11 @@ pub struct ProtocolMetrics {
     pub commit_latency: Distribution,
     /// The time from a transaction's creation until this server applied it.
     pub applied: Distribution,
+    /// The number of transactions that each flush has made durable.
+    pub batches: Distribution,
+    /// The time from a proposal of this leader until each learner acknowledged it. One proposal for
+    /// each learner is measured at a time.
+    pub acks: VecMap<ServerId, Aggregate>,
 }
 
 /// The server's role at the end of an event loop iteration.
@@ -171,6 +176,8 @@ pub struct ProtocolTracker {
     in_flight: VecDeque<Run>,
     /// The learners that are synchronizing.
     learners: VecMap<ServerId, (Epoch, SyncMode)>,
+    /// For each learner, the proposal whose acknowledgement is being timed.
+    timed: VecMap<ServerId, (Zxid, Instant)>,
 }
 
 impl ProtocolTracker {
@@ -189,6 +196,7 @@ impl ProtocolTracker {
             begin: Zxid::ZERO,
             in_flight: VecDeque::new(),
             learners: VecMap::new(),
+            timed: VecMap::new(),
         }
     }
 
@@ -213,6 +221,7 @@ impl ProtocolTracker {
             self.learners
                 .retain(|peer, _| leads && !learners.contains(*peer));
         }
+        self.time_acks(now, state);
         let history = &state.zab().storage().history;
         if self.positions.is_none() {
             self.begin = history.last_zxid();
@@ -239,6 +248,26 @@ impl ProtocolTracker {
             from: former.unwrap_or(to),
             to,
         })
+    }
+
+    fn time_acks(&mut self, now: Instant, state: &State) {
+        let Some(broadcast) = state.zab().broadcast() else {
+            return self.timed.clear();
+        };
+        let last = state.zab().storage().history.last_zxid();
+        for (peer, acked) in &broadcast.acked {
+            match self.timed.get(peer) {
+                Some(&(zxid, since)) if zxid <= *acked => {
+                    let acks = self.metrics.acks.entry(*peer).or_default();
+                    acks.add(now.duration_since(since).as_millis() as u64);
+                    self.timed.remove(peer);
+                }
+                None if self.positions.is_some_and(|it| it.last < last) => {
+                    self.timed.insert(*peer, (last, now));
+                }
+                Some(_) | None => {}
+            }
+        }
     }
 
     fn update_phase(&mut self, now: Instant, replica: &Replica, state: &State) {
@@ -338,7 +367,10 @@ impl ProtocolTracker {
             metrics.proposals_received += record(&mut metrics.proposal_latency, from.last, to.last);
         }
         if phase != Phase::Observing {
-            record(&mut metrics.durable, from.durable, to.durable);
+            let count = record(&mut metrics.durable, from.durable, to.durable);
+            if count > 0 {
+                metrics.batches.add(count);
+            }
         }
         let (count, ages) = match phase {
             Phase::Leading => (&mut metrics.committed, &mut metrics.quorum),

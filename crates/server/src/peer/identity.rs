@@ -48,6 +48,8 @@ pub struct Identity {
     pub(crate) reset_key: Arc<hmac::Key>,
     /// Whether the host name is verified for a peer that dials, and for a peer that is dialed.
     verify_hostnames: [bool; 2],
+    /// Whether peers need no credentials.
+    accepts_all: bool,
     /// The first expiry in each store. The list is empty without certificates.
     pub expiries: Vec<Expiry>,
 }
@@ -95,6 +97,7 @@ impl Identity {
             server,
             reset_key: Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &reset_key)),
             verify_hostnames,
+            accepts_all,
             expiries,
         })
     }
@@ -109,9 +112,9 @@ impl Identity {
         tls::verify_host(&chain.unwrap_or_default(), host)
     }
 
-    /// Returns whether the certificate of a peer that dials must match its configured host.
-    pub(crate) fn verifies_dialing_hosts(&self) -> bool {
-        self.verify_hostnames[0]
+    /// Returns whether a peer proves that it belongs to the ensemble, even if its host is unknown.
+    pub(crate) fn authenticates_any_host(&self) -> bool {
+        !self.accepts_all && !self.verify_hostnames[0]
     }
 }
 

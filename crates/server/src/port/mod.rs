@@ -28,6 +28,7 @@ pub mod connection;
 mod exchange;
 mod limits;
 mod monitoring;
+pub(crate) mod operator;
 pub mod scheduler;
 mod threads;
 mod view_slot;
@@ -38,6 +39,7 @@ pub use monitoring::alarms::{AlarmInputs, AlarmLog};
 pub use monitoring::overview::{Overview, RequestCounts, SessionConnection};
 use monitoring::stats::Stats;
 pub use monitoring::status::{StartupTimes, Status};
+pub(crate) use monitoring::usage::identity;
 pub use threads::Threads;
 
 use crate::config::Config;
@@ -60,7 +62,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock, RwLock};
+use std::sync::{Arc, RwLock};
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 use threads::Dispatcher;
@@ -159,8 +161,7 @@ pub struct ClientPort {
     mask: TraceMask,
     /// The plaintext port and the TLS port.
     bindings: [Mutex<Binding>; 2],
-    /// The URL scheme and the port of the AdminServer, once it listens.
-    pub admin: OnceLock<(&'static str, u16)>,
+    pub(crate) operator: operator::Operator,
 }
 
 /// The state of one of the two client ports.
@@ -273,7 +274,7 @@ impl ClientPort {
             rate_limits: limits::rate_limit::RateLimits::new(),
             sampler: monitoring::usage::Sampler::default(),
             log_limiter: LogLimiter::default(),
-            admin: OnceLock::new(),
+            operator: operator::Operator::new(),
             mask: TraceMask::default(),
             bindings: PortKind::ALL.map(|kind| {
                 Mutex::new(Binding {
@@ -462,7 +463,8 @@ impl ClientPort {
         self.socket_count.fetch_sub(1, Relaxed);
         self.sessionless.lock().remove(&id);
         let handle = self.connections.lock().remove(&id);
-        if handle.is_some() {
+        if let Some(handle) = handle {
+            self.operator.writers.on_closed(&handle);
             self.scheduler.lock().on_closed(id);
             self.requested.notify_one();
         }
@@ -506,11 +508,6 @@ impl ClientPort {
         Some((is_ready, mode.name()))
     }
 
-    /// Returns the verifier of Kerberos logins, if they are configured.
-    pub fn kerberos(&self) -> Option<&keepright_security::kerberos::Acceptor> {
-        self.kerberos.as_ref()
-    }
-
     /// Returns the configuration of the server.
     pub fn config(&self) -> &Config {
         &self.config
@@ -537,6 +534,11 @@ impl ClientPort {
                 closed += 1;
             }
         }
+        tracing::warn!(
+            percentage,
+            closed,
+            "closing connections at an operator's request"
+        );
         closed
     }
 

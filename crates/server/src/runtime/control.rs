@@ -30,7 +30,7 @@ pub(crate) enum Control {
     LogStatus,
     /// Requests the current tree, for the scrubber.
     Tree(Sender<Tree>),
-    /// See [`crate::admin::PurgeHistory`].
+    /// See [`crate::port::operator::PurgeHistory`].
     PurgeHistory(Zxid, oneshot::Sender<Result<bool, StorageError>>),
     /// The loop drops the sender when it has handled the report.
     ZooKeeper(Report, oneshot::Sender<()>),

@@ -337,6 +337,7 @@ fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
         is_memory_corrupt: server.is_memory_corrupt(),
         snapshot_error: io.log.last_snapshot_error(),
         expiries: expiries(server),
+        history: io.log.history_start(),
         now: io.time_of_day(),
     };
     inputs.alarms(io.port.config())
@@ -352,6 +353,7 @@ pub(super) fn status(server: &Server) -> Status {
     let transport = server.link_layer.transport();
     Status {
         flushes: server.io.flushes.times.clone(),
+        queued_saves: server.io.flushes.queued.clone(),
         slow_flushes: server.io.flushes.slow,
         snapshot_errors: server.io.log.snapshot_errors(),
         history: server.io.log.history_start(),

@@ -126,7 +126,7 @@ fn stores_data(operation: &Operation) -> bool {
         Operation::Create { .. }
         | Operation::SetData { .. }
         | Operation::SetAcl { .. }
-        | Operation::RaiseSequence { .. } => true,
+        | Operation::RaiseCounter { .. } => true,
         Operation::Keeper(write) => matches!(write, KeeperWrite::CreateIfNotExists { .. }),
         Operation::Delete { .. } | Operation::Check { .. } => false,
     }

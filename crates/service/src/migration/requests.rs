@@ -186,7 +186,15 @@ fn request(operation: &Operation) -> Request {
         Operation::SetAcl { path, acl, version } => Request::SetAcl { path, acl, version },
         Operation::Check { path, version } => Request::Check { path, version },
         Operation::Keeper(write) => Request::KeeperWrite(write),
-        Operation::RaiseSequence { path, to } => Request::RaiseSequence { path, to },
+        Operation::RaiseCounter {
+            path,
+            is_version,
+            to,
+        } => Request::RaiseCounter {
+            path,
+            is_version,
+            to,
+        },
     }
 }
 

@@ -99,7 +99,7 @@ impl Write {
 impl Operation {
     /// Returns whether ZooKeeper lacks the operation.
     pub(crate) fn is_extension(&self) -> bool {
-        matches!(self, Self::Keeper(_) | Self::RaiseSequence { .. })
+        matches!(self, Self::Keeper(_) | Self::RaiseCounter { .. })
     }
 
     fn makes_ephemeral(&self) -> bool {
@@ -123,7 +123,7 @@ impl Operation {
             Self::SetAcl { path, acl, .. } => path.len() + acl_weight(acl),
             Self::Delete { path, .. }
             | Self::Check { path, .. }
-            | Self::RaiseSequence { path, .. }
+            | Self::RaiseCounter { path, .. }
             | Self::Keeper(
                 KeeperWrite::CheckNotExists { path, .. }
                 | KeeperWrite::CheckStat { path, .. }
@@ -176,8 +176,12 @@ pub enum Operation {
     Check { path: String, version: i32 },
     /// One of ClickHouse Keeper's operations.
     Keeper(KeeperWrite),
-    /// Raises the sequence counter of a znode.
-    RaiseSequence { path: String, to: i32 },
+    /// Raises the sequence counter or the version of a znode.
+    RaiseCounter {
+        path: String,
+        is_version: bool,
+        to: i32,
+    },
 }
 
 /// A request that a server handles without the leader.
@@ -276,7 +280,7 @@ impl Disposition {
                 Self::Write(Write::Multi(vec![Operation::Keeper(requested)]), form)
             }
             // These are valid only inside a multi.
-            Request::Check { .. } | Request::RaiseSequence { .. } => {
+            Request::Check { .. } | Request::RaiseCounter { .. } => {
                 reject(ErrorCode::Unimplemented)
             }
             _ if request.class().is_write() => match operation(request) {
@@ -352,10 +356,18 @@ fn operation(request: Request) -> Option<(Operation, ResponseKind)> {
             let form = ResponseKind::Keeper(KeeperResultKind::of(&requested));
             (Operation::Keeper(requested), form)
         }
-        Request::RaiseSequence { path, to } => {
-            let form = KeeperResultKind::Several(jute::opcode::RAISE_SEQUENCE);
+        Request::RaiseCounter {
+            path,
+            is_version,
+            to,
+        } => {
+            let form = KeeperResultKind::Several(jute::opcode::RAISE_COUNTER);
             (
-                Operation::RaiseSequence { path, to },
+                Operation::RaiseCounter {
+                    path,
+                    is_version,
+                    to,
+                },
                 ResponseKind::Keeper(form),
             )
         }

@@ -26,6 +26,6 @@ pub mod prepare;
 pub(crate) mod response;
 pub(crate) mod size;
 
+mod counters;
 pub(crate) mod rounds;
 mod runs;
-mod sequence;

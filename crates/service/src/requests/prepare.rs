@@ -13,7 +13,7 @@ use crate::hooks::condition::Condition::MayOwnEphemerals;
 use crate::payload::{agreed, new_txn};
 use crate::requests::classify::Operation;
 use crate::requests::keeper;
-use crate::requests::{sequence, visible, work};
+use crate::requests::{counters, visible, work};
 use crate::tenants::{LIMITS_PATH, Limits};
 use keepright_types::Zxid;
 use keepright_wire::jute::CreateMode;
@@ -98,7 +98,7 @@ pub fn operation(
             Ok(TxnBody::Check { path, version })
         }
         Operation::Keeper(requested) => keeper::writes::operation(tree, requester, requested),
-        Operation::RaiseSequence { .. } => Err(ErrorCode::Unimplemented), // It needs a multi.
+        Operation::RaiseCounter { .. } => Err(ErrorCode::Unimplemented), // It needs a multi.
     }
 }
 
@@ -124,9 +124,11 @@ pub fn multi(tree: &Tree, zxid: Zxid, requester: Requester, operations: Vec<Oper
     let mut extra_work = 0;
     for (number, requested) in operations.into_iter().enumerate() {
         let prepared = match requested {
-            Operation::RaiseSequence { path, to } => {
-                sequence::raise(&scratch, zxid, requester, path, to)
-            }
+            Operation::RaiseCounter {
+                path,
+                is_version,
+                to,
+            } => counters::raise(&scratch, zxid, requester, path, is_version, to),
             requested => operation(&scratch, requester, requested),
         };
         match prepared {

@@ -112,7 +112,7 @@ impl Reader<'_> {
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
-            | Request::RaiseSequence { .. }
+            | Request::RaiseCounter { .. }
             | Request::CloseSession
             | Request::Sync { .. }
             | Request::Check { .. }

@@ -19,16 +19,19 @@
 pub(crate) mod completeness;
 pub(crate) mod manifest;
 pub mod new_ensemble;
+mod sources;
 
 use crate::backup::completeness::{Outline, oldest_state, outline};
 pub use crate::backup::manifest::Manifest;
 use crate::backup::new_ensemble::{MAX_FIRST_EPOCH, Summary, default_epoch};
+use crate::backup::sources::unpack;
 use crate::directory::examined_dir::ExaminedDir;
 use crate::directory::layout::Layout;
 use crate::disk::checksummed::read_if_exists;
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::log::format::HEADER;
+use crate::log::limits::Limits;
 use crate::log::log_reader::{LogReader, Part};
 use crate::log::replacement::pending_replacement;
 use crate::metadata;
@@ -36,13 +39,12 @@ use crate::recovery::{OnCorruption, Recovered, examine, examine_complete};
 use crate::retention::purge_lock::PurgeLock;
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
-use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use keepright_service::ZooKeeper;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::{DiskState, History, Storage};
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
@@ -87,7 +89,7 @@ pub enum BackupError {
     #[error("{} keeps changing: try again when the ensemble is stable", .0.display())]
     KeepsChanging(PathBuf),
     /// The target directory of a restore is not empty.
-    #[error("{} contains data: move it away with `keepright reset-data`", .dir.display())]
+    #[error("{} contains data: to move it aside and replace it, pass --yes", .dir.display())]
     NotEmpty {
         /// The `version-2` directory that contains files.
         dir: PathBuf,
@@ -107,7 +109,7 @@ pub enum BackupError {
     },
     /// Old data next to the target has accepted this epoch, which is not below the new one.
     #[error(
-        "the data that was moved away here has been in epoch {known}: restore with --epoch {} on all servers",
+        "the old data here has been in epoch {known}: restore with --epoch {} on all servers",
         default_epoch(*.known)
     )]
     EpochAlreadyUsed {
@@ -290,6 +292,7 @@ impl Files {
                     missing.next_if_eq(&&entry);
                 }
             }
+            bytes.resize(bytes.len() + Limits::default().end_bytes, 0);
             add(path, bytes.len() as u64, &mut &bytes[..])?;
         }
         if self.have_changed(layout).map_err(io::Error::other)? {
@@ -323,9 +326,17 @@ fn load(layout: &Layout) -> Result<Recovered<ZooKeeper>, StorageError> {
 }
 
 /// Loads an unpacked archive, and compares it with its manifest.
+///
+/// An archive from another tool has none. It may lack the end of the history, because that tool may
+/// have copied the log of a running server before its other files.
 fn load_archive(copy: &Layout) -> Result<Recovered<ZooKeeper>, BackupError> {
-    let loaded = load(copy)?;
-    if let Some(recorded) = Manifest::read(&copy.snapshots())? {
+    let manifest = Manifest::read(&copy.snapshots())?;
+    let loaded = examine(copy, &ZooKeeperCodec::default())?;
+    let corruption = loaded.storage.corruption.as_ref();
+    if manifest.is_some() || corruption.is_some_and(|it| !it.runs.is_empty()) {
+        loaded.check(copy, OnCorruption::Fail)?;
+    }
+    if let Some(recorded) = manifest {
         let found = Manifest::of(&loaded, recorded.zxid);
         if !recorded.matches(found) {
             return Err(BackupError::WrongState { recorded, found });
@@ -565,46 +576,120 @@ pub struct RestorePoint {
     pub epoch: Option<Epoch>,
 }
 
-/// Creates a data directory from a backup, for starting a new ensemble. The same backup and options
-/// always produce the same state, so each server can restore its own copy. `file` is the name of
-/// `archive` in error messages.
+/// Creates a data directory from a backup, like [`Restoration`].
 ///
 /// # Errors
-/// Fails if the target contains data or is in use, if the backup is corrupt, or if it does not
-/// contain the requested zxid. Also fails if old data next to the target has reached the new epoch,
-/// because servers that still have such data would be mistaken for members of the new ensemble.
+/// Also fails if the target contains data.
 pub fn restore(
     archive: &mut dyn Read,
     file: &Path,
     target: &Layout,
     start: RestorePoint,
 ) -> Result<Summary, BackupError> {
-    // Check this first, so that no error advises moving a directory in use.
-    target.ensure_unused()?;
-    // `Layout::move_aside` leaves only the metadata of a wiped disk.
-    let was_reset =
-        matches!(metadata::read(target), Ok(Some(it)) if it.disk_state == DiskState::Wiped);
-    let is_marker = |entry: fs::DirEntry| was_reset && target.metadata().contains(&entry.path());
-    for dir in [target.snapshots(), target.logs()] {
-        let mut entries = dir.read_dir().into_iter().flatten();
-        if !entries.all(|entry| entry.is_ok_and(is_marker)) {
-            return Err(BackupError::NotEmpty { dir });
+    let restoration = Restoration::of_archive(archive, file, target, start)?;
+    match restoration.occupied() {
+        Some(dir) => Err(BackupError::NotEmpty { dir }),
+        None => {
+            let summary = restoration.summary;
+            restoration.commit()?;
+            Ok(summary)
         }
     }
-    let examined = ExaminedDir::read(target.clone(), ZooKeeperCodec::default())?;
-    let scratch = Scratch(target.data_dir.join(SCRATCH));
-    drop(Scratch(scratch.0.clone()));
-    let copy = Layout::new(&scratch.0, &scratch.0);
-    fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
-    unpack(archive, &copy.snapshots()).map_err(file_error(file))?;
-    let (storage, summary) = restored_state(&copy, file, start)?;
-    let known = epoch_of_data_beside(target);
-    if storage.current_epoch <= known {
-        return Err(BackupError::EpochAlreadyUsed { known });
+}
+
+/// The first state of a new ensemble, from a backup. The same backup and options always produce the
+/// same state, so each server can restore its own copy.
+pub struct Restoration {
+    /// A description of the new ensemble.
+    pub summary: Summary,
+    storage: Storage<ZooKeeper>,
+    target: Layout,
+}
+
+impl Restoration {
+    /// Reads a backup, any other tar archive of a data directory, or one snapshot. `file` is its name
+    /// in error messages.
+    ///
+    /// # Errors
+    /// Fails if the target is in use, if the backup is corrupt, or if it does not contain the
+    /// requested zxid. Also fails if old data in the target has reached the new epoch, because servers
+    /// that still have such data would be mistaken for members of the new ensemble.
+    pub fn of_archive(
+        archive: &mut dyn Read,
+        file: &Path,
+        target: &Layout,
+        start: RestorePoint,
+    ) -> Result<Self, BackupError> {
+        Self::of(&mut |dir| unpack(archive, dir), file, target, start)
     }
-    let mut dir = examined.open()?;
-    new_ensemble::install(&mut dir, storage)?;
-    Ok(summary)
+
+    /// Reads a data directory, or its directory `version-2`. It may be that of the target.
+    ///
+    /// # Errors
+    /// Fails like [`Self::of_archive`].
+    pub fn of_directory(
+        source: &Path,
+        target: &Layout,
+        start: RestorePoint,
+    ) -> Result<Self, BackupError> {
+        let is_target = keepright_platform::fs::is_same_file(source, &target.data_dir);
+        let logs = Some(target.logs()).filter(|it| is_target && *it != target.snapshots());
+        let mut all = [source].into_iter().chain(logs.as_deref());
+        let mut fill = |dir: &Path| all.try_for_each(|it| sources::copy(it, dir));
+        Self::of(&mut fill, source, target, start)
+    }
+
+    /// Reads the files that `fill` puts into an empty directory.
+    fn of(
+        fill: &mut dyn FnMut(&Path) -> io::Result<()>,
+        file: &Path,
+        target: &Layout,
+        start: RestorePoint,
+    ) -> Result<Self, BackupError> {
+        target.ensure_unused()?;
+        let scratch = Scratch(target.data_dir.join(SCRATCH));
+        drop(Scratch(scratch.0.clone()));
+        let copy = Layout::new(&scratch.0, &scratch.0);
+        fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
+        fill(&copy.snapshots()).map_err(file_error(file))?;
+        sources::name_lone_snapshot(&copy, file)?;
+        let (storage, summary) = restored_state(&copy, file, start)?;
+        let known = epoch_of_data_beside(target);
+        if storage.current_epoch <= known {
+            return Err(BackupError::EpochAlreadyUsed { known });
+        }
+        Ok(Self {
+            summary,
+            storage,
+            target: target.clone(),
+        })
+    }
+
+    /// Returns a directory of the target that has data.
+    pub fn occupied(&self) -> Option<PathBuf> {
+        let target = &self.target;
+        // `Layout::move_aside` leaves only the metadata of a wiped disk.
+        let was_reset =
+            matches!(metadata::read(target), Ok(Some(it)) if it.disk_state == DiskState::Wiped);
+        let is_marker = |it: fs::DirEntry| was_reset && target.metadata().contains(&it.path());
+        [target.snapshots(), target.logs()].into_iter().find(|dir| {
+            let mut entries = dir.read_dir().into_iter().flatten();
+            !entries.all(|entry| entry.is_ok_and(is_marker))
+        })
+    }
+
+    /// Moves any data of the target aside, and writes the new state. Returns the directories with
+    /// the old data.
+    ///
+    /// # Errors
+    /// Fails if the target is in use, or if a file system call fails.
+    pub fn commit(self) -> Result<Vec<PathBuf>, StorageError> {
+        let moved = self.occupied().map(|_| self.target.move_aside());
+        let moved = moved.transpose()?.unwrap_or_default();
+        let mut dir = ExaminedDir::read(self.target, ZooKeeperCodec::default())?.open()?;
+        new_ensemble::install(&mut dir, self.storage)?;
+        Ok(moved.into_iter().map(|(_, to)| to).collect())
+    }
 }
 
 /// Returns the highest accepted epoch in any subdirectory of the target, such as old data that was
@@ -616,21 +701,6 @@ fn epoch_of_data_beside(target: &Layout) -> Epoch {
         text.lines().next()?.trim().parse().ok() // The second line is a checksum.
     });
     Epoch(epochs.max().unwrap_or(0))
-}
-
-/// Extracts the regular files of a backup into `dir`, ignoring their directories in the archive.
-fn unpack(archive: &mut dyn Read, dir: &Path) -> io::Result<()> {
-    let mut archive = tar::Archive::new(GzDecoder::new(BufReader::new(archive)));
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        let name = entry.path()?.file_name().map(|name| dir.join(name));
-        if let Some(path) = name.filter(|_| entry.header().entry_type().is_file()) {
-            io::copy(&mut entry, &mut File::create_new(path)?)?;
-        }
-    }
-    // Read to the end, so that the trailing gzip checksum is verified.
-    io::copy(&mut archive.into_inner(), &mut io::sink())?;
-    Ok(())
 }
 
 /// Builds the initial state of a new ensemble from the unpacked backup in `copy`.

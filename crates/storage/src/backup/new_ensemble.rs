@@ -1,4 +1,4 @@
-//! Starts a new ensemble from the data of an old one, for `restore` and `force-new-cluster`.
+//! Starts a new ensemble from the data of an old one, for `restore`.
 //!
 //! The data may lack transactions that the old ensemble acknowledged, so nothing that depends on
 //! the old ensemble may continue:
@@ -44,6 +44,8 @@ pub struct Summary {
     pub id: EnsembleId,
     /// The last transaction of the old ensemble that the new one includes.
     pub last: Zxid,
+    /// The last transaction that the old files mention, if they lack it.
+    pub missing_through: Option<Zxid>,
     /// The number of znodes in the new ensemble.
     pub znodes: usize,
     /// The number of sessions that end.
@@ -112,6 +114,7 @@ pub(crate) fn derive(
     let summary = Summary {
         id: lineage.ensemble(),
         last,
+        missing_through: old.corruption.as_ref().map(|it| it.end),
         znodes: tree.znode_count(),
         sessions,
         ephemerals: znodes_before - tree.znode_count(),
@@ -182,7 +185,7 @@ pub(crate) fn install(
     dir.store.finish()
 }
 
-/// A new ensemble that is ready to replace the data of one server (`keepright force-new-cluster`).
+/// A new ensemble that is ready to replace the data of one server (`keepright restore --config zoo.cfg`).
 ///
 /// The value holds the lock of the data directory, so the server cannot start in the meantime.
 pub struct ForcedEnsemble {

@@ -69,6 +69,11 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
         &self.history
     }
 
+    /// Returns whether transactions are missing after [`Self::history`].
+    pub fn has_gaps(&self) -> bool {
+        (self.content.iter()).any(|it| it.storage.corruption.is_some())
+    }
+
     /// Returns the value that [`DataDir::set_migrating`] has stored last.
     pub fn is_migrating(&self) -> bool {
         self.content

@@ -291,7 +291,7 @@ impl Disk {
         let fill = || {
             let appender = Appender {
                 disk: self,
-                file: self.call(Call::Create(path), |_| Ok(File::create(path)?.into()))?,
+                file: self.call(Call::Create(path), |_| Ok(create_private(path)?.into()))?,
                 path,
                 length: 0,
                 unflushed: 0,
@@ -434,7 +434,7 @@ impl Disk {
     /// entry durable.
     pub(crate) fn create(&self, path: &Path) -> Result<OpenFile, StorageError> {
         self.check_pinned(path)?;
-        let new = || File::options().write(true).create_new(true).open(path);
+        let new = || keepright_platform::fs::private_file().open(path);
         self.call(Call::CreateNew(path), |_| Ok(new()?.into()))
             .map_err(StorageError::io("create", path))
     }
@@ -487,6 +487,13 @@ impl Disk {
             Some(parent) => self.sync_dir(parent),
         }
     }
+}
+
+/// Creates or empties a file. Only its owner may read a new one, because ACLs protect the data.
+fn create_private(path: &Path) -> io::Result<File> {
+    let mut options = keepright_platform::fs::private_file();
+    options.create_new(false).create(true).truncate(true);
+    options.open(path)
 }
 
 fn make_dir(dir: &Path) -> io::Result<()> {

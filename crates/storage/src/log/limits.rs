@@ -12,6 +12,8 @@ pub struct Limits {
     pub write_buffer_bytes: usize,
     /// A log that is shorter than this is not preallocated.
     pub min_preallocated_log_bytes: u64,
+    /// At least this many zeros follow the last record, because other parsers look for them.
+    pub end_bytes: usize,
     /// A longer log is written in whole blocks of this size.
     pub block_bytes: u64,
     /// The step by which a large file is shrunk before it is removed.
@@ -27,6 +29,7 @@ impl Default for Limits {
             metadata_bytes: 8 << 10,
             write_buffer_bytes: 1 << 20,
             min_preallocated_log_bytes: 4 << 10,
+            end_bytes: 12,
             block_bytes: 4 << 10,
             shrink_step_bytes: 4 << 20,
         }

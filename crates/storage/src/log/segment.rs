@@ -79,7 +79,8 @@ impl Segment {
         let is_intact =
             crc32fast::hash(&self.last_block) == self.last_block_checksum.clone().finalize();
         if end < disk.limits.min_preallocated_log_bytes || !is_intact {
-            disk.write_at(&self.file, &self.path, self.length, bytes)?;
+            let padded = [bytes, &vec![0; disk.limits.end_bytes]].concat();
+            disk.write_at(&self.file, &self.path, self.length, &padded)?;
         } else {
             self.write_blocks(disk, bytes)?;
         }
@@ -101,7 +102,7 @@ impl Segment {
         let block = disk.limits.block_bytes;
         let start = self.length - self.last_block.len() as u64;
         let records_end = self.length + bytes.len() as u64;
-        let mut end = records_end.next_multiple_of(block);
+        let mut end = (records_end + disk.limits.end_bytes as u64).next_multiple_of(block);
         if records_end >= self.allocated && bytes.len() < LARGE_WRITE_BYTES {
             end += records_end.min(MAX_PREALLOCATION_BYTES) / block * block;
         }

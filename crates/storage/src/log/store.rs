@@ -587,7 +587,8 @@ mod tests {
             let save = script.step(Op::Append(2));
             assert_eq!(write(&mut opened.store, &[save], 1), 1);
             if let Some(log) = &mut opened.store.log {
-                assert_eq!(log.length, log.path.metadata().unwrap().len());
+                let zeros = opened.store.disk.limits.end_bytes as u64;
+                assert_eq!(log.length + zeros, log.path.metadata().unwrap().len());
                 log.length = opened.store.disk.limits.max_segment_bytes;
             }
         }

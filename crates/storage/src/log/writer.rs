@@ -335,7 +335,7 @@ fn start_demanded_purge<P: Payload, C: Codec<P>>(
     let status = Arc::clone(&snapshots.status);
     snapshots.run(Box::new(move || {
         let purged = purge_all(&layout, &codec, &disk, &snapshot, end, through);
-        status.update_start(&layout);
+        status.update_start(&layout, &disk);
         done(purged);
     }));
 }

@@ -190,11 +190,7 @@ fn missing_last_logs_are_detected_within_and_across_epochs() {
         }
         for _ in 0..2 {
             let text = recovery_error(&layout);
-            for word in [
-                "log.200000001",
-                "keepright force-new-cluster",
-                "keepright.logmeta",
-            ] {
+            for word in ["log.200000001", "keepright restore", "keepright.logmeta"] {
                 assert!(text.contains(word), "{text}");
             }
         }

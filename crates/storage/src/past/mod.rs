@@ -10,10 +10,12 @@ mod changes;
 mod point;
 #[cfg(test)]
 mod tests;
+mod transfer;
 
 pub use crate::retention::Start;
 pub use changes::{Depth, Scope};
 pub use point::Point;
+pub use transfer::receive_subtree;
 
 use crate::directory::layout::{Layout, file_name};
 use crate::disk::files;
@@ -28,16 +30,14 @@ use crate::snapshots::compress;
 use crate::zookeeper::ZooKeeperCodec;
 use keepright_types::Zxid;
 use keepright_wire::jute;
-use keepright_wire::znode::{Node, Tree, Txn, TxnBody};
+use keepright_wire::znode::Txn;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::SystemTime;
+use transfer::Sender;
 
 /// The amount by which the clock of a client may be ahead, in milliseconds.
 const MAX_CLOCK_LEAD_MS: i64 = 5000;
-/// The approximate size of a znode without its path and its data.
-const ZNODE_BYTES: usize = 96;
 
 /// The reason why a part of the history cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +53,12 @@ pub enum PastError {
     /// The point is after this last zxid.
     #[error("{0} is in the future: the history of this server ends at zxid {end:#x}", end = .1.0)]
     Future(Point, Zxid),
+    /// No transaction has this zxid. The second one is the last before it.
+    #[error(
+        "no transaction has the zxid {:#x}, and the last one before it is {:#x}; check the number",
+        .0.0, .1.0
+    )]
+    Unknown(Zxid, Zxid),
     /// Transactions are missing.
     #[error(
         "this server lacks the history after zxid {:#x}, because {cause}; it continues at zxid {:#x}",
@@ -69,11 +75,9 @@ pub enum PastError {
     /// The only snapshot before the point has some of the changes up to this zxid.
     #[error("the history starts with a fuzzy snapshot of ZooKeeper: choose zxid {:#x} or a later one", .0.0)]
     Fuzzy(Zxid),
-    /// The subtree exceeds this number of bytes.
-    #[error(
-        "the subtree needs more than {0} bytes of the server's memory: read its children separately"
-    )]
-    TooLarge(u64),
+    /// The recipient of a subtree has failed.
+    #[error("cannot send the subtree: {0}")]
+    Stream(#[from] io::Error),
     /// The directory has no committed snapshot.
     #[error("this server has no history at the moment: try again, or try another server")]
     Empty,
@@ -105,8 +109,6 @@ impl Cursor {
 pub struct Past {
     /// The earliest state that can be read.
     pub start: Start,
-    /// The limit on the logical size of a subtree. The default is unlimited.
-    pub max_bytes: u64,
     end: Zxid,
     snapshots: Vec<(Zxid, PathBuf)>,
     logs: Vec<(Zxid, PathBuf)>,
@@ -130,7 +132,6 @@ impl Past {
         snapshots.retain(|(zxid, _)| *zxid >= start.zxid);
         Ok(Self {
             start,
-            max_bytes: u64::MAX,
             end,
             snapshots,
             logs,
@@ -297,50 +298,57 @@ impl Past {
         }
     }
 
-    /// Returns a tree with the znode at `path`, its ancestors, and its descendants down to `depth`.
-    /// It may have other znodes. The children of a znode count in its stat only if they are
-    /// included.
+    /// Writes the data from which [`receive_subtree`] rebuilds a tree with the znode at `path`, its
+    /// ancestors, and its descendants down to `depth`. It may have other znodes. The children of a
+    /// znode count in its stat only if they are included. The memory does not grow with the subtree.
     ///
     /// # Errors
-    /// Fails if the exact state at that point cannot be rebuilt within [`Self::max_bytes`].
-    pub fn subtree(&self, path: &str, at: Point, depth: Depth) -> Result<Tree, PastError> {
+    /// Fails if the exact state at that point cannot be rebuilt.
+    pub fn send_subtree(
+        &self,
+        path: &str,
+        at: Point,
+        depth: Depth,
+        out: &mut dyn io::Write,
+    ) -> Result<(), PastError> {
         let zxid = self.resolve(at)?;
         let mut scope = Scope::new(path, depth);
         // The usage of a quota depends on znodes elsewhere.
         if Scope::new("/zookeeper", Depth::All).contains(path) {
             scope = Scope::new("/", Depth::All);
         }
-        let mut tree = self.base(&scope, zxid)?;
-        let mut cursor = Cursor::after(tree.last_zxid());
-        self.read(&mut cursor, zxid, &mut |zxid, txn| {
-            let body = scope.restrict(&txn.body).unwrap_or(TxnBody::Error(None));
-            tree.apply_unwatched(zxid, &Txn { body, ..*txn });
-            tree.logical_size() <= self.max_bytes
+        let (mut last, file) = self.base(zxid)?;
+        let mut sender = Sender::start(out, last)?;
+        let copy = |input: &mut dyn io::Read| {
+            jute::snapshot::copy_part(input, |path| scope.needs(path), sender.snapshot())
+        };
+        compress::read(files::reader(file)?, copy)?;
+        let mut sent = Ok(());
+        self.read(&mut Cursor::after(last), zxid, &mut |zxid, txn| {
+            last = zxid;
+            if let Some(body) = scope.restrict(&txn.body) {
+                sent = sender.transaction(zxid, Txn { body, ..*txn });
+            }
+            sent.is_ok()
         })?;
-        if tree.logical_size() > self.max_bytes {
-            return Err(PastError::TooLarge(self.max_bytes));
+        sent?;
+        // ZooKeeper reports the start of an epoch as its last zxid, although it logs nothing.
+        if at == Point::Zxid(zxid) && last != zxid && zxid.counter() != 0 {
+            return Err(PastError::Unknown(zxid, last));
         }
-        Ok(tree)
+        Ok(sender.finish(last)?)
     }
 
-    /// Loads the newest intact snapshot that has no change after `zxid`.
-    fn base(&self, scope: &Scope, zxid: Zxid) -> Result<Tree, PastError> {
+    /// Returns the newest intact snapshot that has no change after `zxid`.
+    fn base(&self, zxid: Zxid) -> Result<(Zxid, &Path), PastError> {
         let mut error = PastError::Empty;
         for (name, file) in self.snapshots.iter().rev().filter(|it| it.0 <= zxid) {
-            let bytes = AtomicU64::new(0);
-            let keep = |path: &str, node: &Node<'_>| {
-                let size = (ZNODE_BYTES + path.len() + node.data.len()) as u64;
-                scope.needs(path) && bytes.fetch_add(size, Relaxed) <= self.max_bytes
+            let check = |input: &mut dyn io::Read| {
+                jute::snapshot::last_change(input, *name).map_err(io::Error::other)
             };
-            let decode = |input: &mut dyn io::Read| {
-                jute::snapshot::read_part(input, *name, &keep).map_err(io::Error::other)
-            };
-            error = match files::reader(file).and_then(|it| compress::read(it, decode)) {
-                _ if bytes.load(Relaxed) > self.max_bytes => {
-                    return Err(PastError::TooLarge(self.max_bytes));
-                }
-                Ok((tree, last_change)) if last_change <= zxid => return Ok(tree),
-                Ok((_, last_change)) => PastError::Fuzzy(last_change),
+            error = match files::reader(file).and_then(|it| compress::read(it, check)) {
+                Ok(last_change) if last_change <= zxid => return Ok((*name, file)),
+                Ok(last_change) => PastError::Fuzzy(last_change),
                 Err(error) => {
                     let flaw = format!("{} is corrupt or unreadable ({error})", file_name(file));
                     self.gap(*name, files::exists(file).then_some(flaw))

@@ -14,6 +14,7 @@ use keepright_types::storage::Retention;
 use keepright_types::{EpochId, ServerId};
 use keepright_wire::jute;
 use keepright_wire::znode::{Lifetime, SessionId, acl, path};
+use keepright_wire::znode::{Node, Tree, TxnBody};
 use keepright_zab::{EpochRecord, History, Snapshot, Storage};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -376,8 +377,11 @@ proptest! {
 
 #[test]
 fn a_lost_part_of_a_log_is_an_error_and_does_not_affect_other_states() {
-    let faults: [fn(&mut Vec<u8>); 3] =
-        [Vec::clear, |it| it.truncate(it.len() - 9), |it| it[60] ^= 1];
+    let faults: [fn(&mut Vec<u8>); 3] = [
+        Vec::clear,
+        |it| it.truncate(it.len() - 21),
+        |it| it[60] ^= 1,
+    ];
     for fault in faults {
         let server = Server::with_rounds(3);
         let past = server.past();
@@ -568,27 +572,12 @@ fn the_history_starts_at_the_last_snapshot_of_zookeeper() {
     let snapshots = server.past().snapshots;
     for (_, path) in &snapshots[..2] {
         let mut bytes = fs::read(path).unwrap();
-        bytes[8..16].fill(0xff);
+        // The number of the first ACL follows the sessions and the number of ACLs.
+        let sessions = usize::from(bytes[19]);
+        bytes[24 + 12 * sessions] = 1;
         fs::write(path, bytes).unwrap();
     }
     assert_eq!(server.past().start.zxid, snapshots[1].0);
-}
-
-#[test]
-fn only_the_subtree_counts_toward_the_memory_limit() {
-    let mut server = Server::new();
-    server.propose(&[(1, 0), (2, 0), (3, 0), (4, 0), (5, 0)]);
-    server.commit();
-    for _ in ["from the log", "from a snapshot"] {
-        let past = Past {
-            max_bytes: 1200,
-            ..server.past()
-        };
-        let read = |path| past.subtree(path, Point::Now, Depth::All);
-        read("/ab").unwrap();
-        assert!(matches!(read("/a"), Err(PastError::TooLarge(_))));
-        server.snapshot();
-    }
 }
 
 #[test]
@@ -683,5 +672,13 @@ fn points_are_parsed() {
     assert_eq!("4000000000d".parse(), Ok(Point::Time(0)));
     for invalid in ["", "12", "0x", "-5m", "2026-05-01T14:30:00"] {
         assert!(invalid.parse::<Point>().is_err(), "{invalid}");
+    }
+}
+
+impl Past {
+    fn subtree(&self, path: &str, at: Point, depth: Depth) -> Result<Tree, PastError> {
+        let mut bytes = Vec::new();
+        self.send_subtree(path, at, depth, &mut bytes)?;
+        Ok(receive_subtree(&mut &bytes[..]).unwrap())
     }
 }

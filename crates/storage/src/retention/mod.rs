@@ -34,6 +34,8 @@ pub struct Start {
     pub zxid: Zxid,
     /// The time at which its file was written, in milliseconds since the Unix epoch.
     pub time: i64,
+    /// Whether the files take over half of what the history may have, so that their size limits it.
+    pub is_limited: bool,
 }
 
 impl Start {
@@ -46,7 +48,26 @@ impl Start {
         let mut usable = snapshots[foreign.saturating_sub(1)..].iter();
         usable.find_map(|(zxid, path)| {
             let time = unix_ms(path.metadata().ok()?.modified().ok()?);
-            Some(Self { zxid: *zxid, time })
+            Some(Self {
+                zxid: *zxid,
+                time,
+                is_limited: false,
+            })
+        })
+    }
+
+    /// Returns the start of the history of a directory, and measures its size.
+    pub(crate) fn measure(layout: &Layout, disk: &Disk) -> Option<Self> {
+        let snapshots = AllFiles::list(layout).ok()?.snapshots;
+        let fits = |it: Usage| it.fits_without(0, 0, layout.history.disk_percent / 2);
+        let is_large = || {
+            2 * snapshots.len() > MAX_SNAPSHOTS
+                || !Usage::measure(layout, disk.max_volume_bytes.or(Some(u64::MAX)))
+                    .is_none_or(fits)
+        };
+        Some(Self {
+            is_limited: layout.history.hours > 0 && is_large(),
+            ..Self::of(&snapshots)?
         })
     }
 }
@@ -190,11 +211,14 @@ pub(crate) fn history_files(layout: &Layout) -> Result<BTreeSet<PathBuf>, Storag
 }
 
 fn is_from_zookeeper(snapshot: &Path) -> bool {
-    let mut header = [0; jute::snapshot::HEADER_BYTES];
-    // This fails in any case, because the file continues after its header.
-    let _ = files::reader(snapshot)
-        .and_then(|file| compress::read(file, |input| input.read_exact(&mut header)));
-    jute::snapshot::is_from_zookeeper(&header)
+    let mut is_foreign = false;
+    let read = |input: &mut dyn std::io::Read| {
+        is_foreign = jute::snapshot::is_from_zookeeper(input).unwrap_or(false);
+        Ok(())
+    };
+    // This fails in any case, because the file continues after its start.
+    let _ = files::reader(snapshot).and_then(|file| compress::read(file, read));
+    is_foreign
 }
 
 pub(crate) fn unix_ms(time: SystemTime) -> i64 {

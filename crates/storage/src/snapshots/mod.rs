@@ -18,7 +18,7 @@ use crate::error::StorageError;
 use crate::log::format::Codec;
 use crate::metrics::Distribution;
 use crate::retention::purge::{free_space, purge_or_log, reclaim};
-use crate::retention::{self, AllFiles, Start};
+use crate::retention::{self, Start};
 use crate::snapshots::pacing::LogProgress;
 use crate::worker::Worker;
 use keepright_types::Zxid;
@@ -193,10 +193,8 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    pub(crate) fn update_start(&self, layout: &Layout) {
-        let start = AllFiles::list(layout)
-            .ok()
-            .and_then(|all| Start::of(&all.snapshots));
+    pub(crate) fn update_start(&self, layout: &Layout, disk: &Disk) {
+        let start = Start::measure(layout, disk);
         *self.start.lock().unwrap_or_else(PoisonError::into_inner) = start;
     }
 
@@ -326,7 +324,7 @@ fn work<P: Payload, C: Codec<P>>(
     };
     let mut purged = Instant::now();
     loop {
-        status.update_start(layout);
+        status.update_start(layout, disk);
         match jobs.recv_timeout(interval.saturating_sub(purged.elapsed())) {
             Ok(Job::Write) => {
                 let snapshot = pending

@@ -189,7 +189,7 @@ impl Server {
         }
         let acls = Vec::from_iter(later().acls());
         bytes.extend((acls.len() as i32).to_be_bytes());
-        for (number, acl) in (0_i64..).zip(&acls) {
+        for (number, acl) in (1_i64..).zip(&acls) {
             bytes.extend(number.to_be_bytes());
             bytes.extend(acl_bytes(acl));
         }
@@ -199,7 +199,7 @@ impl Server {
             let Some(node) = tree.node(&path) else {
                 continue;
             };
-            let acl = acls.iter().take_while(|acl| **acl != node.acl).count() as u64;
+            let acl = 1 + acls.iter().take_while(|acl| **acl != node.acl).count() as u64;
             bytes.extend(text(path.trim_end_matches('/')));
             bytes.extend(buffer(&node.data));
             bytes.extend(

@@ -346,6 +346,8 @@ proptest! {
 /// and the number of transactions.
 pub(crate) fn one_log(layout: &Layout, count: u8) -> (PathBuf, Vec<(u64, usize)>) {
     let mut opened = open(layout).unwrap();
+    // The callers add zeros if they need them.
+    opened.store.disk.limits.end_bytes = 0;
     let mut script = Script::new();
     let path = layout.log(Zxid::new(Epoch(1), 1));
     let mut lengths = Vec::new();

@@ -1,4 +1,4 @@
-//! Tests of starting a new ensemble from old data: `restore` and `force-new-cluster`.
+//! Tests of starting a new ensemble from old data: `restore`.
 
 use super::{layout, scratch};
 use crate::backup::new_ensemble::{ForcedEnsemble, MAX_FIRST_EPOCH, default_epoch, derive};

@@ -65,7 +65,7 @@ macro_rules! path_of {
             | Request::CheckWatches { path, .. }
             | Request::RemoveWatches { path, .. }
             | Request::GetAllChildrenNumber { path, .. }
-            | Request::RaiseSequence { path, .. }
+            | Request::RaiseCounter { path, .. }
             | Request::GetStoredStat { path }
             | Request::Sync { path: Some(path) }
             | Request::KeeperRead(KeeperRead { path, .. })
@@ -110,7 +110,7 @@ impl Request {
             Self::MoveLeader { .. } => (Class::OtherWrite, "moveLeader", "MOVE"),
             Self::RaiseVersion { .. } => (Class::OtherWrite, "raiseVersion", "VERS"),
             Self::EndSession { .. } => (Class::OtherWrite, "endSession", "ENDS"),
-            Self::RaiseSequence { .. } => (Class::TreeWrite, "raiseSequence", "SEQU"),
+            Self::RaiseCounter { .. } => (Class::TreeWrite, "raiseCounter", "SEQU"),
             Self::GetStoredStat { .. } => (Class::SmallRead, "getStoredStat", "GETS"),
             Self::CloseSession => (Class::OtherWrite, "closeSession", "CLOS"),
             Self::Sync { .. } => (Class::Sync, "sync", "SYNC"),

@@ -91,8 +91,8 @@ pub const MOVE_LEADER: i32 = -1000;
 pub const RAISE_VERSION: i32 = -1001;
 /// Ends the session of another client (keepright only).
 pub const END_SESSION: i32 = -1002;
-/// Raises the sequence counter of a znode (keepright only).
-pub const RAISE_SEQUENCE: i32 = -1003;
+/// Raises the sequence counter or the version of a znode (keepright only).
+pub const RAISE_COUNTER: i32 = -1003;
 /// Returns a stat that shows the kind of a znode (keepright only).
 pub const GET_STORED_STAT: i32 = -1004;
 

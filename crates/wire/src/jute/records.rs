@@ -300,11 +300,13 @@ pub enum Request {
         /// The session to end.
         session: SessionId,
     },
-    /// Raises a sequence counter. It is valid only inside a multi. Only keepright has this request.
-    RaiseSequence {
-        /// The path of the parent.
+    /// Raises a counter of a znode. It is valid only inside a multi. Only keepright has this request.
+    RaiseCounter {
+        /// The path of the znode.
         path: String,
-        /// The lowest number that the next sequential child may get.
+        /// Whether the counter is the version of the data, instead of the next sequence number.
+        is_version: bool,
+        /// The lowest value that the counter has afterwards.
         to: i32,
     },
     /// Returns a stat whose owner also identifies containers and TTL znodes, as in a snapshot.

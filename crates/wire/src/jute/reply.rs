@@ -226,7 +226,7 @@ fn decode_response(request: &Request, reader: &mut Reader<'_>) -> Result<Respons
         | Request::MoveLeader { .. }
         | Request::RaiseVersion { .. }
         | Request::EndSession { .. }
-        | Request::RaiseSequence { .. }
+        | Request::RaiseCounter { .. }
         | Request::Unimplemented(_)
         | Request::Malformed(_) => Response::Empty,
     })
@@ -264,7 +264,7 @@ fn decode_results(reader: &mut Reader<'_>) -> Result<Vec<MultiResult>, DecodeErr
                 MultiResult::Listed(Listed::decode(reader)?)
             }
             opcode::CREATE_IF_NOT_EXISTS => MultiResult::CreateIfNotExists(reader.string()?),
-            opcode::RAISE_SEQUENCE => MultiResult::Done(opcode),
+            opcode::RAISE_COUNTER => MultiResult::Done(opcode),
             _ if opcode::KEEPER_WRITES.contains(&opcode) => MultiResult::Done(opcode),
             _ => return Err(unknown),
         });

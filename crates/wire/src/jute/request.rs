@@ -253,8 +253,9 @@ fn decode_body(
         opcode::END_SESSION => Request::EndSession {
             session: crate::znode::SessionId(reader.i64()?),
         },
-        opcode::RAISE_SEQUENCE => Request::RaiseSequence {
+        opcode::RAISE_COUNTER => Request::RaiseCounter {
             path: reader.some_string()?,
+            is_version: reader.bool()?,
             to: reader.i32()?,
         },
         opcode::GET_STORED_STAT => Request::GetStoredStat {
@@ -357,7 +358,7 @@ fn may_contain(multi: i32, operation: i32, dialect: Dialect) -> bool {
     match operation {
         opcode::CREATE | opcode::CREATE2 | opcode::CREATE_CONTAINER | opcode::CREATE_TTL => writes,
         opcode::DELETE | opcode::SET_DATA | opcode::CHECK => writes,
-        opcode::RAISE_SEQUENCE | opcode::CHECK_STAT => writes, // D320
+        opcode::RAISE_COUNTER | opcode::CHECK_STAT => writes, // D320
         opcode::GET_DATA | opcode::GET_CHILDREN => !writes,
         opcode::EXISTS | opcode::GET_CHILDREN2 => is_keeper && !writes,
         _ if writes => is_keeper && opcode::KEEPER_WRITES.contains(&operation),
@@ -440,7 +441,7 @@ pub fn opcode_of(request: &Request) -> i32 {
         Request::MoveLeader { .. } => opcode::MOVE_LEADER,
         Request::RaiseVersion { .. } => opcode::RAISE_VERSION,
         Request::EndSession { .. } => opcode::END_SESSION,
-        Request::RaiseSequence { .. } => opcode::RAISE_SEQUENCE,
+        Request::RaiseCounter { .. } => opcode::RAISE_COUNTER,
         Request::GetStoredStat { .. } => opcode::GET_STORED_STAT,
     }
 }
@@ -522,7 +523,11 @@ fn encode_body<'w>(request: &Request, writer: &'w mut Writer) -> &'w mut Writer 
         Request::KeeperRead(read) => read.encode(writer),
         Request::RaiseVersion { to } => writer.i32(to.0.cast_signed()),
         Request::EndSession { session } => writer.i64(session.0),
-        Request::RaiseSequence { path, to } => writer.string(path).i32(*to),
+        Request::RaiseCounter {
+            path,
+            is_version,
+            to,
+        } => writer.string(path).bool(*is_version).i32(*to),
         Request::MoveLeader { to } => match *to {
             None => writer.i32(ANY_SERVER),
             Some(ServerId(id)) => match i32::try_from(id) {

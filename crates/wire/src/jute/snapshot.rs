@@ -4,7 +4,7 @@
 //!
 //! 1. A header: `ZKSN`, the format version and the database id.
 //! 2. The sessions.
-//! 3. The ACLs, each with a number.
+//! 3. The ACLs, each with a number. An unused one marks the snapshots of keepright.
 //! 4. The znodes with their paths, parents first. The root's path is empty, and the path `/` ends
 //!    the list.
 //! 5. A trailer: the Adler-32 checksum of all previous bytes, followed by the string `/`.
@@ -22,6 +22,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::codec::{DecodeError, Reader, Writer, text};
+use crate::znode::{Acl, AuthId, Perms, SessionId};
 use crate::znode::{AclList, BuildError, DataRef, Metadata, Node, Tree, TreeBuilder, acl, digest};
 use keepright_types::Zxid;
 use simd_adler32::Adler32;
@@ -33,13 +34,14 @@ use thiserror::Error;
 
 const MAGIC: i32 = i32::from_be_bytes(*b"ZKSN");
 const VERSION: i32 = 2;
-/// The database id in keepright's snapshots. ZooKeeper writes -1, and ignores this field.
-const OWN_DATABASE: i64 = 0;
+/// The database id. ZooKeeper ignores this field, but other parsers require its value.
+const DATABASE: i64 = -1;
+/// The number of the unused ACL that marks keepright's snapshots. ZooKeeper counts from 1, and
+/// discards an unused ACL when it loads a snapshot.
+const OWN_ACL: i64 = 0;
 /// The ACL number of `OPEN_ACL_UNSAFE`, which does not appear in the list of ACLs.
 const OPEN_ACL: i64 = -1;
 
-/// The size of the header.
-pub const HEADER_BYTES: usize = 16;
 /// The size of a trailer: a checksum and the end marker.
 const END_BYTES: usize = 13;
 /// The maximum size of the appendix: a zxid, version and digest with a trailer (3.8), and a zxid
@@ -135,23 +137,19 @@ pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Re
     if tree.is_outline() {
         return Err(io::Error::other("the tree is not in memory"));
     }
-    let writer = Writer::new();
-    let checksum = Adler32::new();
-    let mut stream = Output {
-        out,
-        writer,
-        checksum,
-    };
-    stream.writer.i32(MAGIC).i32(VERSION).i64(OWN_DATABASE);
-
-    stream.writer.length(tree.sessions().len());
-    for (session, timeout_ms) in tree.sessions() {
-        stream.writer.session(*session).i32(*timeout_ms);
-        stream.flush_if_full()?;
-    }
+    let mut stream = Output::new(out);
+    stream.sessions(tree.sessions().iter().map(|(id, ms)| (*id, *ms)))?;
 
     let numbers: BTreeMap<&AclList, i64> = tree.acls().zip(1..).collect();
-    stream.writer.length(numbers.len());
+    let mark = Acl {
+        perms: Perms::READ,
+        who: AuthId::new("digest", "keepright:snapshot"),
+    };
+    stream
+        .writer
+        .length(numbers.len() + 1)
+        .i64(OWN_ACL)
+        .acl(&[mark]);
     for (acl, number) in &numbers {
         stream.writer.i64(*number).acl(acl);
         stream.flush_if_full()?;
@@ -271,9 +269,55 @@ pub fn read_part(
     Ok((tree, Zxid(last.into_inner()).max(recorded.unwrap_or(zxid))))
 }
 
-/// Returns whether a header is that of a snapshot which ZooKeeper has written.
-pub fn is_from_zookeeper(header: &[u8; HEADER_BYTES]) -> bool {
-    header.starts_with(&MAGIC.to_be_bytes()) && header.ends_with(&(-1_i64).to_be_bytes())
+/// Verifies a snapshot, and returns the second result of [`read_part`].
+///
+/// # Errors
+/// Fails like [`read_part`].
+pub fn last_change(input: impl Read, zxid: Zxid) -> Result<Zxid, SnapshotError> {
+    read_part(input, zxid, &|path, _| path == "/").map(|(_, last)| last)
+}
+
+/// Copies a snapshot with only the znodes whose paths `keep` selects, and without its digest. It
+/// must also select the parent of each. Only one chunk is in memory at a time.
+///
+/// # Errors
+/// Fails if `out` does, or with a [`SnapshotError`]. The output is then incomplete.
+pub fn copy_part(input: impl Read, keep: impl Fn(&str) -> bool, out: impl Write) -> io::Result<()> {
+    let mut input = Input::new(input);
+    let mut stream = Output::new(out);
+    let mut sessions = Vec::new();
+    let acls = input.tables(|session, timeout_ms| sessions.push((session, timeout_ms)));
+    let acls = acls.map_err(io::Error::other)?;
+    stream.sessions(sessions.into_iter())?;
+    stream.writer.length(acls.len());
+    for (number, acl) in &acls {
+        stream.writer.i64(*number).acl(acl);
+        stream.flush_if_full()?;
+    }
+    while let Some(chunk) = input.part().map_err(io::Error::other)? {
+        let mut reader = Reader::new(&chunk.bytes);
+        while reader.remaining() > 0 {
+            let record = &chunk.bytes[reader.position()..];
+            let path = read_path(&mut Reader::new(record)).map_err(io::Error::other)?;
+            skip_znode(&mut reader).map_err(io::Error::other)?;
+            if keep(&path) {
+                stream.raw(&record[..record.len() - reader.remaining()])?;
+            }
+        }
+    }
+    input.finish().map_err(io::Error::other)?;
+    stream.writer.string("/");
+    stream.end()?;
+    stream.out.flush()
+}
+
+/// Returns whether ZooKeeper has written a snapshot. It reads only the start of the file.
+///
+/// # Errors
+/// Fails if that start cannot be read or is malformed.
+pub fn is_from_zookeeper(input: impl Read) -> Result<bool, SnapshotError> {
+    let acls = Input::new(input).tables(|_, _| {})?;
+    Ok(!acls.contains_key(&OWN_ACL))
 }
 
 /// Checks the structure and the checksums of a snapshot. It keeps no znodes in memory, so it does
@@ -307,24 +351,10 @@ fn read_records(
     ) -> Vec<ChunkResult>,
 ) -> Result<Records, SnapshotError> {
     let mut input = Input::new(input);
-    let (magic, version) = input.next(|record| Ok((record.i32()?, record.i32()?)))?;
-    if (magic, version) != (MAGIC, VERSION) {
-        return Err(SnapshotError::Header { magic, version });
-    }
-    let is_own = input.next(|record| record.i64())? == OWN_DATABASE;
-
     let mut tree = TreeBuilder::new(zxid);
-    for _ in 0..input.count()? {
-        let (session, timeout_ms) = input.next(|record| Ok((record.session()?, record.i32()?)))?;
-        tree.session(session, timeout_ms);
-    }
-
-    let mut acls = BTreeMap::from([(OPEN_ACL, acl::open_unsafe())]);
-    for _ in 0..input.count()? {
-        let number = input.next(|record| record.i64())?;
-        let entries = (0..input.count()?).map(|_| input.next(|record| record.acl_entry()));
-        acls.insert(number, entries.collect::<Result<_, _>>()?);
-    }
+    let mut acls = input.tables(|session, timeout_ms| tree.session(session, timeout_ms))?;
+    let is_own = acls.remove(&OWN_ACL).is_some();
+    acls.entry(OPEN_ACL).or_insert_with(acl::open_unsafe);
 
     let mut failure = None;
     let mut parts = std::iter::from_fn(|| {
@@ -357,6 +387,33 @@ struct Output<W> {
 }
 
 impl<W: Write> Output<W> {
+    /// Starts a snapshot with its header.
+    fn new(out: W) -> Self {
+        let mut writer = Writer::new();
+        writer.i32(MAGIC).i32(VERSION).i64(DATABASE);
+        Self {
+            out,
+            writer,
+            checksum: Adler32::new(),
+        }
+    }
+
+    fn sessions(&mut self, all: impl ExactSizeIterator<Item = (SessionId, i32)>) -> io::Result<()> {
+        self.writer.length(all.len());
+        for (session, timeout_ms) in all {
+            self.writer.session(session).i32(timeout_ms);
+            self.flush_if_full()?;
+        }
+        Ok(())
+    }
+
+    /// Writes a record that is already encoded.
+    fn raw(&mut self, record: &[u8]) -> io::Result<()> {
+        self.flush()?;
+        self.checksum.write(record);
+        self.out.write_all(record)
+    }
+
     fn flush_if_full(&mut self) -> io::Result<()> {
         match self.writer.as_bytes().len() {
             0..BUFFER_BYTES => Ok(()),
@@ -429,6 +486,29 @@ impl<R: Read> Input<R> {
                 Err(source) => return Err(SnapshotError::Record { at, source }),
             }
         }
+    }
+
+    /// Consumes the header, the sessions with their timeouts, and the ACLs. Returns the ACLs.
+    fn tables(
+        &mut self,
+        mut on_session: impl FnMut(SessionId, i32),
+    ) -> Result<BTreeMap<i64, AclList>, SnapshotError> {
+        let (magic, version) = self.next(|record| Ok((record.i32()?, record.i32()?)))?;
+        if (magic, version) != (MAGIC, VERSION) {
+            return Err(SnapshotError::Header { magic, version });
+        }
+        self.next(|record| record.i64())?;
+        for _ in 0..self.count()? {
+            let (session, timeout_ms) = self.next(|it| Ok((it.session()?, it.i32()?)))?;
+            on_session(session, timeout_ms);
+        }
+        let mut acls = BTreeMap::new();
+        for _ in 0..self.count()? {
+            let number = self.next(|record| record.i64())?;
+            let entries = (0..self.count()?).map(|_| self.next(|record| record.acl_entry()));
+            acls.insert(number, entries.collect::<Result<_, _>>()?);
+        }
+        Ok(acls)
     }
 
     /// Consumes the number of elements of a list.
@@ -562,16 +642,20 @@ fn skip_znode(reader: &mut Reader<'_>) -> Result<bool, DecodeError> {
     Ok(true)
 }
 
+fn read_path<'a>(reader: &mut Reader<'a>) -> Result<Cow<'a, str>, DecodeError> {
+    Ok(match reader.slice()? {
+        [] => "/".into(),
+        path => text(path),
+    })
+}
+
 /// Reads a znode and its path. If its ACL number is not in `acls`, it gets `default_acl`.
 fn read_znode<'a>(
     reader: &mut Reader<'a>,
     acls: &'a BTreeMap<i64, AclList>,
     default_acl: &'a AclList,
 ) -> Result<(Cow<'a, str>, Node<'a>), DecodeError> {
-    let path = match reader.slice()? {
-        [] => "/".into(),
-        path => text(path),
-    };
+    let path = read_path(reader)?;
     let data = match reader.length_or_null()? {
         Some(length) => DataRef::Bytes(reader.take(length)?),
         None => DataRef::Null,

@@ -58,11 +58,12 @@ fn file() -> Vec<u8> {
     zookeeper_file(&tree())
 }
 
-/// Returns a snapshot without an appendix, and with ZooKeeper's database id.
+/// Returns a snapshot without an appendix, and without the mark of keepright.
 fn zookeeper_file(tree: &Tree) -> Vec<u8> {
     let mut file = Vec::new();
     write_snapshot(tree, false, &mut file).unwrap();
-    file[8..16].fill(0xff);
+    // The mark is the number of the first ACL.
+    file[24 + 12 * tree.sessions().len()] = 1;
     // Replace the trailer.
     file.truncate(file.len() - 13);
     append(&mut file, 0);

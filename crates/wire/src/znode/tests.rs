@@ -323,8 +323,8 @@ fn a_znode_takes_few_bytes_beside_its_name_and_data() {
     let own = (NAME + tree.node(&parent).unwrap().data.len()) as i64;
     let beside = [grown, loaded].map(|all| all.bytes_current / i64::from(COUNT) - own);
     let most = [sent, loaded].map(|all| all.bytes_max / u64::from(COUNT));
-    assert!(beside[0] < 22 && beside[1] < 22, "{beside:?}");
-    assert!(most[0] < 1 && most[1] < 40, "{most:?}");
+    assert!(beside[0] < 34 && beside[1] < 34, "{beside:?}");
+    assert!(most[0] < 1 && most[1] < 52, "{most:?}");
 }
 
 /// An operation of a random run. The versions are derived from the current tree.

@@ -26,7 +26,7 @@ spec:
             - {{ include "keepright.container" . | indent 14 | trim }}
               args:
                 - backup
-                - http://{{ $name }}:8080
+                - --server={{ $name }}
                 - /backups
                 - --keep={{ .Values.backup.keep }}
                 - --auth=/secret/superuser

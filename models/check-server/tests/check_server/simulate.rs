@@ -82,7 +82,7 @@ fn mutants_of_the_admission_rule_violate_the_promise() {
 
 #[test]
 fn mutants_of_sessions_and_events_violate_their_promises() {
-    let plan = "applications/10/4/DeadClient,2000,0,500,1,1,41768/KillAll,2100,0,100,1,1,1/\
+    let plan = "applications/67/4/DeadClient,2000,0,500,1,1,41768/KillAll,2100,0,100,1,1,1/\
                 SilentClient,6000,0,1500,12,2500,41768";
     assert_passes(plan);
     for (mutant, promise) in [

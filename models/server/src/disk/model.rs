@@ -19,6 +19,7 @@ pub(crate) const SMALL_LIMITS: Limits = Limits {
     max_segment_bytes: 3 * RECORD_BYTES as u64,
     write_buffer_bytes: RECORD_BYTES,
     min_preallocated_log_bytes: RECORD_BYTES as u64,
+    end_bytes: 0,
     block_bytes: 512,
     shrink_step_bytes: RECORD_BYTES as u64,
     metadata_bytes: METADATA_BYTES,

@@ -192,7 +192,7 @@ impl ReferenceTree {
                 Response::Empty
             }
             Request::Multi(parts) => Response::Multi(self.multi(caller, parts)),
-            Request::RaiseSequence { .. } => return Err(ErrorCode::Unimplemented),
+            Request::RaiseCounter { .. } => return Err(ErrorCode::Unimplemented),
             _ => match self.operation(caller, request)? {
                 MultiResult::Create(path) | MultiResult::CreateIfNotExists(path) => {
                     Response::Path(path)
@@ -336,22 +336,33 @@ impl ReferenceTree {
                 self.check(caller, path, *version)?;
                 MultiResult::Check
             }
-            Request::RaiseSequence { path, to } => {
-                self.raise_sequence(caller, path, (*to).try_into().unwrap_or(0))?;
-                MultiResult::Done(jute::opcode::RAISE_SEQUENCE)
+            Request::RaiseCounter {
+                path,
+                is_version,
+                to,
+            } => {
+                self.raise_counter(caller, path, *is_version, *to)?;
+                MultiResult::Done(jute::opcode::RAISE_COUNTER)
             }
             Request::KeeperWrite(write) => self.keeper(caller, write)?,
             _ => return Err(ErrorCode::Unimplemented),
         })
     }
 
-    /// Changes a znode as if children were created and deleted until its counter is `to`.
-    fn raise_sequence(&mut self, caller: Caller, path: &str, to: u32) -> Result<(), ErrorCode> {
+    /// Changes a znode as if its data was set, or children were created and deleted, until its
+    /// counter is `to`.
+    fn raise_counter(
+        &mut self,
+        caller: Caller,
+        path: &str,
+        is_version: bool,
+        to: i32,
+    ) -> Result<(), ErrorCode> {
         validate(path)?;
         let zxid = self.zxid;
         let znode = self.znodes.get(path).ok_or(NoNode)?;
-        if znode.stat.czxid != zxid {
-            self.access(caller, path, Perms::ADMIN)?;
+        if znode.stat.czxid != zxid && !caller.is_superuser {
+            return Err(ErrorCode::NoAuth);
         }
         if znode.lifetime == Lifetime::Ephemeral {
             return Err(ErrorCode::NoChildrenForEphemerals);
@@ -360,6 +371,13 @@ impl ReferenceTree {
         if is_below(&child, "/zookeeper") {
             return Err(BadArguments);
         }
+        if is_version {
+            if to > znode.stat.version {
+                self.set_data(path, &znode.data.clone(), to);
+            }
+            return Ok(());
+        }
+        let to = to.try_into().unwrap_or(0u32);
         let more = to.saturating_sub(znode.created);
         if more == 0 {
             return Ok(());

@@ -192,7 +192,7 @@ impl ReferenceTree {
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
-            | Request::RaiseSequence { .. }
+            | Request::RaiseCounter { .. }
             | Request::CloseSession
             | Request::Check { .. }
             | Request::Auth { .. }

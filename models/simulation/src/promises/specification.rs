@@ -160,7 +160,7 @@ fn ephemerals_left(tree: &Tree, request: &Request) -> Option<i64> {
 /// value.
 fn needs_space(tree: &Tree, request: &Request) -> bool {
     match request {
-        Request::Create { .. } | Request::SetAcl { .. } | Request::RaiseSequence { .. } => true,
+        Request::Create { .. } | Request::SetAcl { .. } | Request::RaiseCounter { .. } => true,
         Request::KeeperWrite(write) => matches!(write, KeeperWrite::CreateIfNotExists { .. }),
         Request::SetData { path, data, .. } => tree
             .node(path)

@@ -70,14 +70,14 @@ impl Directory {
     /// Writes and loads the settings of the storage and of the transport. Each byte of `keys`
     /// stands for one ensemble key.
     pub fn configure(&self, setup: &Setup, id: ServerId, members: &Members, keys: &[u8]) -> Config {
-        // Retention depends on the real clock and on the real disk.
         let mut text = format!(
             "dataDir={}\ndataLogDir={}\nreconfigEnabled={}\ndb.autocreate={}\n\
-             standaloneEnabled=false\nhistory.retentionHours=0\n{}\n",
+             standaloneEnabled=false\nhistory.retentionHours={}\n{}\n",
             escape_path(&self.data_dir()),
             escape_path(&self.log_dir()),
             setup.reconfigures,
             setup.autocreates,
+            u8::from(setup.servers.retains_history),
             members.lines(),
         );
         if let Some(timeout_ms) = setup.servers.failure_timeout_ms {

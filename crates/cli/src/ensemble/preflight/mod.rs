@@ -11,8 +11,7 @@ mod udp;
 pub use java::check_local_servers;
 
 use crate::ensemble::status::EXIT_UNKNOWN;
-use crate::options::shared_options::ConfigOptions;
-use keepright_platform::outln;
+use crate::options::{ConfigOptions, Global};
 use keepright_server::config::{Config, Credentials};
 use keepright_server::config_check;
 use keepright_server::peer::identity::Identity;
@@ -61,7 +60,7 @@ enum Outcome {
 type Finding = (Outcome, String);
 
 /// Prints the result of each check. The exit code reflects the worst one.
-pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
+pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
     let mut worst = Outcome::Passed;
     let mut report = |check: &str, findings: Vec<Finding>| {
         for (outcome, text) in findings {
@@ -71,7 +70,9 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
                 Outcome::Unknown => "UNKNOWN",
                 Outcome::Failed => "FAILED",
             };
-            outln!("{label:9}{check:15}{text}");
+            let json =
+                serde_json::json!({"check": check, "outcome": label.to_lowercase(), "text": text});
+            global.print(format!("{label:9}{check:15}{text}"), json);
             worst = worst.max(outcome);
         }
     };
@@ -99,7 +100,7 @@ pub fn run(options: &Options) -> anyhow::Result<ExitCode> {
         Outcome::Unknown => (EXIT_UNKNOWN, "Unknown: some checks were not possible."),
         Outcome::Failed => (1, "Not ready: do not stop ZooKeeper on this host."),
     };
-    outln!("\n{verdict}");
+    global.note(format_args!("\n{verdict}"));
     Ok(ExitCode::from(code))
 }
 

@@ -9,9 +9,9 @@ use keepright_client::{RequestError, Session};
 use keepright_platform::errln;
 use keepright_types::Zxid;
 use keepright_wire::jute::{CreateMode, KeeperWrite, MultiResult, Request, Response};
-use keepright_wire::znode::{Data, ErrorCode, Lifetime, Stat, path};
+use keepright_wire::znode::{Acl, AuthId, Data, ErrorCode, Lifetime, Perms, Stat, path};
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 
 /// The usual size of a batch. A multi delays the writes of other clients while it is applied.
 const BATCH_BYTES: usize = 128 << 10;
@@ -19,15 +19,19 @@ const BATCH_BYTES: usize = 128 << 10;
 const CHANGE_BYTES: usize = 128;
 /// A multi for this many changes is exempt from the limit on the work of checking long ACLs.
 const FEW_CHANGES: usize = 40;
+/// The most requests with which the version of one ACL is raised.
+const MAX_ACL_WRITES: usize = 100_000;
 /// With the default `jute.maxbuffer`, data of this size may fit into a setData, but not a multi.
 const BARELY_FITTING_BYTES: RangeInclusive<usize> = 1_040_000..=1 << 20;
 
 /// Applies the changes in order, and stops after the first batch that fails.
 pub fn apply(session: &Session, changes: &[Change]) -> Result<()> {
-    let path = "/".to_owned();
-    let probe = Request::Multi(vec![Request::RaiseSequence { path, to: 0 }]);
+    let probe = Request::Multi(vec![raise("/", false, 0)]);
+    let has_extensions = supports(session, &probe)?;
+    let denied = Response::Multi(vec![MultiResult::Error(Some(ErrorCode::NoAuth))]);
     let mut batch = Batch {
-        has_extensions: supports(session, &probe)?,
+        has_extensions,
+        is_superuser: has_extensions && session.call(probe)? != denied,
         ..Batch::default()
     };
     let total = changes.len();
@@ -49,12 +53,35 @@ pub fn apply(session: &Session, changes: &[Change]) -> Result<()> {
     batch.shortfalls.retain(|_, it| it.missing > 0);
     if let Some(first) = batch.shortfalls.keys().next() {
         errln!(
-            "warning: this ensemble cannot restore the sequence counters of {first} and {} other \
+            "warning: this session cannot restore the sequence counters of {first} and {} other \
              znodes; a sequential create there may fail, or repeat an earlier number",
             batch.shortfalls.len() - 1
         );
     }
     Ok(())
+}
+
+fn raise(at: &str, is_version: bool, to: i32) -> Request {
+    let path = at.to_owned();
+    Request::RaiseCounter {
+        path,
+        is_version,
+        to,
+    }
+}
+
+/// Returns the ACL that must replace the present one before the new data is written, if the present
+/// one has readers that the new one lacks. A multi cannot change the data and the ACL together.
+fn without_other_readers(old: &Znode, new: &Znode) -> Option<Vec<Acl>> {
+    let may_read = |who: &AuthId| {
+        let mut readers = new.acl.iter().filter(|it| it.perms.0 & Perms::READ.0 != 0);
+        readers.any(|it| it.who == *who || it.who == AuthId::anyone())
+    };
+    let mut acl = old.acl.to_vec();
+    for entry in acl.iter_mut().filter(|it| !may_read(&it.who)) {
+        entry.perms.0 &= !Perms::READ.0;
+    }
+    (old.data != new.data && acl[..] != old.acl[..]).then_some(acl)
 }
 
 /// Returns the number of changes for the next batch, which is at least 1.
@@ -77,19 +104,28 @@ fn size(change: &Change) -> usize {
         Action::Create { new } | Action::Update { new, .. } => {
             let entries = new.acl.iter().map(|entry| &entry.who);
             let acl = entries.map(|who| 3 * size_of::<i32>() + who.scheme.len() + who.id.len());
-            new.data.len() + acl.sum::<usize>()
+            // The transaction that raises a version repeats the present data.
+            let repeated = match change.action {
+                Action::Update { old, .. } if new.version > old.version => old.data.len(),
+                _ => 0,
+            };
+            new.data.len() + repeated + acl.sum::<usize>()
         }
     };
-    CHANGE_BYTES + 3 * change.path.len() + contents
+    CHANGE_BYTES + 6 * change.path.len() + contents
 }
 
 /// The requests for consecutive changes.
 #[derive(Default)]
 struct Batch<'a> {
-    /// Whether the servers have the operations checkStat and raiseSequence.
+    /// Whether the servers have the operations checkStat and raiseCounter.
     has_extensions: bool,
+    /// Whether this session may raise the counters of existing znodes.
+    is_superuser: bool,
     /// Whether a quota or a limit on work has made the last multi fail on keepright.
     has_exceeded_limit: bool,
+    /// The requests that must succeed before the multi.
+    preparations: Vec<Request>,
     multi: Vec<Request>,
     /// The requests that a multi cannot contain. They follow if the multi succeeds.
     singles: Vec<Request>,
@@ -101,6 +137,8 @@ struct Shortfall {
     wanted: i32,
     /// The number of further creates that would raise the counter to `wanted`.
     missing: i32,
+    /// Whether this session may raise it.
+    may_raise: bool,
 }
 
 impl<'a> Batch<'a> {
@@ -116,23 +154,40 @@ impl<'a> Batch<'a> {
             }
             Action::Create { new } => {
                 self.create(at, new);
-                self.raise_sequence(at, 0, new.sequence);
+                self.raise_sequence(at, 0, new.sequence, self.has_extensions);
+                self.set_acl(at, new, 0..new.acl_version);
             }
             Action::Update { old, new } => {
-                self.require_unchanged(at, &old.stat);
+                let mut stat = old.stat;
+                if let Some(acl) = without_other_readers(old, new) {
+                    let (path, version) = (at.to_owned(), stat.aversion);
+                    self.preparations
+                        .push(Request::SetAcl { path, acl, version });
+                    stat.aversion = version.wrapping_add(1);
+                }
+                self.require_unchanged(at, &stat);
                 if old.data != new.data {
-                    self.set_data(at, &new.data, old.stat.version);
+                    self.set_data(at, &new.data, old.stat.version, new.version);
+                } else if new.version > old.version && self.is_superuser {
+                    self.multi.push(raise(at, true, new.version));
                 }
                 if old.acl != new.acl {
-                    self.singles.push(Request::SetAcl {
-                        path: at.to_owned(),
-                        acl: new.acl.to_vec(),
-                        version: old.stat.aversion,
-                    });
+                    let end = new.acl_version.max(stat.aversion.saturating_add(1));
+                    self.set_acl(at, new, stat.aversion..end);
                 }
-                self.raise_sequence(at, old.sequence, new.sequence);
+                self.raise_sequence(at, old.sequence, new.sequence, self.is_superuser);
             }
         }
+    }
+
+    /// Sets the ACL once for each of its `versions`. No request raises that version by more than 1.
+    fn set_acl(&mut self, at: &str, new: &Znode, versions: Range<i32>) {
+        let versions = versions.take(MAX_ACL_WRITES);
+        self.singles.extend(versions.map(|version| Request::SetAcl {
+            path: at.to_owned(),
+            acl: new.acl.to_vec(),
+            version,
+        }));
     }
 
     /// Adds a check of the zxids. A version alone would miss that a znode was created again.
@@ -156,10 +211,12 @@ impl<'a> Batch<'a> {
     }
 
     fn create(&mut self, at: &str, new: &Znode) {
-        let mut data = new.data.clone();
-        if BARELY_FITTING_BYTES.contains(&data.len()) {
-            self.set_data(at, &std::mem::take(&mut data), 0);
-        }
+        let is_set_later = new.version > 0 || BARELY_FITTING_BYTES.contains(&new.data.len());
+        let data = if is_set_later {
+            Data::default()
+        } else {
+            new.data.clone()
+        };
         let mode = match new.lifetime {
             Lifetime::Persistent => CreateMode::Persistent,
             Lifetime::Ephemeral => CreateMode::Ephemeral,
@@ -173,12 +230,20 @@ impl<'a> Batch<'a> {
             mode,
             with_stat: mode != CreateMode::Persistent,
         });
+        if is_set_later {
+            self.set_data(at, &new.data, 0, new.version);
+        }
         if let Some(parent) = path::parent(at).and_then(|it| self.shortfalls.get_mut(it)) {
             parent.missing -= 1;
         }
     }
 
-    fn set_data(&mut self, at: &str, data: &Data, version: i32) {
+    /// Sets the data of a znode that has `version`. Its new version is at least `wanted`.
+    fn set_data(&mut self, at: &str, data: &Data, mut version: i32, wanted: i32) {
+        if wanted.saturating_sub(version) > 1 && self.is_superuser {
+            version = wanted - 1;
+            self.multi.push(raise(at, true, version));
+        }
         let request = Request::SetData {
             path: at.to_owned(),
             data: data.clone(),
@@ -191,10 +256,17 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn raise_sequence(&mut self, at: &'a str, from: i32, wanted: i32) {
+    fn raise_sequence(&mut self, at: &'a str, from: i32, wanted: i32, may_raise: bool) {
         let missing = wanted.saturating_sub(from);
         if missing > 0 {
-            self.shortfalls.insert(at, Shortfall { wanted, missing });
+            self.shortfalls.insert(
+                at,
+                Shortfall {
+                    wanted,
+                    missing,
+                    may_raise,
+                },
+            );
         }
     }
 
@@ -203,27 +275,29 @@ impl<'a> Batch<'a> {
         let mut multi = std::mem::take(&mut self.multi);
         let singles = std::mem::take(&mut self.singles);
         self.has_exceeded_limit = false;
+        let preparations = std::mem::take(&mut self.preparations);
+        send_all(session, &preparations)?;
         // A counter rises in the multi that creates its znode, before any client can use it.
-        while self.has_extensions
-            && let Some((at, Shortfall { wanted, missing })) = self.shortfalls.pop_first()
-        {
-            let path = at.to_owned();
-            multi.extend((missing > 0).then_some(Request::RaiseSequence { path, to: wanted }));
+        for (at, it) in self.shortfalls.extract_if(.., |_, it| it.may_raise) {
+            multi.extend((it.missing > 0).then(|| raise(at, false, it.wanted)));
         }
         if let Response::Multi(results) = session.call(Request::Multi(multi.clone()))? {
             for (request, result) in multi.iter().zip(results) {
                 if let MultiResult::Error(Some(code)) = result {
-                    self.has_exceeded_limit =
-                        self.has_extensions && code == ErrorCode::BadArguments;
+                    self.has_exceeded_limit = self.has_extensions
+                        && code == ErrorCode::BadArguments
+                        && preparations.is_empty();
                     return Err(failure(request, RequestError::Rejected(code)));
                 }
             }
         }
-        for (request, result) in singles.iter().zip(session.call_all(singles.clone())) {
-            result.map_err(|error| failure(request, error))?;
-        }
-        Ok(())
+        send_all(session, &singles)
     }
+}
+
+fn send_all(session: &Session, requests: &[Request]) -> Result<()> {
+    let mut results = requests.iter().zip(session.call_all(requests.to_vec()));
+    results.try_for_each(|(request, result)| result.map(drop).map_err(|it| failure(request, it)))
 }
 
 fn failure(request: &Request, error: RequestError) -> anyhow::Error {

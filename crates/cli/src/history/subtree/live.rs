@@ -73,6 +73,8 @@ impl<F: Fn(&RequestError, &str) -> anyhow::Error> Reader<'_, F> {
                     acl: acl::shared(acl.clone()),
                     lifetime: Lifetime::of(stat.ephemeral_owner),
                     sequence: (twice_created.cast_unsigned() / 2).cast_signed(),
+                    version: stat.version,
+                    acl_version: stat.aversion,
                     stat: *stat,
                 };
                 all.insert(at.clone(), znode);

@@ -5,6 +5,7 @@
 
 pub mod apply;
 pub mod live;
+pub mod predict;
 
 use keepright_wire::znode::{AclList, Data, Lifetime, Node, Stat, Tree, path};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,10 @@ pub struct Znode {
     pub lifetime: Lifetime,
     /// The number of the next sequential child.
     pub sequence: i32,
+    /// The version of the data. A change makes it at least this high.
+    pub version: i32,
+    /// The version of the ACL. A new znode, or a new ACL, makes it at least this high.
+    pub acl_version: i32,
     /// The stat when the copy was made. It reveals concurrent changes, and is never restored.
     pub stat: Stat,
 }
@@ -35,6 +40,8 @@ impl From<Node<'_>> for Znode {
             acl: node.acl.clone(),
             lifetime: node.lifetime(),
             sequence: node.cversion,
+            version: node.version,
+            acl_version: node.aversion,
             stat: node.stat(),
         }
     }
@@ -112,6 +119,7 @@ fn differences(old: &Znode, new: &Znode) -> Vec<&'static str> {
         (old.data != new.data).then_some("data"),
         (old.acl != new.acl).then_some("acl"),
         (old.sequence < new.sequence).then_some("sequence"),
+        (old.version < new.version && old.data == new.data).then_some("version"),
     ];
     fields.into_iter().flatten().collect()
 }

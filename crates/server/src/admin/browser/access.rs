@@ -10,8 +10,7 @@ use super::Rejection;
 use crate::config::{BrowserAccess, Config};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use hyper::header::{AUTHORIZATION, HOST};
-use hyper::http::uri::Authority;
+use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
 use keepright_wire::znode::{AuthId, Identities};
 use std::net::IpAddr;
@@ -21,7 +20,7 @@ const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real
 
 const DISABLED: &str = "The znode browser is disabled. To enable it, set admin.znodeBrowser to \
     local or all.";
-const NOT_LOCAL: &str = "The znode browser serves only requests to localhost from the server's own \
+const NOT_LOCAL: &str = "The znode browser serves only requests from the server's own \
     machine. Use an SSH tunnel or kubectl port-forward, or set admin.znodeBrowser=all.";
 
 /// Returns the identities of a request from `peer`, or the reason why it is not served.
@@ -32,7 +31,7 @@ pub(super) fn identities(
 ) -> Result<Identities, Rejection> {
     // The address of a proxy does not identify the user behind it.
     let is_direct = !PROXY_HEADERS.iter().any(|name| headers.contains_key(*name));
-    let is_local = is_direct && peer.is_loopback() && names_localhost(headers);
+    let is_local = is_direct && peer.is_loopback();
     let admin = config.monitoring.admin.as_ref();
     let default = match config.client_port {
         Some(_) => BrowserAccess::Local,
@@ -59,17 +58,6 @@ pub(super) fn identities(
     }
     ids.extend(config.skip_acl.then(AuthId::superuser));
     Ok(ids.into_iter().collect())
-}
-
-/// Returns whether the `Host` header names this machine. Any web site can make its own name resolve
-/// to a loopback address (DNS rebinding), and its scripts could then read the responses.
-fn names_localhost(headers: &HeaderMap) -> bool {
-    let authority = headers.get(HOST).map(|host| host.as_bytes());
-    let Some(Ok(authority)) = authority.map(Authority::try_from) else {
-        return false;
-    };
-    let host = authority.host().trim_matches(['[', ']']);
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// Converts HTTP Basic credentials to the identities that `addauth digest` would give a client.
@@ -129,14 +117,11 @@ mod tests {
         assert_eq!(schemes(&default, "127.0.0.1", LOCAL).unwrap(), "ip");
         assert!(schemes(&default, "::1", &[("host", "[::1]:8080")]).is_some());
         assert_eq!(schemes(&default, "10.0.0.1", LOCAL), None);
-        assert_eq!(schemes(&default, "127.0.0.1", &[]), None);
-        let rebound = [("host", "localhost.example.org:8080")];
-        assert_eq!(schemes(&default, "127.0.0.1", &rebound), None);
         let forwarded = [LOCAL[0], ("x-forwarded-for", "10.0.0.1")];
         assert_eq!(schemes(&default, "127.0.0.1", &forwarded), None);
 
         let all = config("admin.znodeBrowser=all\n");
-        assert_eq!(schemes(&all, "10.0.0.1", &rebound).unwrap(), "ip");
+        assert_eq!(schemes(&all, "10.0.0.1", LOCAL).unwrap(), "ip");
         assert_eq!(schemes(&all, "127.0.0.1", &forwarded).unwrap(), "");
         let off = config("admin.znodeBrowser=off\n");
         assert_eq!(schemes(&off, "127.0.0.1", LOCAL), None);

@@ -367,8 +367,8 @@ fn snapshot_and_purge_keys_match_zookeeper() {
     assert_eq!(defaults.purge, Purge::WithSnapshots);
     for (lines, hours) in [
         ("snapCount=10", 24),
-        ("autopurge.snapRetainCount=3", 0),
-        ("autopurge.purgeInterval=1", 0),
+        ("autopurge.snapRetainCount=3", 24),
+        ("autopurge.purgeInterval=1", 24),
         ("autopurge.purgeInterval=1\nhistory.retentionHours=2", 2),
     ] {
         assert_eq!(with(lines).unwrap().history.hours, hours, "{lines}");

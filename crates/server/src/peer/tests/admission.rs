@@ -164,11 +164,15 @@ fn unlisted_server_is_rejected_but_learns_that_the_ensemble_has_data() {
 }
 
 #[test]
-fn unlisted_servers_are_admitted_unless_they_are_a_majority_of_their_list() {
-    for (voters, is_admitted) in [(ids([1, 2, 4]), true), (ids([1, 4, 5]), false)] {
+fn unlisted_servers_need_the_key_and_must_be_a_minority_of_their_list() {
+    for (voters, accepts_all, is_admitted) in [
+        (ids([1, 2, 4]), false, true),
+        (ids([1, 4, 5]), false, false),
+        (ids([1, 2, 4]), true, false),
+    ] {
         let mut net = Net::empty();
         for (id, voters) in [(1, ids([1, 2, 3])), (4, voters)] {
-            net.start(id, id, keys(&[1]));
+            net.start(id, id, load_keys(&[1], accepts_all));
             net.transport(id).own.voters = Some(voters);
         }
         net.run(100);

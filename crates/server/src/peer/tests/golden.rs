@@ -143,8 +143,9 @@ fn writes() -> Vec<Write> {
         Write::EndSession {
             session: SessionId(7),
         },
-        Write::Multi(vec![Operation::RaiseSequence {
+        Write::Multi(vec![Operation::RaiseCounter {
             path: path(),
+            is_version: false,
             to: 9,
         }]),
     ]

@@ -206,13 +206,14 @@ impl Transport {
     /// lets a new server follow before a rolling restart has added it to the other member lists.
     ///
     /// New servers that are a majority of their own list must stay empty, because they could
-    /// otherwise elect a second leader. A certificate can be matched only to a listed host.
+    /// otherwise elect a second leader. The new server must have the key, because it receives all
+    /// data (D322). A certificate can be matched only to a listed host.
     fn may_join_early(&self, heartbeat: &Heartbeat) -> bool {
         let (Some(ours), Some(theirs)) = (&self.own.voters, &heartbeat.voters) else {
             return false;
         };
         let unlisted = theirs.difference(ours);
-        !unlisted.is_majority_of(theirs) && !self.identity.verifies_dialing_hosts()
+        !unlisted.is_majority_of(theirs) && self.identity.authenticates_any_host()
     }
 
     /// Checks that both servers support the ensemble version, and a common version of the messages.

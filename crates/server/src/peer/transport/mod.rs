@@ -408,7 +408,9 @@ impl Transport {
                     .or((!is_up).then_some(Problem::NoPackets)),
             };
             let is_expected = peer.host.is_some() && !self.foreign.contains(*id);
-            (is_expected || link.is_some()).then_some((*id, status))
+            let is_rejected = matches!(peer.problem, Some(Problem::NotAMember(it)) if it == *id)
+                && peer.problem_age <= 2 * upkeep::ATTEMPT_TICKS;
+            (is_expected || is_rejected || link.is_some()).then_some((*id, status))
         };
         self.peers.iter().filter_map(describe).collect()
     }

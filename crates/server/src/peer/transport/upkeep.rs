@@ -16,7 +16,7 @@ pub type Resolved = Result<Vec<SocketAddr>, Problem>;
 /// The interval between connection attempts, and the time that each one has to be admitted. The
 /// attempts overlap, so that neither a long round trip nor a dead address delays a link.
 const DIAL_TICKS: u32 = ticks(Duration::from_millis(250));
-const ATTEMPT_TICKS: u32 = ticks(Duration::from_secs(2));
+pub(super) const ATTEMPT_TICKS: u32 = ticks(Duration::from_secs(2));
 /// A silent connection is closed after this many timeouts if the peer responds on another one. It
 /// may only be waiting for a retransmission timer, and closing it would abandon a transfer.
 const SILENT_CONNECTION_TIMEOUTS: u32 = 4;

@@ -280,29 +280,9 @@ pub fn on_server(operation: &str) {
     write(Outcome::Success, &line);
 }
 
-/// Logs that the superuser at `address` has started to download a backup.
-pub fn on_backup(address: IpAddr) {
-    let line = format!("user=super\tip={address}\toperation=backup\tresult=success");
-    write(Outcome::Success, &line);
-}
-
-/// Logs a request from `address` to shed connections. `result` has the user and the number of
-/// closed connections, unless the request was rejected.
-pub fn on_shed(address: IpAddr, result: Option<(&str, usize)>) {
-    let request = format!("ip={address}\toperation=shedConnections");
-    match result {
-        Some((user, count)) => {
-            let user = sanitize(user);
-            let line = format!("user={user}\t{request}\tcount={count}\tresult=success");
-            write(Outcome::Success, &line);
-        }
-        None => write(Outcome::Failure, &format!("{request}\tresult=failure")),
-    }
-}
-
-/// Logs a request from `address` to read or purge the history of `path`. `user` is the superuser,
-/// unless the request was rejected.
-pub fn on_history(address: IpAddr, user: Option<&str>, operation: &str, path: &str) {
+/// Logs an operator's command from `address` that concerns `path`. `user` is the superuser, unless
+/// the command was rejected.
+pub fn on_command(address: IpAddr, user: Option<&str>, operation: &str, path: &str) {
     let request = format!(
         "ip={address}\toperation={operation}\tznode={}",
         sanitize(path)

@@ -8,6 +8,7 @@
 
 pub mod audit;
 pub(crate) mod digest_md5;
+pub(crate) mod owner;
 
 use crate::config::jaas::Users;
 use crate::config::{Mechanism, Security};
@@ -18,7 +19,10 @@ use keepright_wire::znode::{AuthId, Data, ErrorCode};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::net::SocketAddr;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+/// The delay before a failed authentication is reported. It slows down password guessing.
+pub(crate) const AUTH_FAILURE_DELAY: Duration = Duration::from_millis(250);
 
 /// The authentication state of one connection.
 pub(super) struct Authenticator<'a> {
@@ -152,7 +156,9 @@ impl<'a> Authenticator<'a> {
 
     fn is_authenticated(&self) -> bool {
         let enforced = &self.security.enforced;
-        enforced.is_empty() || !enforced.is_disjoint(&self.schemes)
+        enforced.is_empty()
+            || !enforced.is_disjoint(&self.schemes)
+            || self.schemes.contains(owner::SCHEME)
     }
 
     fn on_auth(&self, scheme: &str, auth: &Data) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
@@ -162,6 +168,9 @@ impl<'a> Authenticator<'a> {
                 let is_super = self.security.super_digest.as_ref() == Some(&id.id);
                 let superuser = is_super.then(AuthId::superuser);
                 superuser.into_iter().chain([id]).collect()
+            }
+            owner::SCHEME if owner::accepts(self.security, self.from.ip(), auth) => {
+                vec![AuthId::superuser(), AuthId::new(scheme, "dataDir")]
             }
             // These identities come from the connection itself, so the client's claim is ignored.
             "ip" => Vec::new(),

@@ -82,9 +82,7 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
         "conf" => conf(port, &status, port.sizes().await),
         // This command shows the server's view of the quorum. ZooKeeper does not have it.
         "quor" => {
-            quor(&status.quorum, &status.peers)
-                + &history_lines(port, &status)
-                + &status.alarm_lines()
+            quor(&status.quorum, &status.peers) + &history_line(&status) + &status.alarm_lines()
         }
         "isro" => match status.stats.mode {
             Mode::Looking => "null".to_owned(),
@@ -143,16 +141,12 @@ fn threads() -> String {
     format!("Threads: {}\n", stats.join(", "))
 }
 
-/// Formats the lines of `quor` that show how far back the history reaches, and where to read it.
-fn history_lines(port: &ClientPort, status: &Status) -> String {
-    let start = status
-        .history
-        .map(|it| format!("Retained since: {}, zxid {:#x}\n", date(it.time), it.zxid.0));
-    let admin = port
-        .admin
-        .get()
-        .map(|(scheme, port)| format!("AdminServer: {scheme} on port {port}\n"));
-    start.into_iter().chain(admin).collect()
+/// Formats the line of `quor` that shows how far back the history reaches.
+fn history_line(status: &Status) -> String {
+    let line = |it: keepright_storage::past::Start| {
+        format!("Retained since: {}, zxid {:#x}\n", date(it.time), it.zxid.0)
+    };
+    status.history.map(line).unwrap_or_default()
 }
 
 /// Formats the connections for `stat`.

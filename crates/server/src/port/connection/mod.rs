@@ -19,7 +19,7 @@ pub(crate) mod tls_records;
 pub(crate) mod turns;
 pub(crate) mod wrong_protocol;
 
-use super::auth::{Admission, Authenticator, EnsembleMatch};
+use super::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch};
 use super::exchange::InputBatch;
 use super::scheduler::Scheduler;
 use super::{ClientPort, ConnectionId, PortKind};
@@ -65,8 +65,6 @@ const LARGE_REQUEST_BYTES: usize = 4 << 10;
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Replaces [`STALL_TIMEOUT`] while other clients wait for memory.
 const STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(2);
-/// The delay before a failed authentication is reported. It slows down password guessing.
-const AUTH_FAILURE_DELAY: Duration = Duration::from_millis(250);
 /// The maximum size of the identities of one connection (D261).
 const MAX_IDENTITY_BYTES: usize = 1 << 20;
 /// The maximum number of requests that are submitted together.
@@ -201,6 +199,13 @@ async fn serve_stream(
             Box::pin(four_letter::run(port, id, word)).await.as_bytes(),
         )
         .await;
+    } else if first == keepright_client::operator::MAGIC {
+        let ids = auth_ids.unwrap_or_default();
+        let serve = super::operator::serve(port, from, ids, &mut frames, &mut write);
+        if let Err(error) = Box::pin(serve).await {
+            tracing::debug!(client = %from, %error, "connection of an operator lost");
+        }
+        return;
     } else if let Some(wrong) = WrongProtocol::of(first, secure_port) {
         warn_limited!(port, from, wrong.kind => problem = %wrong.problem, "closing connection: not a ZooKeeper client");
         return respond_and_close(&mut write, wrong.response.as_bytes()).await;

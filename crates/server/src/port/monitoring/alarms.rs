@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// The maximum number of znodes whose counters are listed.
 const MAX_ZNODES: usize = 8;
+/// The length below which a history that the disk limits raises an alarm.
+const MIN_HISTORY_SECONDS: i64 = 3600;
 /// The interval at which the log repeats an alarm.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3600);
 
@@ -35,6 +37,8 @@ pub struct AlarmInputs<'a> {
     pub snapshot_error: Option<String>,
     /// The first expiry in each store that the server has loaded.
     pub expiries: Vec<Expiry>,
+    /// The start of the retained history.
+    pub history: Option<keepright_storage::past::Start>,
     /// The time since the Unix epoch.
     pub now: Duration,
 }
@@ -67,6 +71,16 @@ impl AlarmInputs<'_> {
                     format!("{what} {state}; renew or remove it"),
                 );
             }
+        }
+        if let Some(start) = self.history.filter(|it| it.is_limited)
+            && let seconds @ ..MIN_HISTORY_SECONDS = self.now.as_secs() as i64 - start.time / 1000
+        {
+            let text = format!(
+                "the disk holds only the last {} of changes, so an undo may be impossible; enlarge \
+                 the volume, or raise history.diskPercent",
+                duration(seconds.max(0))
+            );
+            raise(AlarmKind::History, text);
         }
         for (path, node) in self.tree.with_ending_counters().take(MAX_ZNODES) {
             alarms.extend(node.ending_counters().map(|it| of_counter(path, it)));

@@ -154,6 +154,12 @@ fn add_protocol(out: &mut Metrics, status: &Status) {
     out.counter("commit_count", zab.committed);
     out.counter("learner_proposal_received_count", zab.proposals_received);
     out.counter("learner_commit_received_count", zab.commits_received);
+    out.counter(
+        "request_commit_queued",
+        zab.committed + zab.commits_received,
+    );
+    let acks = zab.acks.iter().map(|(id, times)| (id.to_string(), *times));
+    out.add("ack_latency", Value::SummarySet(acks.collect()));
     out.percentiles("proposal_latency", &zab.proposal_latency);
     out.percentiles("proposal_ack_creation_latency", &zab.durable);
     out.percentiles("quorum_ack_latency", &zab.quorum);
@@ -163,6 +169,13 @@ fn add_protocol(out: &mut Metrics, status: &Status) {
 
 fn add_storage(out: &mut Metrics, status: &Status) {
     out.summary("fsynctime", &status.flushes);
+    out.summary("sync_processor_queue_flush_time_ms", &status.flushes);
+    out.summary("sync_processor_queue_size", &status.queued_saves);
+    out.counter(
+        "sync_processor_request_queued",
+        status.queued_saves.all.count,
+    );
+    out.summary("sync_processor_batch_size", &status.protocol.batches);
     out.summary("snapshottime", &status.snapshots);
     out.counter("snapshot_error_count", status.snapshot_errors);
     if let Some(scrub) = &status.scrub {
@@ -238,7 +251,7 @@ fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.gauge("peers_in_clear", port.config.peers.is_exposed);
     out.gauge("current_epoch", status.epoch.0);
     out.gauge("zxid_counter", applied.counter());
-    out.add("current_zxid", Value::Text(format!("{:#x}", applied.0)));
+    out.add("current_zxid", Value::Text(applied.0.to_string()));
     out.optional_gauge("earliest_certificate_expiry", status.valid_until);
     let alarms = AlarmKind::ALL.map(|kind| {
         let is_raised = status.alarms.iter().any(|alarm| alarm.kind == kind);

@@ -29,6 +29,8 @@ pub struct Status {
     pub flushes: Distribution,
     /// The number of saves that are not durable yet.
     pub unsaved: usize,
+    /// For each save, the number of saves that were not durable yet when it was queued.
+    pub queued_saves: Distribution,
     /// The number of fsyncs that exceeded `fsync.warningthresholdms`.
     pub slow_flushes: u64,
     /// The durations of snapshots, in milliseconds.

@@ -92,7 +92,11 @@ pub(super) fn operations() -> impl Strategy<Value = Request> {
         creates(),
         (text(), any::<i32>()).prop_map(|(path, version)| Request::Delete { path, version }),
         (text(), any::<i32>()).prop_map(|(path, version)| Request::Check { path, version }),
-        (text(), any::<i32>()).prop_map(|(path, to)| Request::RaiseSequence { path, to }),
+        (text(), any::<(bool, i32)>()).prop_map(|(path, (is_version, to))| Request::RaiseCounter {
+            path,
+            is_version,
+            to
+        }),
         (text(), data(), any::<i32>()).prop_map(|(path, data, version)| Request::SetData {
             path,
             data,
@@ -347,7 +351,7 @@ pub(super) fn exchanges() -> impl Strategy<Value = (Request, Response)> {
             | Request::MoveLeader { .. }
             | Request::RaiseVersion { .. }
             | Request::EndSession { .. }
-            | Request::RaiseSequence { .. }
+            | Request::RaiseCounter { .. }
             | Request::Unimplemented(_)
             | Request::Malformed(_) => Just(Response::Empty).boxed(),
         };

@@ -389,9 +389,9 @@ fn a_snapshot_has_the_bytes_of_zookeepers_files() {
     assert_eq!(tree.stat("/").unwrap().cversion, 5);
     assert_eq!(tree.ephemerals(SessionId(0x10000)), ["/e"]);
 
-    // keepright's output has another database id, lists every ACL and numbers them differently.
+    // keepright's output has its mark, lists every ACL and numbers them differently.
     let mut written = Vec::new();
     write_snapshot(&tree, false, &mut written).unwrap();
-    assert_eq!(written[..32], [&file[..8], &[0; 8], &file[16..32]].concat());
+    assert_eq!(written[..32], file[..32]);
     assert_eq!(read_snapshot(&written[..], Zxid(9)).unwrap(), tree);
 }

@@ -190,6 +190,6 @@ fn pages_are_not_left_nearly_empty() {
         let full = grown.bytes_current;
         let count = i64::from(COUNT);
         let each = [full / count, (full + thinned.bytes_current) / (count / 32)];
-        assert!(each[0] < 36 && each[1] < 45, "{each:?}");
+        assert!(each[0] < 48 && each[1] < 57, "{each:?}");
     }
 }

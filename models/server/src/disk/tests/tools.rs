@@ -1,5 +1,5 @@
-//! Runs the code that needs real files in a temporary directory: locks, `backup`, `restore`,
-//! `force-new-cluster` and `reset-data`.
+//! Runs the code that needs real files in a temporary directory: locks, `backup`, `restore`
+//! and `reset-data`.
 
 use super::random::{COMPRESSIONS, Random, Verdict};
 use super::trees::{EPOCH, Step, generate};
@@ -84,7 +84,7 @@ pub fn check(random: &mut Random) -> Verdict {
     let old = recover(&layout)?;
     require!(
         old.history.last_zxid() == last.tree.zxid && old.lineage == last.storage.lineage,
-        "force-new-cluster keeps no copy of the old data"
+        "restore keeps no copy of the old data"
     );
     check_replaced_files(random, &root.join("moved"), &steps)?;
     let foreign = Layout::new(&root.join("other"), &root.join("other logs"));

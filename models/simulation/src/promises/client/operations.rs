@@ -82,8 +82,9 @@ fn part_of_multi(rng: &mut Rng, has_extensions: bool) -> Request {
             version,
             stat: Stat::default(),
         }),
-        _ => Request::RaiseSequence {
+        _ => Request::RaiseCounter {
             path,
+            is_version: false,
             to: rng.below(20) as i32,
         },
     }

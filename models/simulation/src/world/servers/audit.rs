@@ -9,14 +9,17 @@ use keepright_engine::explore::display::svg::Mark;
 use keepright_storage::Layout;
 use keepright_storage::backup::{RestorePoint, backup, restore};
 use keepright_storage::inspect::{FileState, fsck};
+use keepright_storage::past::{Cursor, Depth, Past, PastError, Point, receive_subtree};
 use keepright_storage::testing::{Plan, oldest};
-use keepright_wire::znode::{Lifetime, Node};
+use keepright_wire::znode::{Lifetime, Node, Tree};
 use std::error::Error;
 use std::fs::File;
 use std::time::Duration;
 
 /// The time within which an ensemble without clients must become idle, or must start.
 const IDLE_LIMIT: Duration = Duration::from_secs(15);
+/// The number of earlier states that are rebuilt from each directory.
+const PAST_STATES: usize = 4;
 
 impl World<'_> {
     /// Removes the clients of an ensemble that has recovered, stops it, and examines its files.
@@ -116,7 +119,10 @@ impl World<'_> {
         let report = fsck(&layout)?;
         for finding in &report.findings {
             let is_valid = match (&finding.state, &finding.zookeeper) {
-                (FileState::Corrupt { .. }, _) => false,
+                // The scrubber covers only the files that recovery needs.
+                (FileState::Corrupt { .. }, _) => {
+                    directory.was_corrupt && self.setup.servers.retains_history
+                }
                 // The scrubber leaves a torn end if other files have its transactions.
                 _ if directory.was_corrupt => true,
                 (FileState::Valid(_), Some(it)) => it.starts_with("reads ") && !it.contains(','),
@@ -145,6 +151,44 @@ impl World<'_> {
             && self.oracle.is_between(snapshot, log)
         {
             return Err(format!("no log continues the oldest snapshot, {snapshot}").into());
+        }
+        self.check_past(&layout, directory.was_corrupt)
+    }
+
+    /// Checks that the earlier states which an undo would read are the committed ones.
+    fn check_past(&self, layout: &Layout, was_corrupt: bool) -> Result<(), Box<dyn Error>> {
+        let last = self.oracle.last();
+        let past = Past::open(layout, last)?;
+        let mut zxids = Vec::new();
+        let mut cursor = Cursor::after(past.start.zxid);
+        while let Err(error) = past.read(&mut cursor, last, &mut |zxid, _| {
+            zxids.push(zxid);
+            true
+        }) {
+            match error {
+                PastError::Gap { resume, .. } if resume > cursor.zxid => {
+                    cursor = Cursor::after(resume)
+                }
+                error => return Err(error.into()),
+            }
+        }
+        if let Some(zxid) = zxids.iter().find(|it| self.oracle.tree(**it).is_none()) {
+            return Err(format!("their history has {zxid}, which was never committed").into());
+        }
+        for &zxid in zxids.iter().step_by(zxids.len() / PAST_STATES + 1) {
+            let mut bytes = Vec::new();
+            match past.send_subtree("/", Point::Zxid(zxid), Depth::All, &mut bytes) {
+                Err(PastError::Gap { .. }) if was_corrupt => continue,
+                sent => sent?,
+            }
+            let found = receive_subtree(&mut &bytes[..])?;
+            if self
+                .oracle
+                .tree(zxid)
+                .is_none_or(|it| !of_clients(it).eq(of_clients(&found)))
+            {
+                return Err(format!("their history has a wrong state at {zxid}").into());
+            }
         }
         Ok(())
     }
@@ -186,4 +230,9 @@ impl World<'_> {
         }
         Ok(())
     }
+}
+
+fn of_clients(tree: &Tree) -> impl Iterator<Item = (String, Node<'_>)> {
+    tree.walk()
+        .filter(|(path, _)| !path.starts_with("/zookeeper"))
 }

@@ -7,7 +7,7 @@ use foldhash::HashMap;
 use keepright_client::status::top::{Load, MAX_DEPTH};
 use keepright_service::ClientInput;
 use keepright_service::capacity::REFUSED;
-use keepright_wire::jute::{MultiResult, Reply, Request, Response};
+use keepright_wire::jute::{Class, MultiResult, Reply, Request, Response};
 use keepright_wire::znode::{ErrorCode, SessionId, TxnBody};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -117,6 +117,8 @@ pub(crate) struct ConnectionUsage {
     pending: VecDeque<Pending>,
     /// The last prefix. The next operation usually shares it, and then needs no allocation.
     prefix: Arc<str>,
+    /// Whether the client has requested a change of the tree.
+    pub(crate) has_written: bool,
 }
 
 struct Pending {
@@ -145,6 +147,7 @@ impl ConnectionUsage {
             1
         };
         let class = request.class();
+        self.has_written |= matches!(class, Class::TreeWrite);
         let operations = operations(request);
         for operation in operations {
             let prefix = prefix(operation.path().unwrap_or_default(), depth);

@@ -13,4 +13,4 @@ mod sample;
 
 pub(crate) use counters::{ConnectionUsage, Usage};
 pub(crate) use namespaces::add_metrics;
-pub(crate) use sample::Sampler;
+pub(crate) use sample::{Sampler, identity};

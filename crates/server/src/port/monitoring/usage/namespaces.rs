@@ -69,13 +69,14 @@ fn labeled<T: Copy + Default + PartialEq>(
     named.chain(other).collect()
 }
 
-/// Percent-encodes a name, so that a client cannot change the structure of any output format.
+/// Escapes a name, so that a client cannot change the structure of any output format. Collectors of
+/// `mntr` accept only letters, digits, `-`, `.` and `_`.
 fn label(name: &str) -> String {
     let encode = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b"-._".contains(&byte) && name != OTHER {
+        if byte.is_ascii_alphanumeric() || b"-_".contains(&byte) && name != OTHER {
             char::from(byte).to_string()
         } else {
-            format!("%{byte:02X}")
+            format!(".{byte:02X}")
         }
     };
     name.bytes().map(encode).collect()

@@ -114,7 +114,7 @@ fn sessions(
 }
 
 /// Formats an identity without the hash of a password.
-fn identity(AuthId { scheme, id }: &AuthId) -> String {
+pub(crate) fn identity(AuthId { scheme, id }: &AuthId) -> String {
     let user = id.split(':').next().filter(|_| scheme == "digest");
     printable(&format!(
         "{scheme}:{:.MAX_IDENTITY_CHARS$}",

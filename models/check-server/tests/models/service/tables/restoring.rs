@@ -71,8 +71,9 @@ fn operation(rng: &mut Rng) -> Request {
     let path = rng.pick(&PATHS).to_owned();
     match rng.below(5) {
         0 => Request::Delete { path, version: -1 },
-        1 | 2 => Request::RaiseSequence {
+        1 | 2 => Request::RaiseCounter {
             path,
+            is_version: rng.one_in(3),
             to: rng.pick(&[-1, 0, 1, 3, 4, 1_000_000]),
         },
         _ => {

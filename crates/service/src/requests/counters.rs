@@ -1,7 +1,8 @@
-//! Raises the sequence counter of a znode, so that a restored znode repeats no sequence number.
+//! Raises a counter of a znode, so that a restored znode repeats no sequence number and no version.
 //!
-//! ZooKeeper's log has no record for this, but each create records the new counter of its parent.
-//! The transaction therefore creates a child with the requested counter, and deletes it again.
+//! ZooKeeper's log has no record for this. But each create records the new counter of its parent, so
+//! the transaction creates a child with the requested counter, and deletes it again. Likewise, a
+//! setData records the new version.
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D320 in `spec/deviations.toml`.
 
@@ -19,13 +20,14 @@ pub(crate) fn raise(
     zxid: Zxid,
     requester: Requester,
     path: String,
+    is_version: bool,
     to: i32,
 ) -> Result<TxnBody, ErrorCode> {
     let node = prepare::valid_node(tree, &path)?;
-    // An exhausted counter stops the creates of all clients, so CREATE is not enough. The creator
-    // of a znode needs no permission, because it also chooses the ACL.
-    if node.czxid != zxid {
-        prepare::permit(&node, Perms::ADMIN, requester)?;
+    // An exhausted counter stops the writes of all clients, and nothing can lower it again. The
+    // creator of a znode needs no permission, because it also chooses the ACL.
+    if node.czxid != zxid && !requester.auth.is_superuser() {
+        return Err(ErrorCode::NoAuth);
     }
     if node.is_ephemeral() {
         return Err(ErrorCode::NoChildrenForEphemerals);
@@ -34,10 +36,27 @@ pub(crate) fn raise(
     if child.starts_with("/zookeeper/") || path.len() > MAX_PATH_BYTES {
         return Err(ErrorCode::BadArguments);
     }
-    let version = ANY_VERSION;
-    let end = TxnBody::Check { path, version };
-    if to <= node.cversion {
+    let end = TxnBody::Check {
+        path: path.clone(),
+        version: ANY_VERSION,
+    };
+    if to
+        <= if is_version {
+            node.version
+        } else {
+            node.cversion
+        }
+    {
         return Ok(end);
+    }
+    if is_version {
+        let (data, version) = (node.data.into(), to);
+        let set = TxnBody::SetData {
+            path,
+            data,
+            version,
+        };
+        return Ok(TxnBody::Multi(vec![set, end]));
     }
     if tree.contains(&child) {
         return Err(ErrorCode::NodeExists);

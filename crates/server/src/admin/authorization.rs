@@ -1,0 +1,120 @@
+//! Decides who may use the routes that reveal or change more than the health of a server.
+//!
+//! Spec: `spec/server/server.md`.
+
+use crate::config::Config;
+use crate::port::ClientPort;
+use crate::port::auth::{AUTH_FAILURE_DELAY, audit};
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
+use hyper::http::uri::Authority;
+use hyper::{HeaderMap, StatusCode};
+use keepright_wire::znode::{AuthId, Perms};
+use std::net::IpAddr;
+
+/// The suffixes of names that no public name server resolves.
+const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];
+
+/// The status and the reason with which a request is rejected.
+pub(super) type Rejection = (StatusCode, String);
+
+/// The client at the other end of a connection.
+#[derive(Clone, Copy)]
+pub(super) struct Requester {
+    pub(super) address: IpAddr,
+    pub(super) uses_tls: bool,
+}
+
+/// Returns whether the `Host` header cannot be the name of a foreign web site. Any site can make its
+/// name resolve to this server (DNS rebinding), and its scripts could then read the responses.
+pub(super) fn is_own_host(config: &Config, headers: &HeaderMap) -> bool {
+    // Browsers always send this header.
+    let Some(header) = headers.get(HOST) else {
+        return true;
+    };
+    let Ok(authority) = Authority::try_from(header.as_bytes()) else {
+        return false;
+    };
+    let host = authority
+        .host()
+        .trim_matches(['[', ']', '.'])
+        .to_lowercase();
+    let members = config.members.iter().flat_map(|it| it.servers().values());
+    let admin = config.monitoring.admin.iter();
+    let mut names = (members.map(|it| it.peer().host.clone()))
+        .chain(admin.flat_map(|it| it.allowed_hosts.iter().chain(&it.address.host).cloned()))
+        .chain(config.client_address.clone())
+        .chain(keepright_platform::system::host_name());
+    host.parse::<IpAddr>().is_ok()
+        || !host.contains('.')
+        || PRIVATE_SUFFIXES.iter().any(|it| host.ends_with(it))
+        || names.any(|it| it == "*" || it.eq_ignore_ascii_case(&host))
+}
+
+/// Checks that a request comes from an administrator, and logs the decision.
+///
+/// As in ZooKeeper, that is the superuser, or a user who has all permissions on the root. An entry
+/// for everyone does not count, because it is the default.
+pub(super) async fn authorize(
+    port: &ClientPort,
+    headers: &HeaderMap,
+    requester: Requester,
+    operation: &str,
+) -> Result<(), Rejection> {
+    let user = administrator(port, headers, requester).await;
+    let client = requester.address;
+    match &user {
+        _ if port.config().audit => audit::on_command(client, user.as_deref().ok(), operation, "/"),
+        Ok(user) => tracing::info!(%client, user, operation, "accepted an operator's command"),
+        Err((_, reason)) => tracing::debug!(%client, reason, "rejected an operator's command"),
+    }
+    if user.is_err() {
+        tokio::time::sleep(AUTH_FAILURE_DELAY).await;
+    }
+    user.map(drop)
+}
+
+/// Returns the administrator's name. The credentials must not be weaker than those that the client
+/// port requires.
+async fn administrator(
+    port: &ClientPort,
+    headers: &HeaderMap,
+    requester: Requester,
+) -> Result<String, Rejection> {
+    let forbid = |reason: &str| Err((StatusCode::FORBIDDEN, reason.to_owned()));
+    let security = &port.config().security;
+    if port.config().client_port.is_none() && !requester.uses_tls {
+        return forbid("this server requires TLS from clients; set admin.forceHttps=true");
+    }
+    let header = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
+    let id = match header.unwrap_or_default() {
+        [b'i', b'p', ..] => AuthId::ip(requester.address),
+        header => match header.strip_prefix(b"digest ") {
+            Some(_) if security.no_digest => return forbid("the scheme digest is disabled"),
+            Some(password) => security.digest.identify(password),
+            None => {
+                let problem = "this command needs the header `Authorization: digest USER:PASSWORD`";
+                return Err((StatusCode::UNAUTHORIZED, problem.to_owned()));
+            }
+        },
+    };
+    // Every client also has an identity of the scheme `ip`.
+    let enforced = &security.enforced;
+    if !enforced.is_empty() && !enforced.contains(&id.scheme) && !enforced.contains("ip") {
+        return forbid("enforce.auth.schemes requires another scheme");
+    }
+    let name = crate::port::identity(&id);
+    let is_super = id.scheme == "digest" && security.super_digest.as_ref() == Some(&id.id);
+    let owns_root = port.status().await.is_some_and(|status| {
+        let entries = status.tree.node("/").map(|it| it.acl.to_vec());
+        let mut entries = entries.unwrap_or_default();
+        entries.retain(|it| it.perms == Perms::ALL && it.who != AuthId::anyone());
+        let ids = [id].into_iter().collect();
+        !entries.is_empty() && keepright_wire::znode::acl::permits(&entries, Perms::ADMIN, &ids)
+    });
+    if !is_super && !owns_root {
+        return forbid(
+            "this user is not the superuser, and the ACL of / does not name it with cdrwa",
+        );
+    }
+    Ok(name)
+}

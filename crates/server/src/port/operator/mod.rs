@@ -1,0 +1,277 @@
+//! Serves the [commands for a superuser](keepright_client::operator) on a client connection.
+//!
+//! The connection has no session, so it also works without a quorum. It authenticates like any
+//! other. Blocking threads read the files, and pass the response through a short queue.
+//!
+//! Spec: `spec/server/operator.md`. Differs from ZooKeeper: D321 in `spec/deviations.toml`.
+
+mod history;
+mod output;
+mod writers;
+
+pub use history::PurgeHistory;
+pub(crate) use output::{Parts, spawn_writer};
+
+use super::ClientPort;
+use super::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch, audit};
+use super::connection::frames::Frames;
+use keepright_client::operator::{Command, Failure, FailureKind, Greeting, Settings, frame};
+use keepright_storage::Layout;
+use keepright_storage::backup::{self, Source};
+use keepright_types::Zxid;
+use keepright_wire::jute::{self, Reply, Response};
+use keepright_wire::znode::{AuthId, ErrorCode};
+use parking_lot::Mutex;
+use std::io::{self, ErrorKind};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{sleep, timeout};
+
+/// The size limit of each message from the client.
+const MAX_MESSAGE_BYTES: usize = 256 << 10;
+/// The number of requests with which a client may authenticate.
+const MAX_LOGIN_REQUESTS: usize = 8;
+
+/// The state that the commands of one server share.
+pub(crate) struct Operator {
+    /// Purges the history. It is set before the port opens.
+    pub(crate) purge: OnceLock<PurgeHistory>,
+    /// Has one permit for each concurrent reader of the history.
+    readers: Arc<Semaphore>,
+    /// Has one permit, so that backups cannot occupy the disk and all blocking threads.
+    backup: Arc<Semaphore>,
+    last_backup: Mutex<Option<Instant>>,
+    pub(super) writers: writers::Writers,
+}
+
+impl Operator {
+    pub(super) fn new() -> Self {
+        Self {
+            purge: OnceLock::new(),
+            readers: Arc::new(Semaphore::new(history::MAX_READERS)),
+            backup: Arc::new(Semaphore::new(1)),
+            last_backup: Mutex::default(),
+            writers: writers::Writers::default(),
+        }
+    }
+}
+
+/// Serves a connection that starts with the magic bytes. `ids` are the identities of its certificate.
+pub(super) async fn serve(
+    port: &ClientPort,
+    from: SocketAddr,
+    mut ids: Vec<AuthId>,
+    frames: &mut Frames<impl AsyncRead + Unpin>,
+    write: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
+    // The magic bytes are in the place of a length, so they are consumed like an empty message.
+    frames.take(0).await?;
+    let status = port.status().await.ok_or(ErrorKind::Interrupted)?;
+    let greeting = Greeting {
+        server: port.config.my_id.0,
+        ensemble: status.quorum.ensemble.map(|it| it.to_string()),
+    };
+    drop(status);
+    let command = timeout(port.config.sessionless_timeout, async {
+        send(write, &frame(&[&serde_json::to_vec(&greeting)?])).await?;
+        log_in(port, from, &mut ids, frames, write).await?;
+        next_message(frames).await
+    });
+    let command = serde_json::from_slice(&command.await??);
+    let (parts, receiver) = mpsc::channel(output::MAX_QUEUED_PARTS);
+    let work = async move {
+        let command = command.map_err(|it| Failure::other(format!("unknown command: {it}")))?;
+        authorize(port, from, &ids, &command).await?;
+        run(port, from.ip(), command, &parts).await
+    };
+    output::respond(write, work, receiver).await
+}
+
+async fn send(write: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    write.write_all(bytes).await?;
+    write.flush().await
+}
+
+async fn next_message(frames: &mut Frames<impl AsyncRead + Unpin>) -> io::Result<bytes::BytesMut> {
+    match u32::from_be_bytes(frames.peek().await?) as usize {
+        length @ ..=MAX_MESSAGE_BYTES => frames.take(length).await,
+        _ => Err(ErrorKind::InvalidData.into()),
+    }
+}
+
+/// Handles requests up to the first that is no authentication, and adds the identities to `ids`.
+async fn log_in(
+    port: &ClientPort,
+    from: SocketAddr,
+    ids: &mut Vec<AuthId>,
+    frames: &mut Frames<impl AsyncRead + Unpin>,
+    write: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
+    let security = &port.config.security;
+    let mut authenticator = Authenticator::new(security, port.kerberos.as_ref(), from, ids);
+    for _ in 0..MAX_LOGIN_REQUESTS {
+        let request = jute::decode_request_in(port.config.dialect(), &next_message(frames).await?);
+        let (xid, request) = request.map_err(io::Error::other)?;
+        let admission = authenticator.admit(request);
+        let is_last = matches!(admission, Admission::Request(_));
+        let result = match admission {
+            Admission::Ensemble(EnsembleMatch::Other) => Err(ErrorCode::AuthFailed),
+            Admission::Request(_) | Admission::Ensemble(_) => Ok(Response::Empty),
+            Admission::Authentication { auth_ids, result } => {
+                ids.extend(auth_ids);
+                result
+            }
+        };
+        let has_failed = result.is_err();
+        if has_failed {
+            on_denied(port).await;
+        }
+        let zxid = Zxid::ZERO;
+        send(write, &jute::encode_reply(&Reply { xid, zxid, result })).await?;
+        match (has_failed, is_last) {
+            (true, _) => break,
+            (_, true) => return Ok(()),
+            _ => {}
+        }
+    }
+    Err(ErrorKind::PermissionDenied.into())
+}
+
+async fn on_denied(port: &ClientPort) {
+    port.stats.lock().connects.auth_failures += 1;
+    sleep(AUTH_FAILURE_DELAY).await;
+}
+
+/// Checks that the client may run the command, and logs the decision before it has any effect.
+async fn authorize(
+    port: &ClientPort,
+    from: SocketAddr,
+    ids: &[AuthId],
+    command: &Command,
+) -> Result<(), Failure> {
+    let (operation, path, reads_data) = match command {
+        Command::Backup { .. } => ("backup", "/", true),
+        Command::Changes { path, .. } => ("readChanges", path.as_str(), true),
+        Command::Subtree { path, .. } => ("readPast", path.as_str(), true),
+        Command::Writers => ("readWriters", "/", false),
+        Command::Settings => ("readSettings", "/", false),
+        Command::Purge { .. } => ("purgeHistory", "/", false),
+        Command::Shed { .. } => ("shedConnections", "/", false),
+    };
+    let result = if !ids.iter().any(|it| it.scheme == "super") {
+        on_denied(port).await;
+        Err(Failure {
+            kind: FailureKind::Denied,
+            message: "this command needs a superuser; use --auth, --tls-cert or --kerberos. On \
+                      the server's host, pass the file keepright.auth in its dataDir to --auth"
+                .to_owned(),
+        })
+    } else if reads_data && port.config.monitoring.backup_interval.is_none() {
+        let problem = "admin.snapshot.enabled=false disables backups and reads of the history";
+        Err(Failure::other(problem))
+    } else {
+        Ok(())
+    };
+    let user = writers::names(ids.iter()).join(",");
+    if port.config.audit {
+        let user = result.is_ok().then_some(&*user);
+        audit::on_command(from.ip(), user, operation, path);
+    } else if let Err(reason) = &result {
+        warn_limited!(port, from, "operator" => operation, %reason, "rejected an operator's command");
+    } else {
+        tracing::info!(client = %from, user, operation, path, "accepted an operator's command");
+    }
+    result
+}
+
+async fn run(
+    port: &ClientPort,
+    client: IpAddr,
+    command: Command,
+    parts: &Parts,
+) -> Result<(), Failure> {
+    let response = match command {
+        Command::Backup { has_history } => {
+            return send_backup(port, client, has_history, parts).await;
+        }
+        Command::Changes {
+            path,
+            depth,
+            from,
+            follows,
+        } => {
+            let scope = history::scope(path, &depth)?;
+            return history::changes(port, &scope, from.as_deref(), follows, parts).await;
+        }
+        Command::Subtree { path, depth, at } => {
+            return history::subtree(port, history::scope(path, &depth)?, &at, parts).await;
+        }
+        Command::Writers => serde_json::to_vec(&writers::all(port)),
+        Command::Settings => serde_json::to_vec(&settings(port).await?),
+        Command::Purge { through } => {
+            serde_json::to_vec(&history::purge(port, Zxid(through)).await?.0)
+        }
+        Command::Shed { percentage } => {
+            serde_json::to_vec(&port.shed_connections(percentage.into()))
+        }
+    };
+    let sent = parts.send(response.map_err(Failure::other)?.into()).await;
+    sent.map_err(Failure::other)
+}
+
+/// Sends a backup. The server does not load the tree, so the client verifies the digests.
+async fn send_backup(
+    port: &ClientPort,
+    client: IpAddr,
+    has_history: bool,
+    parts: &Parts,
+) -> Result<(), Failure> {
+    let permit = port.admit_backup().map_err(Failure::other)?;
+    let layout = Layout::from(&port.config);
+    let sent = spawn_writer(parts, move |out| {
+        let _permit = permit;
+        let layout = &layout;
+        backup::send(
+            Source {
+                layout,
+                has_history,
+            },
+            out,
+        )
+        .map_err(Failure::other)
+    });
+    (sent.await).inspect_err(|error| tracing::warn!(%client, %error, "cannot send backup"))
+}
+
+async fn settings(port: &ClientPort) -> Result<Settings, Failure> {
+    let quorum = port.status().await.ok_or_else(history::not_serving)?.quorum;
+    let lists = [&quorum.membership]
+        .into_iter()
+        .chain(&quorum.next_membership);
+    let members = lists.flat_map(|it| it.voters.iter().chain(it.observers.iter()));
+    let limit = quorum.capacities.limit;
+    Ok(Settings {
+        members: members.map(|it| it.0).collect(),
+        enforces_quotas: port.config.service.enforce_quota,
+        has_ttl: port.config.service.extended_types,
+        free_bytes: limit.map(|it| it.data_bytes.saturating_sub(quorum.logical_size)),
+    })
+}
+
+impl ClientPort {
+    /// Applies the limits on concurrent and frequent backups. The permit marks a running one.
+    pub(crate) fn admit_backup(&self) -> Result<OwnedSemaphorePermit, &'static str> {
+        let permit = Arc::clone(&self.operator.backup).try_acquire_owned();
+        let permit = permit.or(Err("another backup is in progress; try again later"))?;
+        let interval = self.config.monitoring.backup_interval.unwrap_or_default();
+        let mut last = self.operator.last_backup.lock();
+        if last.is_some_and(|it| it.elapsed() < interval) {
+            return Err("admin.rateLimiterIntervalInMS has not passed; try again later");
+        }
+        *last = Some(Instant::now());
+        Ok(permit)
+    }
+}

@@ -1,0 +1,55 @@
+//! Remembers the clients that have sent writes, because a transaction names only its session.
+
+use crate::port::ClientPort;
+use crate::port::connection::handle::Handle;
+use crate::port::monitoring::usage::identity;
+use keepright_client::operator::Writer;
+use keepright_wire::znode::AuthId;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+
+/// The number of closed connections that a server remembers.
+const MAX_CLOSED: usize = 4096;
+/// The number of identities that it remembers of each.
+const MAX_USERS: usize = 3;
+
+/// The latest closed connections that have sent writes.
+#[derive(Default)]
+pub(crate) struct Writers(Mutex<VecDeque<Writer>>);
+
+impl Writers {
+    pub(crate) fn on_closed(&self, handle: &Handle) {
+        if let Some(writer) = writer_of(handle) {
+            let mut closed = self.0.lock();
+            if closed.len() == MAX_CLOSED {
+                closed.pop_front();
+            }
+            closed.push_back(writer);
+        }
+    }
+}
+
+/// Returns the writers of the closed connections, oldest first, and then those of the open ones.
+pub(super) fn all(port: &ClientPort) -> Vec<Writer> {
+    let open = Vec::from_iter(port.connections.lock().values().cloned());
+    let mut all = Vec::from(port.operator.writers.0.lock().clone());
+    all.extend(open.iter().filter_map(|it| writer_of(it)));
+    all
+}
+
+/// Formats identities without the hashes of passwords.
+pub(super) fn names<'a>(ids: impl Iterator<Item = &'a AuthId>) -> Vec<String> {
+    let own = ids.filter(|it| it.scheme != "super");
+    own.take(MAX_USERS).map(identity).collect()
+}
+
+fn writer_of(handle: &Handle) -> Option<Writer> {
+    let stats = handle.stats.lock();
+    let session = stats.usage.has_written.then_some(stats.session.0)?;
+    drop(stats);
+    Some(Writer {
+        session,
+        address: handle.address.ip(),
+        users: names(handle.identities.lock().iter()),
+    })
+}

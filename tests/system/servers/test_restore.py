@@ -1,0 +1,112 @@
+"""Restores the kinds of backups that existing jobs take (docs/src/operators/disks.md)."""
+
+import contextlib
+import os
+import shutil
+import tarfile
+import threading
+import time
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from harness.clients import connected
+from harness.ensemble import SUPERUSER, Ensemble, free_ports
+from harness.process import eventually, run
+
+pytestmark = pytest.mark.ci
+
+
+def download(port, credentials):
+    headers = {"Authorization": f"digest {credentials}"}
+    request = urllib.request.Request(f"http://127.0.0.1:{port}/commands/snapshot", None, headers)
+    with urllib.request.urlopen(request, timeout=30) as response:
+        return response.read()
+
+
+def take_backups(keepright, servers, port):
+    """Return the paths of two backups, of a copy whose logs are older, of its archive, and of a snapshot."""
+    home = Path(servers.home(1))
+    run(keepright, "backup", home, "backup.tar.gz")
+    run(
+        keepright,
+        "backup",
+        "download.tar.gz",
+        f"--server={servers.host(1)}",
+        "--auth",
+        home / "keepright.auth",
+    )
+    os.makedirs("copy/version-2")
+    for is_log in [True, False]:
+        for path in home.glob("version-2/*"):
+            if path.name.startswith("log.") == is_log:
+                shutil.copy(path, "copy/version-2")
+        time.sleep(1.5 * is_log)
+    with tarfile.open("copy.tar", "w") as archive:
+        archive.add("copy")
+    with pytest.raises(urllib.error.HTTPError):
+        download(port, "super:wrong")
+    Path("nightly").write_bytes(download(port, "super:test"))
+    return ["backup.tar.gz", "download.tar.gz", "copy", "copy.tar", "nightly"]
+
+
+@contextlib.contextmanager
+def writing(client):
+    has_ended = threading.Event()
+
+    def write():
+        while not has_ended.wait(0.01):
+            client.create("/load/", sequence=True, makepath=True)
+
+    thread = threading.Thread(target=write)
+    thread.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
+
+
+def destroy(servers, *sids):
+    servers.kill(*sids)
+    for sid in sids:
+        shutil.rmtree(Path(servers.home(sid), "version-2"))
+
+
+def test_each_kind_of_backup_restores_an_ensemble(keepright):
+    (port,) = free_ports(1)
+    admin = ["admin.enableServer=true", f"admin.serverPort={port}"]
+    servers = Ensemble(keepright, lines=lambda sid: [SUPERUSER, *admin * (sid == 1)])
+    with servers.running():
+        with connected(servers.host(1)) as client:
+            kept = {client.create("/kept/", sequence=True, makepath=True) for _ in range(50)}
+            with writing(client):
+                backups = take_backups(keepright, servers, port)
+        for backup in backups:
+            destroy(servers, *servers.ids)
+            for sid in servers.ids:
+                run(keepright, "restore", backup, servers.home(sid))
+            servers.start_all()
+            destroy(servers, servers.wait_serving() % 3 + 1)
+            servers.start_all()
+            servers.wait_serving()
+            with connected(servers.hosts) as client:
+                assert {f"/kept/{it}" for it in client.get_children("/kept")} == kept, backup
+            eventually(lambda: len(servers.digests()) == 1, "the trees are equal")
+        files = Path(servers.dir).glob("*/version-2/*")
+        assert {it.stat().st_mode & 0o777 for it in files if it.suffix != ".tmp"} == {0o600}
+
+        # Some jobs put a snapshot back under the name of an empty one. The error names the remedy.
+        destroy(servers, *servers.ids)
+        for sid in servers.ids:
+            os.mkdir(f"{servers.home(sid)}/version-2")
+            shutil.copy("nightly", f"{servers.home(sid)}/version-2/snapshot.0")
+            servers.start(sid)
+            assert servers.processes.pop(sid).wait(30) == 1
+            assert f"`keepright restore {servers.home(sid)} --config" in servers.log(sid)
+            run(keepright, "restore", servers.home(sid), servers.home(sid), "--yes")
+        servers.start_all()
+        with connected(servers.hosts) as client:
+            assert len(client.get_children("/kept")) == len(kept)
