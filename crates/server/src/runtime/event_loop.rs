@@ -113,7 +113,7 @@ pub struct EventLoop<S> {
     stage: Stage,
     /// The first corruption of the memory, and the time at which the loop learned of it.
     corruption: Option<(String, Instant)>,
-    pub(super) memory: Memory,
+    memory: Memory,
     state_logger: StateLogger,
     diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
@@ -418,8 +418,26 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
+    /// Compares the memory in use with its maximum, and restarts the server if necessary.
+    fn review_memory(&mut self) {
+        let state = self.state.as_ref().expect(HAS_STATE);
+        if self.memory.must_reload(state, self.io.now()) {
+            return self.restart(Exit::Reload);
+        }
+        let tree_bytes = self.io.tree_bytes();
+        let Some(is_short) = tree_bytes.and_then(|it| self.memory.is_short(state, it)) else {
+            return;
+        };
+        self.update_resources(|it| it.is_memory_short = is_short);
+        let state = self.state.as_ref().expect(HAS_STATE);
+        let assembly = &mut self.link_layer.assembly;
+        if self.memory.must_unload(state, assembly) && self.io.can_unload() {
+            self.restart(Exit::Unload);
+        }
+    }
+
     /// Ends this process so that another one can start, unless the operator has requested a stop.
-    pub(super) fn restart(&mut self, exit: Exit) {
+    fn restart(&mut self, exit: Exit) {
         match self.stage {
             Stage::Running => self.start_shutdown(exit),
             Stage::Waiting(_) => self.start_shutdown(Exit::Stop),
@@ -469,7 +487,7 @@ impl<S: Io> EventLoop<S> {
     }
 
     /// Applies `change` to the resources that the actor knows.
-    pub(super) fn update_resources(&mut self, change: impl FnOnce(&mut Resources)) {
+    fn update_resources(&mut self, change: impl FnOnce(&mut Resources)) {
         let before = self.state().service().resources();
         let mut resources = before;
         change(&mut resources);

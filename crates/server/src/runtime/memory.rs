@@ -11,8 +11,9 @@
 //!
 //! Spec: `spec/service/admission.md`.
 
-use super::{EventLoop, Exit, Io};
+use crate::peer::assembly::Assembly;
 use keepright_service::ZooKeeper;
+use keepright_service::replica::State;
 use keepright_types::Zxid;
 use keepright_zab::Payload;
 use std::time::{Duration, Instant};
@@ -43,69 +44,65 @@ struct Unloaded {
     deadline: Instant,
 }
 
-impl<S: Io> EventLoop<S> {
-    /// Compares the memory in use with its maximum, and restarts the server if necessary.
-    pub(super) fn review_memory(&mut self) {
-        self.review_unloaded();
-        let service = self.state().service();
-        let (resources, logical_size) = (service.resources(), service.tree().logical_size());
-        let max_bytes = resources.max_used_bytes(logical_size);
-        let Some((max_bytes, tree_bytes)) = max_bytes.zip(self.io.tree_bytes()) else {
-            return;
-        };
+impl Memory {
+    /// Returns whether the memory in use is too high, or `None` if there is no limit. `tree_bytes`
+    /// is the size of all versions of the tree.
+    pub(super) fn is_short(&mut self, state: &State, tree_bytes: u64) -> Option<bool> {
+        let service = state.service();
+        let resources = service.resources();
+        let max_bytes = resources.max_used_bytes(service.tree().logical_size())?;
         let indexes = service.tree().index_bytes() + service.watches().bytes();
-        let used = tree_bytes + indexes + self.retained_bytes();
+        let used = tree_bytes + indexes + self.retained_bytes(state);
         let margin = max_bytes / HYSTERESIS * u64::from(resources.is_memory_short);
         let is_short = used > max_bytes - margin;
-        if is_short != resources.is_memory_short {
-            if is_short {
-                tracing::info!(used, max_bytes, "memory is short; writes will slow down");
-            }
-            self.update_resources(|it| it.is_memory_short = is_short);
+        if is_short && !resources.is_memory_short {
+            tracing::info!(used, max_bytes, "memory is short; writes will slow down");
         }
-        let is_learner = self.state().zab().following().is_some();
-        let assembly = &mut self.link_layer.assembly;
-        if is_learner && assembly.is_receiving_snapshot() {
-            let lacks_space = is_short && !assembly.release() || resources.is_large(logical_size);
-            if lacks_space && self.memory.unloaded.is_none() && self.io.can_unload() {
-                self.restart(Exit::Unload);
-            }
-        }
+        Some(is_short)
+    }
+
+    /// Returns whether a learner must drop its tree, because the snapshot in `assembly` does not fit
+    /// beside it. First frees the chunks that the snapshot does not need.
+    pub(super) fn must_unload(&self, state: &State, assembly: &mut Assembly) -> bool {
+        let resources = state.service().resources();
+        state.zab().following().is_some()
+            && assembly.is_receiving_snapshot()
+            && (resources.is_memory_short && !assembly.release()
+                || resources.is_large(state.service().tree().logical_size()))
+            && self.unloaded.is_none()
     }
 
     /// Returns the memory of the transactions before the snapshot, which only learners need.
-    fn retained_bytes(&mut self) -> u64 {
-        let history = &self.state().zab().storage().history;
+    fn retained_bytes(&mut self, state: &State) -> u64 {
+        let history = &state.zab().storage().history;
         let snapshot = history.snapshot().zxid;
-        if self.memory.retained.0 != snapshot {
+        if self.retained.0 != snapshot {
             let entries = history.entries().iter();
             let entries = entries.take_while(|it| it.zxid <= snapshot);
             let sizes = entries.map(|it| (ZooKeeper::weight(&it.txn) + ENTRY_BYTES) as u64);
-            self.memory.retained = (snapshot, sizes.sum());
+            self.retained = (snapshot, sizes.sum());
         }
-        self.memory.retained.1
+        self.retained.1
     }
 
-    /// Restarts a server that has only an outline, unless a snapshot is about to replace it.
-    fn review_unloaded(&mut self) {
-        let zab = self.state().zab();
+    /// Returns whether the server has only an outline, and no snapshot is about to replace it.
+    pub(super) fn must_reload(&mut self, state: &State, now: Instant) -> bool {
+        let zab = state.zab();
         let history = &zab.storage().history;
         if !history.snapshot().state.is_outline() {
-            self.memory.unloaded = None;
-            return;
+            self.unloaded = None;
+            return false;
         }
-        let (now, last_zxid) = (self.io.now(), history.last_zxid());
-        let needs_tree = self.memory.needs_tree || zab.is_leading();
+        let last_zxid = history.last_zxid();
         let deadline = now + SNAPSHOT_TIMEOUT;
-        let is_receiving = !zab.transferring.is_empty();
-        let unloaded = self.memory.unloaded.get_or_insert(Unloaded {
+        let unloaded = self.unloaded.get_or_insert(Unloaded {
             last_zxid,
             deadline,
         });
-        if needs_tree || last_zxid != unloaded.last_zxid || now >= unloaded.deadline {
-            self.restart(Exit::Reload);
-        } else if is_receiving {
+        let is_overdue = now >= unloaded.deadline;
+        if !zab.transferring.is_empty() {
             unloaded.deadline = deadline;
         }
+        self.needs_tree || zab.is_leading() || last_zxid != unloaded.last_zxid || is_overdue
     }
 }
