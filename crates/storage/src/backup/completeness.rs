@@ -12,6 +12,7 @@ use crate::log::format::Codec;
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::recovery::examine_complete;
 use crate::recovery::sequence::follows;
+use crate::retention::{AllFiles, retired};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use keepright_types::Zxid;
@@ -80,21 +81,21 @@ pub(crate) fn oldest_state(
     outline: &Storage<Outline>,
 ) -> Result<Zxid, StorageError> {
     let newest = outline.history.snapshot().zxid;
-    let all = layout.list_snapshots()?;
+    let AllFiles { snapshots: all, logs, .. } = AllFiles::list(layout)?;
     let is_next = |previous, next| follows(previous, next, &outline.lineage, &all);
     // These are the bounds of the last sequence of transactions that has no gap.
     let mut start = None;
     let mut end = Zxid::ZERO;
-    let logs = layout.list_logs()?;
     for (_, path) in logs.iter().filter(|(first, _)| *first <= newest) {
         let mut log = LogReader::open(path, &Outline, Bounds::default())?;
+        let last = retired::end(path).unwrap_or(newest);
         while let Some(part) = log.next()? {
             match part {
-                Part::Record(_, Entry { zxid, .. }) if end < zxid && zxid <= newest => {
+                Part::Record(_, Entry { zxid, .. }) if end < zxid && zxid <= last => {
                     start = start.filter(|_| is_next(end, zxid)).or(Some(zxid));
                     end = zxid;
                 }
-                Part::Corrupt { .. } if end < newest => start = None,
+                Part::Corrupt { .. } if end < last => start = None,
                 Part::Record(..) | Part::Torn { .. } | Part::Corrupt { .. } => {}
             }
         }

@@ -1,7 +1,7 @@
 //! Backs up a data directory to one file, and restores a new ensemble from such a file.
 //!
 //! A backup is a gzip-compressed tar archive of the snapshots, logs and epoch files in ZooKeeper's
-//! formats, so other tools can read it. It also contains a [`Manifest`].
+//! formats, so other tools can read it. It also contains a [`Manifest`], and may contain retired files.
 //!
 //! A server may run during a backup. It appends to its last log and creates new files, and the
 //! purge lock stops it from removing old ones. It truncates its history only when it follows
@@ -36,6 +36,7 @@ use crate::log::log_reader::{LogReader, Part};
 use crate::log::replacement::pending_replacement;
 use crate::metadata;
 use crate::recovery::{OnCorruption, Recovered, examine, examine_complete};
+use crate::retention::{AllFiles, is_from_zookeeper};
 use crate::retention::purge_lock::PurgeLock;
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
@@ -262,6 +263,12 @@ impl Files {
         };
         for (path, bytes) in &self.small {
             add(path, bytes.len() as u64, &mut &bytes[..])?;
+        }
+        if oldest == Zxid::ZERO {
+            for path in AllFiles::list(layout).map_err(io::Error::other)?.retired() {
+                let mut file = File::open(path)?;
+                add(path, file.metadata()?.len(), &mut file)?;
+            }
         }
         // The outline may include files that are newer than this listing.
         let current = Self::of(layout).map_err(io::Error::other)?;
@@ -709,7 +716,7 @@ fn restored_state(
     file: &Path,
     RestorePoint { to, epoch }: RestorePoint,
 ) -> Result<(Storage<ZooKeeper>, Summary), BackupError> {
-    let snapshots = copy.list_snapshots()?;
+    let snapshots = AllFiles::list(copy)?.snapshots;
     let is_later = |zxid: &Zxid| to.is_some_and(|to| *zxid > to);
     if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
         return Err(BackupError::BeforeStart(*first));
@@ -737,14 +744,24 @@ fn restored_state(
     })
 }
 
-/// Loads an unpacked backup from the snapshot before `to` to the one after it, and removes the
-/// later files. The transactions of a whole day would not fit into memory.
+/// Loads the part of an unpacked backup around `to`, and removes the later files. The transactions of
+/// a whole day would not fit into memory.
 fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupError> {
+    let all = AllFiles::list(copy)?;
+    let (earlier, later) = (all.snapshots).split_at(all.snapshots.partition_point(|it| it.0 <= to));
+    let (base, base_file) = earlier.last().ok_or(BackupError::BeforeStart(to))?;
+    let is_fuzzy = is_from_zookeeper(base_file);
+    // Only later transactions can show whether a fuzzy snapshot gives the exact state. ZooKeeper may
+    // name a snapshot after the start of an epoch, which is not a transaction.
+    let next = later.iter().map(|it| it.0).find(|it| it.counter() > 0);
+    let next = if is_fuzzy { next } else { Some(to) };
+    let next = next.unwrap_or(Zxid(u64::MAX));
+    let needed = all.logs.partition_point(|it| it.0 <= *base).saturating_sub(1)
+        ..all.logs.len().min(all.logs.partition_point(|it| it.0 <= next) + 1);
+    sources::revive(base_file)?;
+    (all.logs[needed].iter()).try_for_each(|(_, path)| sources::revive(path))?;
     let mut snapshots = copy.list_snapshots()?;
     snapshots.retain(|(zxid, _)| *zxid > to);
-    // ZooKeeper may name a snapshot after the start of an epoch, which is not a transaction.
-    let next = snapshots.iter().map(|it| it.0).find(|it| it.counter() > 0);
-    let next = next.unwrap_or(Zxid(u64::MAX));
     // One more log remains, so that recovery notices a gap before it.
     let logs = copy
         .list_logs()?
@@ -754,8 +771,14 @@ fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupE
     for (_, path) in snapshots.into_iter().chain(logs) {
         fs::remove_file(&path).map_err(file_error(&path))?;
     }
-    // The metadata in an archive from another tool would make recovery rebuild the snapshots.
-    Disk::default().overwrite_and_flush(&Files::of(copy)?.small, None)?;
+    // Recovery applies the transactions up to the snapshot in the metadata, and does not keep them.
+    if let Some(metadata) = metadata::read(copy)? {
+        let mut metadata = metadata.for_backup();
+        let last_log = all.logs.iter().rfind(|it| it.0 <= to && !is_fuzzy);
+        metadata.snapshot = last_log.map_or(Zxid::ZERO, |it| Zxid(it.0.0.saturating_sub(1)));
+        let files = copy.metadata().map(|path| (path, metadata.encode()));
+        Disk::default().overwrite_and_flush(&files, None)?;
+    }
     let found = examine(copy, &ZooKeeperCodec::default())?;
     if found.storage.history.last_zxid() < next {
         found.check(copy, OnCorruption::Fail)?;

@@ -5,7 +5,10 @@
 use super::{BackupError, file_error};
 use crate::directory::layout::Layout;
 use crate::disk::files;
+use crate::log::log_reader::end_of;
+use crate::retention::retired;
 use crate::snapshots::compress;
+use crate::zookeeper::ZooKeeperCodec;
 use flate2::read::GzDecoder;
 use keepright_platform::fs::private_file;
 use keepright_types::Zxid;
@@ -70,6 +73,26 @@ pub(super) fn name_lone_snapshot(copy: &Layout, file: &Path) -> Result<(), Backu
         .and_then(|input| compress::read(input, last_zxid))
         .and_then(|zxid| fs::rename(path, copy.snapshot(zxid)))
         .map_err(file_error(file))
+}
+
+/// If a file is retired, makes a copy with its original name and format.
+pub(super) fn revive(path: &Path) -> Result<(), BackupError> {
+    let Some(name) = retired::Name::of(path) else {
+        return Ok(());
+    };
+    // The rest of a log may never have been committed.
+    let length = if name.original.starts_with("log.") {
+        end_of(path, &ZooKeeperCodec::default(), name.end)?
+    } else {
+        Some(u64::MAX)
+    };
+    let original = path.with_file_name(name.original);
+    let Some(length) = length.filter(|_| !original.exists()) else {
+        return Ok(());
+    };
+    files::reader(path)
+        .and_then(|file| store(&mut file.take(length), &original))
+        .map_err(file_error(path))
 }
 
 /// Returns the first four bytes of `input`, and a reader of all its bytes.

@@ -6,6 +6,7 @@
 //! Spec: `spec/server/server.md`, `spec/verification/disk-model.md`.
 
 use crate::disk::identity::ensure_same_file;
+use crate::disk::zstd;
 use crate::error::StorageError;
 use keepright_platform::errors::OsError;
 use keepright_platform::fs::{FileExt, FileId, set_direct_io};
@@ -13,6 +14,9 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+/// The start of the name of each [retired](crate::retention::retired) file.
+pub(crate) const RETIRED: &str = "history.";
 
 /// Returns the result of the closure from the enclosing function, if this thread uses a file system
 /// in memory. This branch exists only in tests and with the feature `simulation`. Cargo also
@@ -117,8 +121,19 @@ impl Read for Sequential {
     }
 }
 
-/// Opens a file for random access. Also returns its length.
+/// Opens a file for random access. Also returns its length. A retired file is decompressed.
 pub(crate) fn open_at(path: &Path) -> io::Result<(ReadAt, usize)> {
+    let (file, length) = open_stored(path)?;
+    let name = path.file_name().unwrap_or_default();
+    let is_retired = name.as_encoded_bytes().starts_with(RETIRED.as_bytes());
+    if is_retired && zstd::is_compressed(&file)? {
+        return zstd::open(file, length);
+    }
+    Ok((file, length))
+}
+
+/// Like [`open_at`], but returns the bytes as they are stored.
+pub(crate) fn open_stored(path: &Path) -> io::Result<(ReadAt, usize)> {
     in_memory!(|memory| {
         let bytes = memory.read(path)?;
         let length = bytes.len();

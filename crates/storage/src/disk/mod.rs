@@ -14,6 +14,7 @@ pub(crate) mod files;
 pub(crate) mod identity;
 pub(crate) mod other_processes;
 pub(crate) mod space;
+pub(crate) mod zstd;
 
 use crate::disk::files::{OpenFile, in_memory};
 use crate::disk::identity::ensure_same_file;
@@ -127,6 +128,14 @@ impl Disk {
     pub(crate) fn paced(mut self, log: &LogProgress, factor: usize) -> Self {
         self.pacing = (!self.is_simulated()).then(|| (log.clone(), factor));
         self
+    }
+
+    /// Returns a handle that never pauses.
+    pub(crate) fn unpaced(&self) -> Self {
+        Self {
+            pacing: None,
+            ..self.clone()
+        }
     }
 
     /// Pins the directories. Later operations fail if one of them is moved or replaced.

@@ -9,6 +9,7 @@
 use crate::directory::layout::Layout;
 use crate::error::StorageError;
 use crate::log::log_reader::{Bounds, LogReader, Part};
+use crate::retention::{AllFiles, retired};
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{metadata, snapshots};
 use base64::Engine;
@@ -65,8 +66,11 @@ pub fn dump(layout: &Layout, selection: Selection, out: &mut dyn Write) -> Resul
     }
     if selection.log {
         let bounds = metadata::log_bounds(layout);
-        let logs = layout.list_logs()?;
+        let logs = AllFiles::list(layout)?.logs;
         for (index, (_, file)) in logs.iter().enumerate() {
+            // The rest of a retired log may never have been committed.
+            let to = selection.to.min(retired::end(file).unwrap_or(selection.to));
+            let selection = Selection { to, ..selection };
             match dump_log(file, bounds.of_log(&logs, index), selection, &mut show) {
                 // A running server may purge old logs during the dump.
                 Err(DumpError::Storage(_)) if !file.exists() => {}

@@ -20,6 +20,9 @@ pub struct Limits {
     pub shrink_step_bytes: u64,
     /// The length of a copy of the metadata is a multiple of this size.
     pub metadata_bytes: usize,
+    /// The history keeps a snapshot only after a log of this many times its size. A larger factor
+    /// saves space, and makes a read of an earlier state slower.
+    pub log_per_snapshot: u64,
 }
 
 impl Default for Limits {
@@ -32,6 +35,7 @@ impl Default for Limits {
             end_bytes: 12,
             block_bytes: 4 << 10,
             shrink_step_bytes: 4 << 20,
+            log_per_snapshot: 2,
         }
     }
 }

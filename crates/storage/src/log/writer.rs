@@ -21,6 +21,7 @@ use keepright_types::Zxid;
 use keepright_zab::{Payload, Snapshot, Storage};
 use std::fs::File;
 use std::num::NonZeroU64;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -86,11 +87,12 @@ where
         let shared = Arc::clone(&scrub);
         let committed = Arc::clone(&store.committed);
         let space = dir.space;
+        let mut last_retired = PathBuf::new();
         let run = move |saves| write_log(&mut store, &saves, &snapshots, space, &shared, report);
         Ok(Self {
             worker: Worker::spawn("log", run)?,
             scrubber: None,
-            scan: Some(Box::new(move |pace| scrub::scan(&layout, &codec, pace))),
+            scan: Some(Box::new(move |pace| scrub::scan(&layout, &codec, &mut last_retired, pace))),
             scrub,
             committed,
             snapshots: status,
@@ -155,7 +157,7 @@ where
         ) else {
             return Ok(());
         };
-        let scrubber = Scrubber {
+        let mut scrubber = Scrubber {
             bytes_per_second,
             interval,
             scan,

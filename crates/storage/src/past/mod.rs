@@ -285,7 +285,7 @@ impl Past {
         let is_replaced = self
             .snapshots
             .iter()
-            .any(|it| retired::end(&it.1) == Some(after));
+            .any(|it| it.0 < after && retired::end(&it.1) == Some(after));
         let cause = match flaw {
             Some(flaw) => flaw,
             None if is_replaced => "it has caught up from a snapshot".to_owned(),

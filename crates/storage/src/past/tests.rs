@@ -7,7 +7,7 @@ use crate::retention::purge::{purge, purge_all};
 use crate::snapshots::write_and_purge;
 use crate::testing::{Fault, Faults, Plan};
 use crate::tests::{layout, scratch};
-use crate::{Compression, DataDir, ExaminedDir, OnCorruption, backup};
+use crate::{Compression, DataDir, ExaminedDir, OnCorruption, backup, scrub};
 use keepright_service::ZooKeeper;
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::Retention;
@@ -53,6 +53,7 @@ impl Server {
             .unwrap()
             .store;
         store.disk.limits.max_segment_bytes = 400;
+        store.disk.limits.log_per_snapshot = 0;
         let mut server = Self {
             dir,
             storage: store.saved().clone(),
@@ -119,6 +120,10 @@ impl Server {
         if let Some(due) = store.snapshot_due().unwrap() {
             write_and_purge(&store.layout, &store.codec, &store.disk, &due).unwrap();
         }
+    }
+
+    fn compress(&self) {
+        retired::compress_all(&self.store.layout, &self.store.disk, &mut || true);
     }
 
     fn commit(&mut self) {
@@ -351,8 +356,10 @@ proptest! {
         steps in prop::collection::vec((0..60, prop::collection::vec((0..6_usize, 0..3_u8), 0..4)), 1..100),
         top in prop::sample::select(&PATHS[..]),
         compression in prop::sample::select(&[Compression::None, Compression::Snappy][..]),
+        log_per_snapshot in 0..4_u64,
     ) {
         let mut server = Server::new();
+        server.store.disk.limits.log_per_snapshot = log_per_snapshot;
         server.store.layout.compression = compression;
         let mut cursor = Cursor::after(Zxid::ZERO);
         for (kind, operations) in steps {
@@ -364,6 +371,7 @@ proptest! {
                 10..18 => server.snapshot(),
                 18..22 => check_feed(&server, &mut cursor, top),
                 22..35 => server.commit(),
+                35..38 => server.compress(),
                 _ => server.propose(&operations),
             }
             server.save();
@@ -626,20 +634,68 @@ fn check_release(server: &mut Server) {
 }
 
 #[test]
-fn the_scrubber_skips_only_the_history() {
-    let server = Server::with_rounds(5);
-    let Store { layout, codec, .. } = &server.store;
-    for (index, is_skipped) in [(2, true), (3, false)] {
-        fs::write(&server.past().snapshots[index].1, "corrupt").unwrap();
-        let findings = crate::scrub::scan(layout, codec, &mut |_| true).unwrap();
-        assert_eq!(findings.is_empty(), is_skipped);
+fn old_files_are_thinned_and_compressed_and_keep_their_times() {
+    let mut server = Server::new();
+    server.store.disk.limits.log_per_snapshot = 3;
+    for _ in 0..12 {
+        (0..3).for_each(|_| server.propose(&[(0, 1)]));
+        server.commit();
+        server.snapshot();
+    }
+    let layout = &server.store.layout;
+    assert_eq!(layout.list_snapshots().unwrap().len(), 3);
+    assert_eq!(server.past().snapshots.len(), 7);
+    let describe = || {
+        let files = retired::list(layout).unwrap().into_iter();
+        let all = files.map(|it| (it.metadata().unwrap(), it));
+        BTreeMap::from_iter(all.map(|(it, path)| (path, (it.modified().unwrap(), it.len()))))
+    };
+    let before = describe();
+    retired::compress_all(layout, &server.store.disk, &mut || false);
+    assert_eq!(describe(), before);
+    server.compress();
+    for (path, (time, length)) in describe() {
+        assert!(time == before[&path].0 && length != before[&path].1);
+    }
+    check_reads(&server, "/");
+}
+
+#[test]
+fn the_scrubber_finds_each_corrupt_file_of_the_history_within_a_few_passes() {
+    let count = retired::list(&Server::with_rounds(9).store.layout).unwrap().len();
+    for index in 0..count {
+        let mut server = Server::with_rounds(9);
+        server.compress();
+        let layout = server.store.layout.clone();
+        let mut all = retired::list(&layout).unwrap();
+        all.sort();
+        let mut bytes = fs::read(&all[index]).unwrap();
+        bytes[20] ^= 1;
+        fs::write(&all[index], bytes).unwrap();
+        let mut last = PathBuf::new();
+        let mut pass = || scrub::scan(&layout, &server.store.codec, &mut last, &mut |_| true);
+        let mut passes = (0..4).map(|_| pass().unwrap());
+        let found = passes.find(|it| !it.is_empty()).unwrap();
+        let shared = scrub::Shared::default();
+        let repair = scrub::Repair::begin(&mut server.store, found, &shared);
+        repair.unwrap().run(&shared);
+        assert_eq!(shared.report().repairs, 1);
+        all.retain(|it| it.exists());
+        assert_eq!(all.len(), count - 1);
     }
 }
 
 #[test]
 fn a_backup_restores_an_early_state_unless_it_omits_the_history() {
-    let server = Server::with_rounds(6);
-    let to = Some(Zxid(0x1_0000_0002));
+    let mut server = Server::with_rounds(2);
+    server.store.disk.limits.log_per_snapshot = 9;
+    for _ in 0..6 {
+        (0..3).for_each(|_| server.propose(&[(0, 1)]));
+        server.commit();
+        server.snapshot();
+        server.elect();
+    }
+    server.compress();
     for has_history in [true, false] {
         let source = backup::Source {
             layout: &server.store.layout,
@@ -654,7 +710,9 @@ fn a_backup_restores_an_early_state_unless_it_omits_the_history() {
                 backup::restore(&mut &*archive, Path::new("-"), &layout(&scratch()), point);
             summary.ok().map(|it| it.last)
         };
-        assert_eq!(restore(to), to.filter(|_| has_history));
+        for &to in server.states.keys().skip(1).filter(|it| **it < server.committed) {
+            assert_eq!(restore(Some(to)), has_history.then_some(to));
+        }
         assert_eq!(restore(None), Some(server.committed));
     }
 }

@@ -429,7 +429,7 @@ pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageEr
                     "snapshot.",
                     "log.",
                     "keepright.",
-                    crate::retention::retired::PREFIX,
+                    files::RETIRED,
                 ];
                 starts.iter().any(|start| stem.starts_with(start)) || stem.ends_with("Epoch")
             });

@@ -20,7 +20,7 @@ use crate::retention::retired::Name;
 use crate::snapshots::compress;
 use keepright_types::Zxid;
 use keepright_wire::jute;
-use std::collections::BTreeSet;
+use keepright_zab::EnsembleId;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -110,6 +110,12 @@ impl AllFiles {
         Ok(all)
     }
 
+    /// Iterates over the retired files of this history.
+    pub(crate) fn retired(&self) -> impl Iterator<Item = &Path> {
+        let all = self.snapshots.iter().chain(&self.logs);
+        (all.map(|it| it.1.as_path())).filter(|it| retired::end(it).is_some())
+    }
+
     /// Iterates over the logs, each with the first zxid at which a snapshot makes it obsolete.
     fn obsolete_at(&self) -> impl Iterator<Item = (Zxid, &Path)> {
         self.logs
@@ -122,6 +128,19 @@ impl AllFiles {
                     path.as_path(),
                 ))
             })
+    }
+
+    /// Returns whether the state of `snapshot` can be rebuilt from the `previous` one, with a log that
+    /// is too short to justify another snapshot.
+    fn can_skip(&self, disk: &Disk, previous: &(Zxid, PathBuf), snapshot: &(Zxid, PathBuf)) -> bool {
+        let logs = &self.logs[..self.logs.partition_point(|it| it.0 <= snapshot.0)];
+        // After a replacement, no current log leads to the first snapshot.
+        let is_continued = logs.last().is_some_and(|it| retired::end(&it.1).is_none());
+        let between = logs.iter().filter(|it| it.0 > previous.0);
+        let log_bytes: u64 = between.map(|it| file_bytes(&it.1)).sum();
+        is_continued
+            && log_bytes < disk.limits.log_per_snapshot * file_bytes(&snapshot.1)
+            && !is_from_zookeeper(&previous.1)
     }
 
     /// Removes the retired files that a history without the oldest `count` snapshots does not need.
@@ -141,7 +160,7 @@ impl AllFiles {
 }
 
 /// Removes the retired files that the history does not need or cannot afford. Returns the number of
-/// other snapshots for which that is true. No backup reads retired files, so this needs no lock.
+/// other snapshots for which that is true. The caller must hold the purge lock.
 pub(crate) fn trim(layout: &Layout, disk: &Disk) -> Result<usize, StorageError> {
     let files = AllFiles::list(layout)?;
     files.purge_retired(disk, expendable(layout, disk, &files))
@@ -189,28 +208,44 @@ fn unaffordable(layout: &Layout, disk: &Disk, files: &AllFiles) -> Option<usize>
     Some(snapshots.len())
 }
 
-/// Returns the files that a purge would remove if the server retained no history.
-pub(crate) fn history_files(layout: &Layout) -> Result<BTreeSet<PathBuf>, StorageError> {
-    if layout.history.hours == 0 {
-        return Ok(BTreeSet::new());
+/// Retires the snapshots and logs that the snapshot `oldest` makes obsolete, except the snapshots
+/// that the history can do without. Leaves all in place until the ensemble has an id.
+pub(crate) fn retire_before(
+    layout: &Layout,
+    disk: &Disk,
+    oldest: Zxid,
+) -> Result<(), StorageError> {
+    let files = AllFiles::list(layout)?;
+    let is_current = |path: &Path| retired::end(path).is_none();
+    let ensemble = metadata::read(layout)?.map(|it| it.lineage.ensemble());
+    let Some(ensemble) = ensemble.filter(|it| *it != EnsembleId::NONE) else {
+        return Ok(());
+    };
+    let mut previous = None;
+    for snapshot @ (zxid, path) in files.snapshots.iter().filter(|it| it.0 < oldest) {
+        if is_current(path) && previous.as_ref().is_some_and(|it| files.can_skip(disk, it, snapshot)) {
+            disk.remove_large(path)?;
+            continue;
+        }
+        let mut kept = path.clone();
+        if is_current(path) {
+            kept = retired::path(path, ensemble, *zxid);
+            disk.check_pinned(path)?;
+            disk.rename(path, &kept)?;
+        }
+        previous = Some((*zxid, kept));
     }
-    let mut snapshots = layout.list_snapshots()?;
-    let recent = snapshots.split_off(snapshots.len().saturating_sub(layout.retain));
-    let oldest = recent.first().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
-    let mut logs = layout.list_logs()?;
-    logs.truncate(
-        logs.iter()
-            .rposition(|(first, _)| *first <= oldest)
-            .unwrap_or(0),
-    );
-    Ok(snapshots
-        .into_iter()
-        .chain(logs)
-        .map(|(_, path)| path)
-        .collect())
+    for (obsolete_at, path) in files.obsolete_at() {
+        if obsolete_at <= oldest && is_current(path) {
+            disk.check_pinned(path)?;
+            disk.rename(path, &retired::path(path, ensemble, oldest))?;
+        }
+    }
+    Ok(())
 }
 
-fn is_from_zookeeper(snapshot: &Path) -> bool {
+/// Returns whether ZooKeeper has written a snapshot. Only such a snapshot can be fuzzy.
+pub(crate) fn is_from_zookeeper(snapshot: &Path) -> bool {
     let mut is_foreign = false;
     let read = |input: &mut dyn std::io::Read| {
         is_foreign = jute::snapshot::is_from_zookeeper(input).unwrap_or(false);

@@ -2,7 +2,7 @@
 //!
 //! A purge keeps at least the three newest snapshots, and every log that the oldest retained
 //! snapshot needs. It first reads the newest snapshot back, and never removes the last intact one.
-//! It keeps more for the [history](crate::retention).
+//! It retires the older files that the [history](crate::retention) needs.
 //! If the [space](crate::disk::space) is tight, it keeps fewer snapshots.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
@@ -87,7 +87,7 @@ pub(crate) fn purge_or_log<P: Payload>(layout: &Layout, codec: &impl Codec<P>, d
     }
 }
 
-/// Removes all but the newest snapshots, and the logs that those snapshots do not need. Does
+/// Removes or retires all but the newest snapshots, and the logs that those do not need. Does
 /// nothing while a backup holds the purge lock.
 pub(crate) fn purge<P: Payload>(
     layout: &Layout,
@@ -104,7 +104,6 @@ pub(crate) fn purge<P: Payload>(
     let Some(oldest) = snapshots.len().checked_sub(layout.retain) else {
         return Ok(());
     };
-    let oldest = oldest.min(expendable);
     let intact = snapshots.iter().rposition(|(zxid, path)| {
         snapshots::verify(codec, *zxid, path)
             .inspect_err(|error| tracing::error!(%error, "found corrupt snapshot"))
@@ -113,18 +112,21 @@ pub(crate) fn purge<P: Payload>(
     let Some(intact) = intact else {
         return Ok(());
     };
-    let kept = snapshots.split_off(oldest.min(intact));
+    let oldest = oldest.min(intact);
+    let recent = snapshots[oldest].0;
+    let kept = snapshots.split_off(oldest.min(expendable));
     for (_, path) in snapshots {
         disk.remove_large(&path)?;
     }
-    let Some((oldest, _)) = kept.first() else {
-        return Ok(());
-    };
+    let oldest = &kept[0].0;
     let logs = layout.list_logs()?;
     // The last log that starts at or before the oldest snapshot may extend beyond it.
     let needed = logs.iter().rposition(|(first, _)| first <= oldest);
     for (_, path) in &logs[..needed.unwrap_or(0)] {
         disk.remove_large(path)?;
+    }
+    if layout.history.hours > 0 {
+        retention::retire_before(layout, disk, recent)?;
     }
     Ok(())
 }

@@ -1,22 +1,23 @@
-//! Keeps the files of a [replaced](crate::log::replacement) history for reads of the past.
+//! Keeps the files that only reads of the past need.
 //!
-//! Those files may end with transactions that were never committed, and a gap follows them. They
-//! are therefore *retired*: renamed to `history.ENSEMBLE.END.NAME`, which recovery, backups and
-//! ZooKeeper ignore. `END` is the last zxid that they share with the new history. No reader goes
-//! beyond it.
+//! Such a file is *retired*: renamed to `history.ENSEMBLE.END.NAME`, which recovery and ZooKeeper
+//! ignore, and later compressed. No reader goes beyond the zxid `END`.
+//!
+//! A purge retires old files. A [replacement](crate::log::replacement) retires all files, although
+//! they may end with transactions that were never committed, and a gap follows them. Their `END` is
+//! the last zxid that they share with the new history.
 //!
 //! Spec: `spec/server/history.md`.
 
 use crate::directory::layout::{Layout, file_name};
-use crate::disk::files;
+use crate::disk::files::{self, RETIRED};
+use crate::disk::{Disk, temporary, zstd};
 use crate::error::StorageError;
 use keepright_types::{EpochId, Zxid};
 use keepright_zab::EnsembleId;
 use keepright_zab::lineage::HistoryId;
+use std::io;
 use std::path::{Path, PathBuf};
-
-/// The start of the name of each retired file.
-pub(crate) const PREFIX: &str = "history.";
 
 /// The parts of the name of a retired file.
 pub(crate) struct Name<'a> {
@@ -27,7 +28,7 @@ pub(crate) struct Name<'a> {
 
 impl<'a> Name<'a> {
     pub(crate) fn of(path: &'a Path) -> Option<Self> {
-        let rest = path.file_name()?.to_str()?.strip_prefix(PREFIX)?;
+        let rest = path.file_name()?.to_str()?.strip_prefix(RETIRED)?;
         let mut parts = rest.splitn(3, '.');
         Some(Self {
             ensemble: parts.next()?,
@@ -40,7 +41,7 @@ impl<'a> Name<'a> {
 /// Returns the path to which `file` is retired.
 pub(crate) fn path(file: &Path, ensemble: EnsembleId, end: Zxid) -> PathBuf {
     file.with_file_name(format!(
-        "{PREFIX}{ensemble}.{:x}.{}",
+        "{RETIRED}{ensemble}.{:x}.{}",
         end.0,
         file_name(file)
     ))
@@ -95,4 +96,47 @@ pub(crate) fn list(layout: &Layout) -> Result<Vec<PathBuf>, StorageError> {
         );
     }
     Ok(all)
+}
+
+/// Compresses the retired files that are not compressed yet, and logs each failure. It calls `pause`
+/// before each file and after each megabyte, and stops if that returns `false`.
+pub(crate) fn compress_all(layout: &Layout, disk: &Disk, pause: &mut dyn FnMut() -> bool) {
+    let mut all = list(layout).unwrap_or_default();
+    // The logs come first, because a large snapshot may be interrupted every time.
+    all.sort_by_cached_key(|path| original_name(path));
+    let mut is_stopped = false;
+    for path in all {
+        let mut after_frame = || {
+            is_stopped = !pause();
+            let stopped = || io::ErrorKind::Interrupted.into();
+            (!is_stopped).then_some(()).ok_or_else(stopped)
+        };
+        if after_frame().is_err() {
+            return;
+        }
+        match compress(disk, &path, &mut after_frame) {
+            Err(_) if is_stopped => return,
+            Err(error) => tracing::warn!(%error, "failed to compress a file of the history"),
+            Ok(()) => {}
+        }
+    }
+}
+
+/// Replaces a file atomically with its compressed form, which has the same modification time.
+fn compress(
+    disk: &Disk,
+    path: &Path,
+    after_frame: &mut dyn FnMut() -> io::Result<()>,
+) -> Result<(), StorageError> {
+    let is_done = files::open_stored(path)
+        .and_then(|(file, length)| Ok(length == 0 || zstd::is_compressed(&file)?));
+    if is_done.map_err(StorageError::io("read", path))? {
+        return Ok(());
+    }
+    disk.write_file(path, |out| {
+        zstd::compress(&mut files::reader(path)?, out, after_frame)?;
+        out.flush()?;
+        let written = std::fs::File::options().write(true).open(temporary(path))?;
+        written.set_modified(path.metadata()?.modified()?)
+    })
 }

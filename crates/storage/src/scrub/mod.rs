@@ -114,7 +114,7 @@ impl Shared {
 }
 
 /// Checks all files of the server once.
-pub(crate) type Scan = Box<dyn Fn(Pace<'_>) -> Result<Findings, StorageError> + Send>;
+pub(crate) type Scan = Box<dyn FnMut(Pace<'_>) -> Result<Findings, StorageError> + Send>;
 
 /// The work of the scrubber's thread.
 pub(crate) struct Scrubber {
@@ -131,17 +131,18 @@ pub(crate) struct Scrubber {
 
 impl Scrubber {
     /// Runs passes until `stop` is closed.
-    pub(crate) fn run(&self, shared: &Shared, stop: &Receiver<()>) {
+    pub(crate) fn run(&mut self, shared: &Shared, stop: &Receiver<()>) {
         let sleep = |time| stop.recv_timeout(time) == Err(RecvTimeoutError::Timeout);
         let mut pause = MIN_PAUSE;
-        let burst_bytes = MIN_BURST_BYTES.max(self.bytes_per_second.get() / MAX_BURSTS_PER_SECOND);
+        let rate = self.bytes_per_second.get();
+        let burst_bytes = MIN_BURST_BYTES.max(rate / MAX_BURSTS_PER_SECOND);
         let mut burst = 0;
         while sleep(self.interval.unwrap_or(pause)) {
             let mut duration = Duration::ZERO;
             self.pass(shared, &mut |bytes| {
                 burst += bytes as u64;
                 if burst >= burst_bytes {
-                    let seconds = burst as f64 / self.bytes_per_second.get() as f64;
+                    let seconds = burst as f64 / rate as f64;
                     let time = Duration::from_secs_f64(seconds);
                     if !sleep(time) {
                         return false;
@@ -157,7 +158,7 @@ impl Scrubber {
         }
     }
 
-    fn pass(&self, shared: &Shared, pace: Pace<'_>) {
+    fn pass(&mut self, shared: &Shared, pace: Pace<'_>) {
         let findings = (self.scan)(&mut |bytes| {
             shared.report().bytes += bytes as u64;
             pace(bytes)

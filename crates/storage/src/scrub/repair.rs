@@ -102,6 +102,10 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
     }
 
     fn try_run(&self, shared: &Shared) -> Result<(), StorageError> {
+        // Memory has no copy of the history. The tools read the resulting gap from other servers.
+        for (path, problem) in Findings::confirm_retired(&self.codec, &self.suspicions)?.corrupt {
+            shared.repair(&[problem], &mut || set_aside(&self.disk, &path))?;
+        }
         let found = self.scan()?;
         shared.repair(&found.problems(), &mut || self.repair(&found))
     }

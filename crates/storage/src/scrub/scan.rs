@@ -1,7 +1,7 @@
 //! Reads the files of a running server, and finds those that are corrupt or missing.
 
 use super::Pace;
-use crate::directory::layout::{Layout, file_name};
+use crate::directory::layout::{Layout, file_name, zxid_of};
 use crate::disk::files;
 use crate::error::StorageError;
 use crate::log::format::Codec;
@@ -9,6 +9,7 @@ use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::metadata::epochs::EpochFile;
 use crate::metadata::{Copies, Metadata};
 use crate::recovery::sequence::follows;
+use crate::retention::retired;
 use crate::snapshots;
 use keepright_types::Zxid;
 use keepright_zab::{History, Payload};
@@ -54,6 +55,18 @@ impl Findings {
         self.gaps.iter().map(describe).collect()
     }
 
+    /// Reads the corrupt retired files of `suspicions` again.
+    pub(super) fn confirm_retired<P: Payload>(
+        codec: &impl Codec<P>,
+        suspicions: &Self,
+    ) -> Result<Self, StorageError> {
+        let mut found = Self::default();
+        for (path, _) in &suspicions.corrupt {
+            found.record(path, verify_retired(codec, path, &mut |_| true))?;
+        }
+        Ok(found)
+    }
+
     /// Records the result of reading a file. Returns whether the file is intact.
     fn record(
         &mut self,
@@ -76,20 +89,62 @@ impl Findings {
     }
 }
 
-/// Checks all files except the retained history, which would make a pass take hours.
+/// Checks all current files, and about as many bytes of retired ones. All of those would make a pass
+/// take hours, so each pass continues after the file `last_retired`, and updates it.
 pub(crate) fn scan<P: Payload>(
     layout: &Layout,
     codec: &impl Codec<P>,
+    last_retired: &mut PathBuf,
     pace: Pace<'_>,
 ) -> Result<Findings, StorageError> {
     let metadata = crate::metadata::read(layout)?.unwrap_or_default();
     let has_corrupt_metadata = !metadata_problems(layout, &metadata)?.is_empty();
-    let history = crate::retention::history_files(layout)?;
-    let also = |path: &Path| !history.contains(path);
-    Ok(Findings {
-        has_corrupt_metadata,
-        ..scan_history(layout, codec, &metadata, None, &also, pace)?
-    })
+    let mut budget = 0;
+    let mut found = scan_history(layout, codec, &metadata, None, &|_| true, &mut |bytes| {
+        budget += bytes;
+        pace(bytes)
+    })?;
+    found.has_corrupt_metadata = has_corrupt_metadata;
+    let mut retired = retired::list(layout)?;
+    retired.sort();
+    let checked = retired.partition_point(|it| it <= last_retired);
+    retired.rotate_left(checked);
+    for path in retired {
+        let read = verify_retired(codec, &path, &mut |bytes| {
+            budget = budget.saturating_sub(bytes);
+            pace(bytes)
+        });
+        found.record(&path, read)?;
+        *last_retired = path;
+        if budget == 0 {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+/// Checks the part of a retired file that a reader of the past uses.
+fn verify_retired<P: Payload>(
+    codec: &impl Codec<P>,
+    path: &Path,
+    pace: Pace<'_>,
+) -> Result<(), StorageError> {
+    let Some(name) = retired::Name::of(path) else {
+        return Ok(());
+    };
+    if let Some(zxid) = zxid_of(name.original, "snapshot.") {
+        return verify_snapshot(codec, zxid, path, pace);
+    }
+    if zxid_of(name.original, "log.").is_none() {
+        return Ok(()); // This is a temporary file.
+    }
+    let mut last = Zxid::ZERO;
+    let mut on_zxid = |zxid| {
+        last = zxid;
+        true
+    };
+    let read = verify_log(codec, path, Bounds::default(), &mut on_zxid, pace);
+    read.or_else(|error| (last >= name.end).then_some(()).ok_or(error))
 }
 
 /// Describes each copy of the metadata and each epoch file that does not agree with `expected`.

@@ -18,7 +18,8 @@ use crate::error::StorageError;
 use crate::log::format::Codec;
 use crate::metrics::Distribution;
 use crate::retention::purge::{free_space, purge_or_log, reclaim};
-use crate::retention::{self, Start};
+use crate::retention::purge_lock::PurgeLock;
+use crate::retention::{self, Start, retired};
 use crate::snapshots::pacing::LogProgress;
 use crate::worker::Worker;
 use keepright_types::Zxid;
@@ -325,7 +326,8 @@ fn work<P: Payload, C: Codec<P>>(
     let mut purged = Instant::now();
     loop {
         status.update_start(layout, disk);
-        match jobs.recv_timeout(interval.saturating_sub(purged.elapsed())) {
+        let job = compress_until_job(layout, disk, jobs);
+        match job.unwrap_or_else(|| jobs.recv_timeout(interval.saturating_sub(purged.elapsed()))) {
             Ok(Job::Write) => {
                 let snapshot = pending
                     .lock()
@@ -341,6 +343,7 @@ fn work<P: Payload, C: Codec<P>>(
             }
             Ok(Job::Trim) => {
                 if layout.purge == Purge::WithSnapshots
+                    && let Some(_lock) = PurgeLock::for_purge(layout)
                     && let Err(error) = retention::trim(layout, disk)
                 {
                     tracing::error!(%error, "failed to purge old snapshots and logs");
@@ -356,4 +359,22 @@ fn work<P: Payload, C: Codec<P>>(
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }
+}
+
+/// Compresses the history for a tenth of the time. Returns early if a job arrives, or if the queue is
+/// closed.
+fn compress_until_job(
+    layout: &Layout,
+    disk: &Disk,
+    jobs: &Receiver<Job>,
+) -> Option<Result<Job, RecvTimeoutError>> {
+    let mut next = None;
+    let mut resumed = Instant::now();
+    retired::compress_all(layout, &disk.unpaced(), &mut || {
+        let received = jobs.recv_timeout(resumed.elapsed() * PAUSE_FACTOR as u32);
+        resumed = Instant::now();
+        next = Some(received).filter(|it| !matches!(it, Err(RecvTimeoutError::Timeout)));
+        next.is_none()
+    });
+    next
 }

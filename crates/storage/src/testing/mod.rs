@@ -175,7 +175,8 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
     /// repairs and the corruption of this pass.
     pub fn scrub(&mut self) -> ScrubReport {
         let shared = scrub::Shared::default();
-        match scrub::scan(&self.store.layout, &self.store.codec, &mut |_| true) {
+        let Store { layout, codec, .. } = &self.store;
+        match scrub::scan(layout, codec, &mut PathBuf::new(), &mut |_| true) {
             Ok(found) if found.is_empty() || self.failed => {}
             Ok(found) => {
                 if let Some(repair) = Repair::begin(&mut self.store, found, &shared) {
@@ -209,6 +210,7 @@ impl<P: Payload, C: Codec<P>> Log<P, C> {
                 ..
             } = &self.store;
             let _ = write_and_purge(layout, codec, disk, &snapshot);
+            crate::retention::retired::compress_all(layout, disk, &mut || true);
         }
     }
 

@@ -119,10 +119,7 @@ impl World<'_> {
         let report = fsck(&layout)?;
         for finding in &report.findings {
             let is_valid = match (&finding.state, &finding.zookeeper) {
-                // The scrubber covers only the files that recovery needs.
-                (FileState::Corrupt { .. }, _) => {
-                    directory.was_corrupt && self.setup.servers.retains_history
-                }
+                (FileState::Corrupt { .. }, _) => false,
                 // The scrubber leaves a torn end if other files have its transactions.
                 _ if directory.was_corrupt => true,
                 (FileState::Valid(_), Some(it)) => it.starts_with("reads ") && !it.contains(','),
