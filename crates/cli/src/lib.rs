@@ -193,7 +193,9 @@ pub fn main() -> ExitCode {
 }
 
 fn parse_and_run() -> ExitCode {
-    let matches = docs::with_groups(Arguments::command(), &GROUPS).try_get_matches();
+    let command = || docs::with_groups(Arguments::command(), &GROUPS);
+    let matches = with_all_positionals(command()).try_get_matches();
+    let matches = matches.or_else(|_| command().try_get_matches());
     let arguments = matches.and_then(|it| Arguments::from_arg_matches(&it));
     let Arguments { command, global } = arguments.unwrap_or_else(|error| {
         // clap also returns the output of --help and --version as an error.
@@ -222,6 +224,20 @@ fn parse_and_run() -> ExitCode {
         let is_usage = error.is::<shell::UsageError>();
         ExitCode::from(if is_usage { EXIT_USAGE } else { failure })
     })
+}
+
+/// Makes each optional first argument required. Otherwise clap takes it for the second one if an option
+/// follows it (`findings/clap-option-between-two-positionals.sh`).
+fn with_all_positionals(command: clap::Command) -> clap::Command {
+    let command = command.mut_subcommands(with_all_positionals);
+    if !command.is_allow_missing_positional_set() {
+        return command;
+    }
+    let require = |it: clap::Arg| {
+        let is_required = it.is_positional() || it.is_required_set();
+        it.required(is_required)
+    };
+    command.allow_missing_positional(false).mut_args(require)
 }
 
 /// Runs a command. The commands that report findings choose their own exit code.

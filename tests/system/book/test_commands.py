@@ -74,7 +74,7 @@ REPLACEMENTS = {
     # The command needs a stopped server that has data, and there is no terminal.
     r"^keepright restore --config .*": r"\g<0> -DdataDir=survivor --yes",
     # According to the book, the reader first moves the old data aside.
-    r"^keepright restore \S+ (\S+)": r"rm -r \1/version-2 && \g<0>",
+    r"^keepright restore [^-\s]\S* ([^-\s]\S*)": r"rm -r \1/version-2 && \g<0>",
 }
 
 
