@@ -170,7 +170,10 @@ fn catch_up(
             *since_snapshot = since_snapshot.saturating_add(interval.progress(env.config, txn));
         }
     }
-    if *since_snapshot >= env.config.snap_count {
+    // The last snapshot keeps the deleted znodes in memory.
+    let kept = replication.history().snapshot().state.logical_size();
+    let has_halved = kept > 2 * service.tree.logical_size() + MIN_RELEASED_BYTES;
+    if *since_snapshot >= env.config.snap_count || has_halved && *since_snapshot > 0 {
         *since_snapshot = 0;
         replication.compact(Snapshot {
             zxid: service.applied(),
@@ -178,6 +181,9 @@ fn catch_up(
         });
     }
 }
+
+/// A tree that has halved gets a new snapshot if that releases at least this many bytes.
+const MIN_RELEASED_BYTES: u64 = 1 << 20;
 
 /// The limits on the transactions between two snapshots, in bytes.
 struct Interval {

@@ -9,8 +9,9 @@
 //! ```
 //!
 //! Each message names its [round](crate::requests::sync). That id did not exist before the reads
-//! began, so no delayed or duplicated message can confirm a later round. The origin repeats its
-//! message on each heartbeat and in each new epoch.
+//! began, so no delayed or duplicated message can confirm a later round. It does confirm all
+//! earlier rounds of that process. The origin repeats its latest message on each heartbeat and in
+//! each new epoch.
 //!
 //! Spec: `spec/service/service.md`.
 
@@ -27,8 +28,25 @@ pub(super) struct ReadIndexes {
     /// The round whose index this server has requested since its last heartbeat, and the epoch in
     /// which it did so.
     pub(super) requested: Option<(u64, Epoch)>,
-    /// On the leader, the latest incomplete round of each origin, with its confirmations.
-    open: VecMap<ServerId, (RoundId, ServerSet)>,
+    /// On the leader, the incomplete rounds of each origin.
+    open: VecMap<ServerId, Open>,
+}
+
+/// The incomplete rounds of one process.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct Open {
+    /// The latest round whose index the origin has requested.
+    latest: RoundId,
+    /// The latest of these rounds that each server has confirmed.
+    confirmed: VecMap<ServerId, u64>,
+}
+
+impl Open {
+    /// Returns the servers that have confirmed the round with this number.
+    fn confirming(&self, number: u64) -> ServerSet {
+        let all = self.confirmed.iter().filter(|(_, it)| **it >= number);
+        all.map(|(server, _)| *server).collect()
+    }
 }
 
 impl ActorStep<'_> {
@@ -41,7 +59,7 @@ impl ActorStep<'_> {
         }
         let epoch = state.storage().current_epoch;
         let leader = state.leader(config.sid).filter(|_| state.serving());
-        // A sole voter completes a round at once, which may start the next one.
+        // A sole voter completes a round at once, which may let another sync begin.
         while let (Some(number), Some(leader)) = (self.service.awaited_round(), leader)
             && self.reads.requested.replace((number, epoch)) != Some((number, epoch))
         {
@@ -90,22 +108,29 @@ impl ActorStep<'_> {
         let me = self.replication.me;
         let state = &*self.replication.state;
         let is_request = from == round.origin;
-        let mut confirmed = match self.reads.open.get(&round.origin) {
-            Some((open, confirmed)) if *open == round => confirmed.clone(),
-            _ if is_request => ServerSet::EMPTY,
-            _ => return, // The round is complete, or a later one has replaced it.
+        let known = self.reads.open.get(&round.origin);
+        let mut open = match known.filter(|it| it.latest.incarnation == round.incarnation) {
+            Some(open) if is_request || round.number <= open.latest.number => open.clone(),
+            _ if is_request => Open {
+                latest: round,
+                confirmed: VecMap::new(),
+            },
+            _ => return, // The round is complete, or it belongs to another process.
         };
-        if state.epoch() == Some(epoch) {
-            confirmed.insert(from);
+        open.latest.number = open.latest.number.max(round.number);
+        if state.epoch() == Some(epoch) && open.confirmed.get(&from) < Some(&round.number) {
+            open.confirmed.insert(from, round.number);
         }
-        if let Some(index) = zab.read_index(me, state, confirmed.clone()) {
+        let confirmed = open.confirming(round.number);
+        let index = zab.read_index(me, state, confirmed.clone());
+        if index.is_some() && round == open.latest {
             self.reads.open.remove(&round.origin);
-            return self.send_round_step(round.origin, round, RoundStep::Index(index));
+        } else {
+            self.reads.open.insert(round.origin, open);
         }
-        self.reads
-            .open
-            .insert(round.origin, (round, confirmed.clone()));
-        if is_request {
+        if let Some(index) = index {
+            self.send_round_step(round.origin, round, RoundStep::Index(index));
+        } else if is_request {
             for peer in self.unconfirmed_followers(&confirmed).iter() {
                 self.send_round_step(peer, round, RoundStep::Query);
             }

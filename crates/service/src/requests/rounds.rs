@@ -4,75 +4,79 @@
 
 use crate::jobs::{Budget, Job, cost};
 use keepright_types::Zxid;
-use keepright_types::persistent::OrdSet;
+use keepright_types::persistent::{OrdMap, Vector};
 use stateright::actor::Id;
 
-/// The rounds of one server. They are numbered from 1 in each process.
+/// The rounds of one server. Each sync has one, and they are numbered from 1 in each process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Rounds {
-    /// The last round that is complete.
+    /// The last round whose sync has been served.
     completed: u64,
-    /// The connections whose syncs of that round have not been served yet.
-    ready: OrdSet<Id>,
-    /// The connections that wait for the round in flight. The set is empty between rounds.
-    current: OrdSet<Id>,
-    /// The read index of that round, once it is known.
-    index: Option<Zxid>,
-    /// The connections that wait for the round after it.
-    next: OrdSet<Id>,
+    /// The connection of each later round.
+    waiting: Vector<Id>,
+    /// The last round whose read index has been applied.
+    reached: u64,
+    /// The read indexes of later rounds. Each one also holds for all earlier rounds.
+    indexes: OrdMap<u64, Zxid>,
 }
 
 impl Rounds {
-    /// Registers a sync of the connection `id`, and returns the round that it must wait for.
+    /// Registers a sync of the connection `id`, and returns the round that it must wait for. It is a
+    /// new one, because the rounds in flight may have been confirmed before the sync arrived.
     pub(crate) fn join(&mut self, id: Id) -> u64 {
-        // The round in flight may have been confirmed before this sync arrived.
-        let (waiting, ahead) = if self.current.is_empty() {
-            (&mut self.current, 1)
-        } else {
-            (&mut self.next, 2)
-        };
-        if !waiting.contains(&id) {
-            waiting.insert(id);
-        }
-        self.completed + ahead
+        self.waiting.push_back(id);
+        self.latest()
     }
 
     pub(crate) fn completed(&self) -> u64 {
         self.completed
     }
 
-    /// Returns the number of the round that needs a read index, if there is one.
+    fn latest(&self) -> u64 {
+        self.completed + self.waiting.len() as u64
+    }
+
+    /// Returns the last round that has a read index.
+    fn indexed(&self) -> u64 {
+        self.indexes.get_max().map_or(self.reached, |it| it.0)
+    }
+
+    /// Returns the latest round if it needs a read index.
     pub(super) fn awaited(&self) -> Option<u64> {
-        (self.is_in_flight() && self.index.is_none()).then_some(self.completed + 1)
+        Some(self.latest()).filter(|it| *it > self.indexed())
     }
 
+    /// Returns whether a sync waits for its index, or for the transactions up to it.
     pub(super) fn is_in_flight(&self) -> bool {
-        !self.current.is_empty()
+        self.reached < self.latest()
     }
 
-    /// Returns whether all syncs of the completed round have been served.
+    /// Returns whether all syncs that wait for nothing have been served.
     pub(super) fn are_served(&self) -> bool {
-        self.ready.is_empty()
+        self.completed == self.reached
     }
 
-    pub(super) fn set_index(&mut self, index: Zxid) {
-        self.index = Some(index);
-    }
-
-    /// Completes the round in flight if `applied` has reached its index, and starts the next one.
-    /// Returns whether it did.
-    pub(super) fn advance(&mut self, applied: Zxid) -> bool {
-        let is_due = self.are_served() && self.index.take_if(|it| *it <= applied).is_some();
-        if is_due {
-            self.completed += 1;
-            self.ready = std::mem::replace(&mut self.current, std::mem::take(&mut self.next));
+    /// Records an index, unless the round has one or has not begun.
+    pub(super) fn set_index(&mut self, round: u64, index: Zxid) {
+        if self.indexed() < round && round <= self.latest() {
+            self.indexes.insert(round, index);
         }
-        is_due
     }
 
-    /// Removes a connection whose syncs can be served, unless the budget is spent.
+    /// Ends the wait of the rounds whose indexes are at most `applied`.
+    pub(super) fn advance(&mut self, applied: Zxid) {
+        while let Some(&(round, index)) = self.indexes.get_min()
+            && index <= applied
+        {
+            self.indexes.remove(&round);
+            self.reached = round;
+        }
+    }
+
+    /// Completes the next round and returns its connection, unless it waits or the budget is spent.
     pub(super) fn next_ready(&mut self, budget: &mut Budget) -> Option<Id> {
         let may_serve = !self.are_served() && budget.take(Job::Syncs, cost::SESSION);
-        may_serve.then(|| self.ready.remove_min())?
+        self.completed += u64::from(may_serve);
+        may_serve.then(|| self.waiting.pop_front())?
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A sync writes nothing to the log. It waits for a *round* that starts after its arrival. In a
 //! round, the server obtains a [read index](keepright_zab::extensions::read_index) from the leader,
-//! and applies the transactions up to it. One round is in flight at a time, and all syncs that
-//! arrive meanwhile share the next one.
+//! and applies the transactions up to it. The rounds overlap, and an index also completes all
+//! earlier rounds.
 //!
 //! A read index never becomes wrong, so a round continues across elections and snapshots.
 //!
@@ -19,7 +19,7 @@ use keepright_wire::znode::Txn;
 use keepright_zab::mutant;
 
 impl Service {
-    /// Returns the number of the round that needs a read index, if there is one.
+    /// Returns the number of the latest round, if it needs a read index.
     pub fn awaited_round(&self) -> Option<u64> {
         self.rounds.awaited()
     }
@@ -27,24 +27,16 @@ impl Service {
     /// Provides the read index for `round`. It must cover everything that was committed when
     /// [`Self::awaited_round`] first returned that round.
     pub fn on_read_index(&mut self, env: &mut Env, round: u64, index: Zxid) {
-        if self.awaited_round() == Some(round) {
-            self.rounds.set_index(index);
-            self.complete_round(env);
-        }
+        self.rounds.set_index(round, index);
+        self.complete_round(env);
     }
 
-    /// If the tree has reached the read index, serves the syncs of the round and starts the next.
+    /// Serves the syncs whose read indexes the tree has reached.
     pub fn complete_round(&mut self, env: &mut Env) {
         if !self.is_serving() {
             return;
         }
-        self.serve_ready_syncs(env);
-        if self.rounds.advance(self.applied) {
-            self.serve_ready_syncs(env);
-        }
-    }
-
-    fn serve_ready_syncs(&mut self, env: &mut Env) {
+        self.rounds.advance(self.applied);
         while let Some(id) = self.rounds.next_ready(&mut env.budget) {
             let connection = self.connections.get(&id);
             if connection.is_some_and(|it| it.stage == SessionStage::Open) {

@@ -17,7 +17,7 @@ fn give_index(harness: &mut Harness, round: u64, counter: u32) {
 }
 
 #[test]
-fn reads_that_arrive_during_a_round_share_the_next_one() {
+fn index_completes_its_round_and_the_earlier_ones() {
     let mut harness = Harness::new(3);
     let one = harness.connect(2, 1);
     let two = harness.connect(2, 2);
@@ -27,14 +27,14 @@ fn reads_that_arrive_during_a_round_share_the_next_one() {
     harness.send(one.id, 1, sync("/"));
     harness.send(one.id, 2, exists("/", false));
     harness.send(two.id, 1, get("/", false));
-    give_index(&mut harness, 2, 2);
-    assert_eq!(responses(&mut harness, &one), [], "round 2 has not begun");
+    give_index(&mut harness, 4, 2);
+    assert_eq!(responses(&mut harness, &one), [], "round 4 has not begun");
     for _ in 0..2 {
         give_index(&mut harness, 1, 2);
     }
     assert_eq!(responses(&mut harness, &one), [(1, 2)]);
     assert_eq!(responses(&mut harness, &two), []);
-    give_index(&mut harness, 2, 2);
+    give_index(&mut harness, 3, 2);
     assert_eq!(responses(&mut harness, &one), [(2, 2)]);
     assert_eq!(responses(&mut harness, &two), [(1, 2)]);
     assert_eq!(harness.service(2).awaited_round(), None);

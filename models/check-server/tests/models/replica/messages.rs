@@ -36,18 +36,27 @@ pub fn check_rounds(random: &mut Random, (actor, first): (&Actor, &State)) -> Ou
             number,
         };
         let epoch = random.mostly(current, 5, &[current.0 - 1, current.0 + 1].map(Epoch));
-        if from == origin && open.get(&origin).is_none_or(|(it, _)| *it != round) {
-            open.insert(origin, (round, ServerSet::from_iter((1..5).map(ServerId))));
+        if from == origin && open.get(&origin).is_none_or(|(it, ..)| *it != incarnation) {
+            open.insert(origin, (incarnation, number, Vec::new()));
         }
         let send = |to, step| Output::Peer(to, PeerMsg::ReadIndex(round, step));
         let mut expected = Vec::new();
-        if let Some((_, missing)) = open.get_mut(&origin).filter(|(it, _)| *it == round) {
-            if epoch == current {
-                missing.remove(from);
-            }
-            if missing.len() == 2 {
+        if let Some((process, latest, confirmations)) = open.get_mut(&origin)
+            && *process == incarnation
+            && (from == origin || number <= *latest)
+        {
+            *latest = number.max(*latest);
+            confirmations.extend((epoch == current).then_some((from, number)));
+            let has_confirmed = |id: &ServerId| {
+                (confirmations.iter()).any(|(server, round)| server == id && *round >= number)
+            };
+            let missing =
+                ServerSet::from_iter((1..5).map(ServerId).filter(|it| !has_confirmed(it)));
+            if missing.len() <= 2 {
                 expected.push(send(origin, RoundStep::Index(first.zab().committed())));
-                open.remove(&origin);
+                if number == *latest {
+                    open.remove(&origin);
+                }
             } else if from == origin {
                 expected.extend(missing.iter().map(|to| send(to, RoundStep::Query)));
             }
