@@ -88,7 +88,7 @@ pub(crate) const KEYS: &[Row] = rows! {
             default "after each snapshot", zookeeper "file (default: never)";
         /// The time for which a purge keeps the [history](../operators/history.md); 0 keeps none.
         "history.retentionHours": Number(0, 1_000_000) => config.history.hours,
-            default "24 hours, or 0 if an `autopurge` key is set", zookeeper "no";
+            default "24 hours", zookeeper "no";
         /// The share of a volume's space above which the oldest history is purged; at most 50.
         "history.diskPercent": Number(1, 50) => config.history.disk_percent,
             default "25 %", zookeeper "no";

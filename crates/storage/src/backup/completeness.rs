@@ -81,7 +81,11 @@ pub(crate) fn oldest_state(
     outline: &Storage<Outline>,
 ) -> Result<Zxid, StorageError> {
     let newest = outline.history.snapshot().zxid;
-    let AllFiles { snapshots: all, logs, .. } = AllFiles::list(layout)?;
+    let AllFiles {
+        snapshots: all,
+        logs,
+        ..
+    } = AllFiles::list(layout)?;
     let is_next = |previous, next| follows(previous, next, &outline.lineage, &all);
     // These are the bounds of the last sequence of transactions that has no gap.
     let mut start = None;

@@ -36,8 +36,8 @@ use crate::log::log_reader::{LogReader, Part};
 use crate::log::replacement::pending_replacement;
 use crate::metadata;
 use crate::recovery::{OnCorruption, Recovered, examine, examine_complete};
-use crate::retention::{AllFiles, is_from_zookeeper};
 use crate::retention::purge_lock::PurgeLock;
+use crate::retention::{AllFiles, is_from_zookeeper};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use flate2::write::GzEncoder;
@@ -756,8 +756,14 @@ fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupE
     let next = later.iter().map(|it| it.0).find(|it| it.counter() > 0);
     let next = if is_fuzzy { next } else { Some(to) };
     let next = next.unwrap_or(Zxid(u64::MAX));
-    let needed = all.logs.partition_point(|it| it.0 <= *base).saturating_sub(1)
-        ..all.logs.len().min(all.logs.partition_point(|it| it.0 <= next) + 1);
+    let needed = all
+        .logs
+        .partition_point(|it| it.0 <= *base)
+        .saturating_sub(1)
+        ..all
+            .logs
+            .len()
+            .min(all.logs.partition_point(|it| it.0 <= next) + 1);
     sources::revive(base_file)?;
     (all.logs[needed].iter()).try_for_each(|(_, path)| sources::revive(path))?;
     let mut snapshots = copy.list_snapshots()?;

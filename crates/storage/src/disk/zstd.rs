@@ -133,7 +133,14 @@ mod tests {
             assert!(is_compressed(&file).unwrap());
             let (read, found) = open(file, size).unwrap();
             assert_eq!(found, length);
-            for offset in [length - 1, 0, length, FRAME_BYTES, length / 2, 9 * FRAME_BYTES] {
+            for offset in [
+                length - 1,
+                0,
+                length,
+                FRAME_BYTES,
+                length / 2,
+                9 * FRAME_BYTES,
+            ] {
                 let mut byte = [0];
                 let count = read(&mut byte, offset).unwrap();
                 assert_eq!(byte[..count].first(), content.get(offset));

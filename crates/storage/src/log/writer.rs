@@ -92,7 +92,9 @@ where
         Ok(Self {
             worker: Worker::spawn("log", run)?,
             scrubber: None,
-            scan: Some(Box::new(move |pace| scrub::scan(&layout, &codec, &mut last_retired, pace))),
+            scan: Some(Box::new(move |pace| {
+                scrub::scan(&layout, &codec, &mut last_retired, pace)
+            })),
             scrub,
             committed,
             snapshots: status,

@@ -662,7 +662,9 @@ fn old_files_are_thinned_and_compressed_and_keep_their_times() {
 
 #[test]
 fn the_scrubber_finds_each_corrupt_file_of_the_history_within_a_few_passes() {
-    let count = retired::list(&Server::with_rounds(9).store.layout).unwrap().len();
+    let count = retired::list(&Server::with_rounds(9).store.layout)
+        .unwrap()
+        .len();
     for index in 0..count {
         let mut server = Server::with_rounds(9);
         server.compress();
@@ -710,7 +712,12 @@ fn a_backup_restores_an_early_state_unless_it_omits_the_history() {
                 backup::restore(&mut &*archive, Path::new("-"), &layout(&scratch()), point);
             summary.ok().map(|it| it.last)
         };
-        for &to in server.states.keys().skip(1).filter(|it| **it < server.committed) {
+        for &to in server
+            .states
+            .keys()
+            .skip(1)
+            .filter(|it| **it < server.committed)
+        {
             assert_eq!(restore(Some(to)), has_history.then_some(to));
         }
         assert_eq!(restore(None), Some(server.committed));

@@ -425,12 +425,7 @@ pub(crate) fn temporary_files(layout: &Layout) -> Result<Vec<PathBuf>, StorageEr
         for path in files::list(&dir)? {
             let stem = path.file_stem().and_then(|stem| stem.to_str());
             let ours = stem.is_some_and(|stem| {
-                let starts = [
-                    "snapshot.",
-                    "log.",
-                    "keepright.",
-                    files::RETIRED,
-                ];
+                let starts = ["snapshot.", "log.", "keepright.", files::RETIRED];
                 starts.iter().any(|start| stem.starts_with(start)) || stem.ends_with("Epoch")
             });
             if ours && path.extension().is_some_and(|extension| extension == "tmp") {

@@ -132,7 +132,12 @@ impl AllFiles {
 
     /// Returns whether the state of `snapshot` can be rebuilt from the `previous` one, with a log that
     /// is too short to justify another snapshot.
-    fn can_skip(&self, disk: &Disk, previous: &(Zxid, PathBuf), snapshot: &(Zxid, PathBuf)) -> bool {
+    fn can_skip(
+        &self,
+        disk: &Disk,
+        previous: &(Zxid, PathBuf),
+        snapshot: &(Zxid, PathBuf),
+    ) -> bool {
         let logs = &self.logs[..self.logs.partition_point(|it| it.0 <= snapshot.0)];
         // After a replacement, no current log leads to the first snapshot.
         let is_continued = logs.last().is_some_and(|it| retired::end(&it.1).is_none());
@@ -223,7 +228,11 @@ pub(crate) fn retire_before(
     };
     let mut previous = None;
     for snapshot @ (zxid, path) in files.snapshots.iter().filter(|it| it.0 < oldest) {
-        if is_current(path) && previous.as_ref().is_some_and(|it| files.can_skip(disk, it, snapshot)) {
+        if is_current(path)
+            && previous
+                .as_ref()
+                .is_some_and(|it| files.can_skip(disk, it, snapshot))
+        {
             disk.remove_large(path)?;
             continue;
         }
