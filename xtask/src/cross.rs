@@ -34,7 +34,9 @@ fn type_check(sh: &Shell, target: &str) -> Result<()> {
     let config = directory(sh, target).join("without-c.toml");
     sh.write_file(
         &config,
-        format!("[target.{target}.ring_core_{version}_]\n[target.{target}.mimalloc]\n"),
+        [&format!("ring_core_{version}_"), "mimalloc", "zstd"]
+            .map(|library| format!("[target.{target}.{library}]\n"))
+            .concat(),
     )?;
     let check = cargo(sh, "check", target)?
         .args(["--workspace", "--all-targets", "--config"])

@@ -1,5 +1,6 @@
 //! The project's task runner. Run `cargo xtask --help` in the root of the repository.
 
+mod candidate;
 mod ci;
 mod cross;
 mod overnight;
@@ -32,6 +33,8 @@ enum Task {
     Corpus(Forwarded),
     /// Run the slow tests, larger searches, fuzzing and mutation. A failure does not stop the run.
     Overnight(steps::Options),
+    /// Run all checks for a release. The steps that have passed on this commit are not repeated.
+    Candidate(steps::Options),
     /// Run a benchmark.
     Bench(Forwarded),
     /// Build the book and its lessons in target/book, and check its links.
@@ -108,6 +111,7 @@ fn run(task: Task) -> Result<()> {
         Task::System(rest) => tools::pytest(sh, &rest.words()),
         Task::Corpus(rest) => tools::corpus(sh, &rest.words()),
         Task::Overnight(options) => overnight::run(sh, options),
+        Task::Candidate(options) => candidate::run(sh, options),
         Task::Bench(rest) => tools::bench(sh, &rest.words()),
         Task::Book => tools::book(sh),
         Task::Pgo => pgo::build(sh),

@@ -1,4 +1,4 @@
-//! Selects and runs the named steps of `ci`, `tidy`, `cross` and `overnight`.
+//! Selects and runs the named steps of `ci`, `tidy`, `cross`, `overnight` and `candidate`.
 
 use crate::tools;
 use anyhow::{Result, ensure};
@@ -28,6 +28,9 @@ pub struct Options {
     /// Run this step directly. The runner starts itself in this way to capture a step's output.
     #[arg(long, hide = true)]
     child: Option<String>,
+    /// The directory with an empty file for each step that has passed, and need not run again.
+    #[arg(skip)]
+    pub passed: Option<PathBuf>,
 }
 
 impl Options {
@@ -113,6 +116,11 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         if !options.selects(step.name) {
             continue;
         }
+        let record = options.passed.as_ref().map(|it| it.join(step.name));
+        if record.as_ref().is_some_and(|it| it.exists()) {
+            println!("\n=== {} has passed before", step.name);
+            continue;
+        }
         println!("\n=== {} (after {})", step.name, elapsed(start));
         let result = if let Some(job) = background.iter_mut().find(|job| job.name == step.name) {
             let result = job.wait();
@@ -129,6 +137,8 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
             if !options.keep_going {
                 break;
             }
+        } else if let Some(record) = record {
+            sh.write_file(record, "")?;
         }
     }
     ensure!(

@@ -1,0 +1,108 @@
+//! The checks that one commit must pass before it is released. They publish nothing.
+//!
+//! They need root, Debian 12, `micromamba` and `npm`, and take about a day on two cores. Each step
+//! writes its output to `target/candidate/STEP.log`. A step that has passed on this commit is not
+//! repeated, so the same command continues after an interruption or a failure.
+
+use crate::steps::{self, Options, Step};
+use crate::tools;
+use anyhow::{Result, ensure};
+use std::path::PathBuf;
+use xshell::{Shell, cmd};
+
+const STEPS: &[Step] = &[
+    Step::new("known-failures", known_failures),
+    Step::new("fresh-clone", fresh_clone),
+    Step::new("ci", |sh, _| xtask(sh, "ci")),
+    Step::new("searches", |sh, _| {
+        xtask(
+            sh,
+            "overnight --only models,large-searches,liveness,bugs,mutants",
+        )
+    }),
+    Step::new("corpus", |sh, _| xtask(sh, "corpus")),
+    Step::new("simulations", simulations),
+    Step::new("control", |sh, _| xtask(sh, "bench control")),
+    Step::new("zookeeper", |sh, _| xtask(sh, "system zookeeper")),
+    Step::new("servers", |sh, _| {
+        xtask(sh, "system servers network security")
+    }),
+    Step::new("clients", |sh, _| xtask(sh, "system clients")),
+    Step::new("applications", |sh, _| xtask(sh, "system apps")),
+    Step::new("migration", |sh, _| xtask(sh, "system migration")),
+    Step::new("book", |sh, _| xtask(sh, "system book browser")),
+    Step::new("kubernetes", |sh, _| cluster(sh, "kubernetes")),
+    Step::new("docker", |sh, _| cluster(sh, "docker")),
+    Step::new("platforms", |sh, _| xtask(sh, "cross")),
+    Step::new("packages", |sh, _| xtask(sh, "system deploy")),
+    Step::new("soak", |sh, _| xtask(sh, "bench soak")),
+];
+
+pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
+    let changes = cmd!(sh, "git status --porcelain").read()?;
+    ensure!(
+        changes.is_empty(),
+        "the results must belong to one commit; commit or remove these changes:\n{changes}"
+    );
+    options.keep_going = true;
+    options.passed = Some(directory(sh).join(commit(sh)?));
+    let logged: Vec<_> = STEPS.iter().map(|step| step.logged()).collect();
+    steps::run(sh, "candidate", &logged, &options)
+}
+
+fn directory(sh: &Shell) -> PathBuf {
+    tools::target(sh).join("candidate")
+}
+
+fn commit(sh: &Shell) -> Result<String> {
+    Ok(cmd!(sh, "git rev-parse HEAD").read()?)
+}
+
+fn xtask(sh: &Shell, arguments: &str) -> Result<()> {
+    let program = sh.cmd(tools::this_program()?);
+    Ok(program.args(arguments.split(' ')).run()?)
+}
+
+fn known_failures(sh: &Shell, _: &Options) -> Result<()> {
+    let list = sh.read_file("spec/known-failures.toml")?;
+    let ids: Vec<_> = list
+        .lines()
+        .filter_map(|it| it.strip_prefix("id = "))
+        .collect();
+    ensure!(ids.is_empty(), "known failures remain: {}", ids.join(", "));
+    Ok(())
+}
+
+/// Runs the two commands of the README without any earlier build.
+fn fresh_clone(sh: &Shell, _: &Options) -> Result<()> {
+    let clone = directory(sh).join("clone");
+    sh.remove_path(&clone)?;
+    cmd!(sh, "git clone --quiet . {clone}").run()?;
+    for arguments in ["run --bin check", "test"] {
+        let _directory = sh.push_dir(&clone);
+        let cargo = sh.cmd("cargo").env_remove("CARGO_TARGET_DIR");
+        cargo.args(arguments.split(' ')).run()?;
+    }
+    Ok(sh.remove_path(clone)?)
+}
+
+/// Simulates plans that no other commit is likely to have run.
+fn simulations(sh: &Shell, _: &Options) -> Result<()> {
+    let seed = (u64::from_str_radix(&commit(sh)?[..8], 16)? << 20).to_string();
+    for options in [
+        "--runs 20000 --without mixed,servers",
+        "--runs 5000 --with mixed",
+        "--runs 2000 --with servers",
+    ] {
+        let checker = cmd!(sh, "cargo run --locked --release --bin check-server --");
+        let simulate = checker.args(["simulate", "--seed", &seed]);
+        simulate.args(options.split(' ')).run()?;
+    }
+    Ok(())
+}
+
+fn cluster(sh: &Shell, kind: &str) -> Result<()> {
+    cmd!(sh, "cargo build --locked --release -p keepright").run()?;
+    let program = tools::target(sh).join("release/keepright");
+    Ok(cmd!(sh, "tests/system/cluster/run.sh {kind} {program}").run()?)
+}
