@@ -26,6 +26,16 @@ def cpu_seconds(pids):
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
+def cpu_seconds_without_compilers(pids):
+    """Like `cpu_seconds`, but without Java's compilers, which rest in a server that has run long."""
+    total = cpu_seconds(pids)
+    for thread in threads(pids):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            if "Compiler" in (thread / "comm").read_text():
+                total -= int((thread / "schedstat").read_text().split()[0]) / 1e9
+    return total
+
+
 def wake_ups(pids):
     """Return how often the current threads have gone to sleep. Preemption does not count."""
     total = 0

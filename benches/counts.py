@@ -24,6 +24,7 @@ from pathlib import Path
 
 from benches import counters
 from benches.common import add_program, find_program
+from benches.compare import paced
 from harness import namespaces
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble
 from harness.network import Writer
@@ -34,6 +35,9 @@ WRITES_PER_WINDOW = 50
 # The time in which new connections finish their handshakes and probe their paths.
 SETTLE_S = 1.5
 IDLE_S = 2
+ORDINARY = "one of 200 writes per second from 48 clients"
+ORDINARY_RATE = 200
+ORDINARY_S = 3
 
 Counts = namedtuple("Counts", "system_calls wake_ups datagrams")
 # The comments show the counts of a release build. The budgets allow for the slower test build. The
@@ -43,6 +47,7 @@ BUDGETS = {
     "one write at the leader": Counts(40, math.inf, 4),  # 30 and 2.5
     "one write at a follower": Counts(47, math.inf, 6),  # 37 and 4.7
     "one write with sessions on all servers": Counts(54, math.inf, 7),  # 46 and 6.1
+    ORDINARY: Counts(70, math.inf, 10),
 }
 
 
@@ -143,6 +148,12 @@ def measure(options):
                     if options.calls:
                         writes = WINDOWS * WRITES_PER_WINDOW
                         print_calls(servers, lambda: [write() for _ in range(WINDOWS)], writes)
+            with paced.sessions(servers.hosts) as connections:
+                write = lambda: paced.write(connections, ORDINARY_RATE, ORDINARY_S)
+                writes = ORDINARY_RATE * ORDINARY_S
+                yield ORDINARY, Counts(*(count / writes for count in window(read, write)[1]))
+                if options.calls:
+                    print_calls(servers, write, writes)
 
 
 def report(options):

@@ -20,15 +20,17 @@ from pathlib import Path
 
 from benches import counters
 from benches.common import UsageError, add_program, find_program, print_header, print_rows, run_load
-from harness import namespaces, packages
+from harness import ROOT, namespaces, packages
 from harness.clients import connected
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
 from harness.process import Program, output, run
 
+from . import chart, paced
 from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
 
 ZOOKEEPER = "ZooKeeper"
-PARTS = ["idle", "writes", "applications", "delayed", "pipelined"]
+RATES = [200, 500, 1000, 2000, 5000]
+PARTS = ["idle", "ordinary", "writes", "applications", "delayed", "pipelined"]
 PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
 
 
@@ -116,6 +118,32 @@ class Comparison:
             for system in systems:
                 system.kill(*system.processes)
 
+    def ordinary(self):
+        tables = {}
+        for title, delays in {
+            "On loopback": contextlib.nullcontext(),
+            "In three zones": self.delays.enabled(),
+        }.items():
+            self.print_header(f"An ordinary load {title.lower()}")
+            with delays:
+                cases = [partial(self.paced, rate) for rate in RATES]
+                tables[title] = dict(zip(RATES, self.measure(cases, 2 * self.options.seconds)))
+        if not self.failures:
+            chart.draw(self.options.chart, tables)
+
+    def paced(self, rate, system, hosts, seconds):
+        with paced.sessions(hosts["all servers"]) as connections:
+            paced.write(connections, rate, 0.3)
+            before = counters.cpu_seconds_without_compilers(system.pids)
+            latencies = paced.write(connections, rate, seconds)
+            cpu = counters.cpu_seconds_without_compilers(system.pids) - before
+        median, p99 = paced.percentiles_ms(latencies)
+        return {
+            f"**{rate:,} writes/s**, CPU time per write, µs": cpu / len(latencies) * 1e6,
+            "median latency, ms": median,
+            "p99, ms": p99,
+        }
+
     def writes(self):
         self.print_header("Clients that wait for each write")
         self.measure(self.write_cases(self.write_costs), self.options.seconds)
@@ -187,9 +215,9 @@ class Comparison:
         return map(float, result.split())
 
     def measure(self, cases, seconds):
-        """Print the rows of each case. A case that fails has none, and the others continue."""
-        for case in cases:
-            rounds = [{} for _ in range(self.options.rounds)]
+        """Print the rows of each case, and return its rounds. After a failure, the others continue."""
+        tables = [[{} for _ in range(self.options.rounds)] for _ in cases]
+        for case, rounds in zip(cases, tables):
             try:
                 # A new load makes Java compile code again, so ZooKeeper gets an uncounted round.
                 for system in self.systems:
@@ -205,6 +233,7 @@ class Comparison:
                 self.failures += 1
             else:
                 print_rows(self.programs, rounds)
+        return tables
 
     def measure_idle(self, systems):
         """Idle ensembles do not compete for the machine, so a round measures all of them at once."""
@@ -251,6 +280,7 @@ def add_arguments(add):
     add("--only", nargs="+", choices=PARTS, default=PARTS, help="print only these tables")
     add("--rounds", type=int, default=5, help="the number of rounds (default: 5)")
     add("--seconds", type=int, default=2, help="the duration of a measurement (default: 2)")
+    add("--chart", type=Path, default=ROOT / "target/load.svg", help="default: target/load.svg")
     add("--warm-up", type=int, default=60, help="ZooKeeper's warm-up in seconds (default: 60)")
 
 
@@ -265,6 +295,8 @@ def main(options):
     # The namespace cannot download anything.
     packages.debian("network")
     packages.zookeeper("3.9")
+    packages.python("charts")
+    options.chart.parent.mkdir(parents=True, exist_ok=True)
     tempfile.tempdir = tempfile.mkdtemp(prefix="compare-")
     try:
         namespaces.isolated(lambda: compare(options))

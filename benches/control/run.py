@@ -29,8 +29,11 @@ RECOVERY_S = 30
 TICK_S = 0.05
 
 
-def run_isolated(plan, system, tools, directory):
-    """Fill `directory` with the logs and with result.json. Call this in a new process."""
+def run_isolated(plan, system, tools, directory, kind=None):
+    """Fill `directory` with the logs and with result.json. Call this in a new process.
+
+    `kind` is a subclass of `Run`.
+    """
 
     def main():
         os.chdir(directory)
@@ -42,7 +45,7 @@ def run_isolated(plan, system, tools, directory):
         try:
             servers.prepare()
             # The namespace ends the tasks and the processes, so the loop needs no shutdown.
-            run = Run(plan, servers, timeline)
+            run = (kind or Run)(plan, servers, timeline)
             result = asyncio.new_event_loop().run_until_complete(run.supervise(tools))
         finally:
             for sid in servers.processes:

@@ -35,7 +35,7 @@ class Servers(Ensemble):
 
     def __init__(self, plan, launcher, tools, timeline):
         """`launcher` is the command of a server, without the path of its configuration."""
-        lines = [*PRODUCTION_SETTINGS, "clientPortAddress=0.0.0.0"]
+        lines = [*PRODUCTION_SETTINGS, "clientPortAddress=0.0.0.0", *plan.get("settings", [])]
         super().__init__(launcher[0], len(plan["servers"]), lines)
         self.plan = plan
         self.launcher = launcher

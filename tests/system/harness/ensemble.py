@@ -75,6 +75,14 @@ class Ensemble:
     def home(self, sid):
         return os.path.join(self.dir, f"server-{sid}")
 
+    def stored_bytes(self, sid):
+        """Return the space that a server's data takes. It may delete files meanwhile."""
+        total = 0
+        for file in Path(self.home(sid), "version-2").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                total += file.stat().st_blocks * 512
+        return total
+
     def command(self, config):
         """Return the command that starts a server with this configuration file."""
         return [self.binary, "server", "--config", config]

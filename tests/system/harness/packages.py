@@ -24,6 +24,7 @@ PYTHON = {
     # The tests themselves run in this environment.
     "system": f"{KAZOO} {PYTEST} pytest-xdist==3.9.0 pure-sasl==0.6.2 PyYAML==6.0.5 ruff==0.17.8",
     "aiozk": f"aiozk==0.32.0 {PYTEST} pytest-asyncio==1.5.0",
+    "charts": "matplotlib==3.11.2",
     "clickhouse": "chdb-core==26.9.0",
     "kazoo-suite": f"{KAZOO} pytest<9 pytest-timeout objgraph gevent eventlet pyjks pyOpenSSL<24 "
     "pure-sasl==0.6.2",

@@ -5,8 +5,6 @@ the largest replication lag and the highest latency. After the clients disconnec
 must be released, and all servers must have the same tree.
 """
 
-import contextlib
-import os
 import random
 import threading
 import time
@@ -85,22 +83,12 @@ def metrics(ensemble, sid):
         memory = next(int(line.split()[1]) for line in status if line.startswith("VmRSS"))
     return {
         "memory": memory // 1024,
-        "files": size(ensemble.home(sid)) // 1_000_000,
+        "files": ensemble.stored_bytes(sid) // 1_000_000,
         "descriptors": int(found["zk_open_file_descriptor_count"]),
         "watches": int(found["zk_watch_count"]),
         "sessions": int(found["zk_global_sessions"]),
         "zxid": int(found["zk_current_zxid"]),
     }
-
-
-def size(home):
-    """Return the size of a server's files in bytes. Old files may be deleted concurrently."""
-    total = 0
-    for directory, _, names in os.walk(home):
-        for name in names:
-            with contextlib.suppress(FileNotFoundError):
-                total += os.path.getsize(os.path.join(directory, name))
-    return total
 
 
 def report(ensemble, workers, minute):

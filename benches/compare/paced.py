@@ -1,0 +1,72 @@
+"""An ordinary load: clients on all servers, which write at random times with a given mean rate."""
+
+import contextlib
+import random
+import select
+import socket
+import statistics
+import struct
+import time
+from collections import deque
+
+from harness.network import Writer
+from harness.process import LIMIT
+
+CLIENTS_PER_SERVER = 16
+SET_DATA = struct.pack(">iiii1si100si", 121, 1, 5, 1, b"/", 100, b"", -1)
+# A response has its length, a header and a stat.
+RESPONSE_BYTES = 4 + 16 + 68
+
+
+@contextlib.contextmanager
+def sessions(hosts):
+    """Yield the connections of new sessions on each server of a connect string."""
+    with contextlib.ExitStack() as stack:
+        connections = []
+        for host in hosts.split(",") * CLIENTS_PER_SERVER:
+            connection = stack.enter_context(socket.create_connection(host.split(":"), LIMIT))
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            Writer.ask(connection, struct.pack(">iqiqi16s", 0, 0, 40_000, 0, 16, b""))
+            connections.append(connection)
+        yield connections
+        for connection in connections:
+            Writer.ask(connection, struct.pack(">ii", 2, -11))
+
+
+def write(connections, rate, seconds):
+    """Send writes without waiting for responses. Return their latencies in seconds.
+
+    A latency counts from the time at which the write was due.
+    """
+    by_descriptor = {it.fileno(): (it, deque(), bytearray()) for it in connections}
+    clients = list(by_descriptor.values())
+    count, sent, latencies, due = round(rate * seconds), 0, [], time.monotonic()
+    with select.epoll() as responses:
+        for descriptor in by_descriptor:
+            responses.register(descriptor, select.EPOLLIN)
+        while len(latencies) < count:
+            while sent < count and due <= time.monotonic():
+                connection, waiting, _ = clients[sent % len(clients)]
+                waiting.append(due)
+                connection.sendall(SET_DATA)
+                sent, due = sent + 1, due + random.expovariate(rate)
+            # The timeout of epoll has only whole milliseconds.
+            timeout = max(0, due - time.monotonic()) if sent < count else LIMIT
+            is_ready, _, _ = select.select([responses], [], [], timeout)
+            assert is_ready or sent < count, "a write has no response"
+            for descriptor, _ in responses.poll(0) if is_ready else ():
+                connection, waiting, received = by_descriptor[descriptor]
+                part = connection.recv(1 << 16)
+                assert part, "a server has closed a connection"
+                received += part
+                while len(received) >= RESPONSE_BYTES:
+                    assert received[16:20] == bytes(4), "a write has failed"
+                    del received[:RESPONSE_BYTES]
+                    latencies.append(time.monotonic() - waiting.popleft())
+    return latencies
+
+
+def percentiles_ms(latencies):
+    """Return the median and the 99th percentile."""
+    found = statistics.quantiles(latencies, n=100)
+    return found[49] * 1000, found[98] * 1000
