@@ -22,6 +22,7 @@ pub(crate) const SMALL_LIMITS: Limits = Limits {
     end_bytes: 0,
     block_bytes: 512,
     shrink_step_bytes: RECORD_BYTES as u64,
+    log_per_snapshot: 2,
     metadata_bytes: METADATA_BYTES,
 };
 

@@ -25,7 +25,8 @@ const LEADER: ServerId = ServerId(5);
 /// its epoch, and that it forgets its rounds when it steps down.
 pub fn check_rounds(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
     let mut state = Some(first.clone());
-    let mut open = BTreeMap::new();
+    // For each origin: its incarnation, its latest round, and the confirmations.
+    let mut open = BTreeMap::<_, (u64, u64, Vec<_>)>::new();
     let current = first.zab().storage().current_epoch;
     for _ in 0..20 {
         let [origin, from] = [2, 4].map(|count| ServerId(1 + random.below(count) as u64));
