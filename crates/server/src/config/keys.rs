@@ -35,7 +35,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// half a second.
         "syncLimit": Number(0, 1_000_000) => config.sync_limit,
             default "5 ticks", zookeeper "file";
-        /// How long an [empty server](../operators/histories.md#the-first-start) waits for a
+        /// How long an [empty server](../operators/divergence.md#the-first-start) waits for a
         /// missing voter before it starts a new ensemble. The value is a time in ms, or `forever`.
         /// A small value also shortens the time (half a tick, at least 1 s) for which a restarted
         /// server waits for a missing voter.
@@ -65,7 +65,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// If `false`, both `version-2` directories must exist at startup.
         "datadir.autocreate": Switch => config.create_directories,
             default "`true`", zookeeper "property";
-        /// If `false`, an [empty server](../operators/histories.md#empty-directories) needs the
+        /// If `false`, an [empty server](../operators/divergence.md#empty-directories) needs the
         /// file `initialize` to bootstrap an ensemble.
         "db.autocreate": Switch => config.db_autocreate,
             default "`true`", zookeeper "property";
