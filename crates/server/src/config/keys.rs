@@ -35,7 +35,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// half a second.
         "syncLimit": Number(0, 1_000_000) => config.sync_limit,
             default "5 ticks", zookeeper "file";
-        /// How long an [empty server](../operators/divergence.md#the-first-start) waits for a
+        /// How long an [empty server](../operators/ensemble.md#the-first-start) waits for a
         /// missing voter before it starts a new ensemble. The value is a time in ms, or `forever`.
         /// A small value also shortens the time (half a tick, at least 1 s) for which a restarted
         /// server waits for a missing voter.
@@ -65,12 +65,12 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// If `false`, both `version-2` directories must exist at startup.
         "datadir.autocreate": Switch => config.create_directories,
             default "`true`", zookeeper "property";
-        /// If `false`, an [empty server](../operators/divergence.md#empty-directories) needs the
+        /// If `false`, an [empty server](../operators/replacing.md#empty-directories) needs the
         /// file `initialize` to bootstrap an ensemble.
         "db.autocreate": Switch => config.db_autocreate,
             default "`true`", zookeeper "property";
         /// The number of transactions between snapshots. Unless this key or the next one is set, a
-        /// large tree is [written less often](../operators/disks.md).
+        /// large tree is [written less often](../operators/storage.md).
         "snapCount": Clamped(2, u32::MAX as u64) => config.service.snap_count,
             default "100,000 transactions", zookeeper "property";
         /// The amount of log data between snapshots; 0 for no limit.
@@ -106,7 +106,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// stalled](../operators/faults.md#slow-and-hung-disks). Such a server avoids leadership.
         "diskStallThresholdMs": Number(1, 3_600_000) => config.disk_stall_threshold,
             default "500 ms", zookeeper "no";
-        /// The rate at which the [scrubber](../operators/disks.md#the-scrubber) reads files; 0
+        /// The rate at which the [scrubber](../operators/corruption.md#the-scrubber) reads files; 0
         /// disables it.
         "scrub.bytesPerSecond": NOT_NEGATIVE => config.scrub_bytes_per_second,
             default "2,097,152 bytes", zookeeper "no";
@@ -485,7 +485,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// Requires TLS, with the certificate in `ssl.quorum.keyStore.location`.
         "admin.forceHttps": Switch => Parser::monitoring,
             default "`false`", zookeeper "property";
-        /// Lets the superuser download a [backup](../operators/disks.md#backups-over-the-network).
+        /// Lets the superuser download a [backup](../operators/backups.md#backups-over-the-network).
         "admin.snapshot.enabled": Switch => Parser::monitoring,
             default "`true`", zookeeper "property";
         /// The shortest interval between two such backups.
