@@ -399,7 +399,7 @@ pub(crate) const KEYS: &[Row] = rows! {
     }
 
     "Between servers" {
-        /// The [preference](../operators/layouts.md#choose-the-leader) for this server as the
+        /// The [preference](../operators/leader.md#automatic-transfers) for this server as the
         /// leader, from 0 to 1000. A leader hands over to a healthy voter with a higher value.
         "leaderPriority": Number(0, 1000) => config.leader_priority,
             default "1", zookeeper "no";
