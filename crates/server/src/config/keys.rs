@@ -494,11 +494,11 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// Accepts both TLS and plaintext.
         "admin.portUnification": Switch => Parser::monitoring,
             default "`false`", zookeeper "property";
-        /// Who may use the [znode browser](../operators/monitoring.md#the-znode-browser): `off`,
+        /// Who may use the [znode browser](../operators/admin-server.md#the-znode-browser): `off`,
         /// `local` or `all`.
         "admin.znodeBrowser": OneOf(&["off", "local", "all"]) => Parser::monitoring,
             default "`local`; `off` without a plaintext client port", zookeeper "no";
-        /// Further [names of this server](../operators/monitoring.md#host-names), separated by commas,
+        /// Further [names of this server](../operators/admin-server.md#host-names), separated by commas,
         /// or `*`.
         "admin.allowedHosts": Text => Parser::monitoring,
             default "none", zookeeper "no";
