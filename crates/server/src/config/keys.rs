@@ -93,7 +93,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         "history.diskPercent": Number(1, 50) => config.history.disk_percent,
             default "25 %", zookeeper "no";
         /// The most space for snapshots and logs on each volume. It determines the [limit on
-        /// data](../operators/overload.md#the-limit-on-data); 0 ignores the disk.
+        /// data](../operators/capacity.md#the-limit-on-data); 0 ignores the disk.
         "admission.diskBytes": LONG => config.disk_bytes,
             default "the available space", zookeeper "no";
         /// The memory of the server, of which the data may take a quarter; 0 ignores the memory.
@@ -173,7 +173,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         "extendedTypesEnabled": Switch => config.service.extended_types,
             default "`false`", zookeeper "property";
         /// If `yes`, disables all ACL checks. Prefer a
-        /// [superuser](../operators/security.md#superusers) to regain access.
+        /// [superuser](../operators/authentication.md#superusers) to regain access.
         "skipACL": Other(values::skip_acl) => config.skip_acl,
             default "`no`", zookeeper "property";
         /// Rejects requests that would exceed a hard quota.
@@ -342,7 +342,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         "ensembleAuthName": Text => Parser::security,
             default "none",
             zookeeper "property, with `authProvider.N=...EnsembleAuthenticationProvider`";
-        /// Enables the [audit log](../operators/security.md#audit-log).
+        /// Enables the [audit log](../operators/authentication.md#audit-log).
         "audit.enable": Switch => config.audit,
             default "`false`", zookeeper "property";
     }
