@@ -29,8 +29,8 @@ HERE = Path(__file__).resolve().parent
 TUTORIAL = ROOT / "docs/src/operators/tour.md"
 # This page needs ZooKeeper, so migration/test_runbook.py runs it.
 RUNBOOK = ROOT / "docs/src/operators/migration.md"
-# This page needs Kubernetes, so the tests in cluster/ run it.
-KUBERNETES = ROOT / "docs/src/operators/kubernetes.md"
+# These pages need Kubernetes, so the tests in cluster/ run them.
+KUBERNETES = [ROOT / f"docs/src/operators/{it}.md" for it in ("kubernetes", "statefulset")]
 # The book adds the help of a program to each of these pages.
 HELP_PAGES = [ROOT / f"docs/src/reference/{it}.md" for it in ("check", "check-server", "keepright")]
 
@@ -172,8 +172,8 @@ def run_page(page, programs, seconds):
 def pages():
     """Returns the pages with commands. The command reference takes longest, so it comes first."""
     found = [ROOT / "README.md", *ROOT.glob("docs/src/**/*.md"), *ROOT.glob("spec/**/*.md")]
-    found.remove(RUNBOOK)
-    found.remove(KUBERNETES)
+    for page in [RUNBOOK, *KUBERNETES]:
+        found.remove(page)
     found = [page for page in found if re.search(r"(?m)```sh$|^Examples?:$", page.read_text())]
     return sorted(found + HELP_PAGES, key=lambda page: (page.parent.name != "reference", page))
 

@@ -18,7 +18,7 @@ from harness.clients import connected
 from harness.documents import code_blocks
 from harness.process import attempt, eventually, output
 
-PAGE = ROOT / "docs/src/operators/kubernetes.md"
+PAGES = [ROOT / "docs/src/operators/kubernetes.md", ROOT / "docs/src/operators/statefulset.md"]
 needs_cluster = pytest.mark.skipif("IN_TEST_CLUSTER" not in os.environ, reason="use cluster/run.sh")
 
 
@@ -57,7 +57,8 @@ def wait_for(condition, description):
 
 def follow(*titles):
     """Run the commands under these headings of the book in one shell, and return their output."""
-    sections = dict(part.split("\n", 1) for part in re.split(r"\n##+ ", PAGE.read_text()))
+    parts = [part for page in PAGES for part in re.split(r"\n##+ ", page.read_text())]
+    sections = dict(part.split("\n", 1) for part in parts)
     blocks = [block for title in titles for block in code_blocks(sections[title], "sh")]
     # `set -e` ignores a failure on the left of `&&`.
     script = "".join(f"{block}test $? = 0\n" for block in blocks)

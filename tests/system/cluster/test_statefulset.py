@@ -10,7 +10,7 @@ from harness.process import run, sh
 
 pytestmark = needs_cluster
 
-FUNCTIONS = "Migrating a ZooKeeper StatefulSet"
+FUNCTIONS = "Defining the functions"
 # The sections in the order in which they run, and the product on all servers after each.
 PROCEDURE = [
     ("Replacing the servers", "keepright"),
@@ -18,7 +18,6 @@ PROCEDURE = [
     ("Replacing the servers", "keepright"),
     ("Finalizing", "keepright"),
 ]
-
 
 def build_image(classpath):
     buildah = "buildah --storage-driver vfs --root $PWD/store --runroot $PWD/run"
@@ -31,7 +30,6 @@ def build_image(classpath):
         {buildah} config --env PATH=/usr/bin zookeeper
         {buildah} commit --quiet zookeeper docker-archive:image.tar:zookeeper:test
         ctr --namespace k8s.io images import image.tar""")
-
 
 def test_migration_rollback_and_finalization(keepright, classpath, cleanup):
     build_image(classpath)

@@ -149,7 +149,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// If `no`, the leader accepts no clients.
         "leaderServes": Other(values::leader_serves) => config.service.leader_serves,
             default "`yes`", zookeeper "property";
-        /// Enables the operations of [ClickHouse Keeper](../operators/zookeeper.md#clickhouse).
+        /// Enables the operations of [ClickHouse Keeper](../operators/compatibility.md#clickhouse).
         "keeper.operations": Switch => config.service.keeper_operations,
             default "`false`", zookeeper "no";
         /// With `keeper.operations`, makes ClickHouse read many znodes in one request. A query
