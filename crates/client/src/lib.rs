@@ -13,7 +13,7 @@
 //! [`status`] finds out the health of an ensemble with four-letter commands. [`operator`]
 //! requests backups and the history, which only keepright offers.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 mod connect_string;
 mod connection;

@@ -2,7 +2,7 @@
 //!
 //! The checks open no ports and leave no files behind.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 use crate::config::{Config, HttpAddress};
 use crate::peer::identity::Identity;

@@ -1,6 +1,6 @@
 //! Explains to the operator why a server does not serve, and detects a second ensemble.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::peer::status::Problem;
 use crate::peer::transport::Transport;

@@ -5,7 +5,7 @@
 //! Only an [`EmbeddedServer`] has access to that queue. The crate `keepright-testing` builds
 //! ensembles from such servers.
 //!
-//! Spec: `spec/server/server.md`.
+//! See `docs/src/testing/ensembles.md`.
 
 pub use crate::process::Sockets;
 pub use crate::recovery::Memory;

@@ -1,6 +1,6 @@
 //! Measures how long the disk takes to make saves durable, and decides when to warn about it.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::metrics::Distribution;
 use std::collections::VecDeque;

@@ -7,7 +7,7 @@
 //!
 //! A write error ends the journal with a log message. It does not stop the server.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use keepright_service::journal::{
     ChainDigests, Header, OpenRecord, begin_record, end_record, push_start,

@@ -1,6 +1,6 @@
 //! The state from which a server starts: that of its data directory, or that of a test's memory.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::config::{Config, ConfigFile};
 use crate::member_files::MemberFiles;

@@ -1,6 +1,6 @@
 //! Logs each change of a server's role, epoch and quorum once, together with its cause.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use keepright_service::digest::Mismatch;
 use keepright_service::replica::State;

@@ -4,7 +4,7 @@
 //! the event loop responds. This module does not use the `sd-notify` crate. Version 0.5 of that
 //! crate cannot send to an abstract socket, and it blocks if the service manager does not read.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::port::ClientPort;
 use std::env;

@@ -1,6 +1,6 @@
 //! One server's view of the quorum, which the four-letter command `quor` reports.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::Replica;
 use crate::capacity::Capacities;

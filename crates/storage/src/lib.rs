@@ -18,7 +18,7 @@
 //! module documentation in `log/store.rs` explains the order of writes, including the replacement
 //! of a whole history (SNAP).
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 pub mod backup;
 mod directory;

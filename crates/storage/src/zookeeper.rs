@@ -1,7 +1,7 @@
 //! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on
 //! [`keepright_wire::jute`].
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::log::format::{Apply, Codec, Mismatch};
 use crate::recovery::replay::Replay;

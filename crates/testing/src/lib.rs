@@ -18,7 +18,7 @@
 //! The methods block, and need no async runtime. [`control`] offers them over HTTP, which is how
 //! `keepright cluster` serves tests in other languages.
 //!
-//! Spec: `spec/server/server.md`.
+//! See `docs/src/testing/ensembles.md`.
 
 mod client_port;
 pub mod control;

@@ -4,7 +4,7 @@
 //! store leaves no other state, whichever system call fails and whichever writes are lost. The
 //! checker restarts servers from all of these states.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::Mutant;
 use keepright_types::Zxid;

@@ -4,7 +4,7 @@
 //! event loop made that write, the server would stop serving. A separate thread therefore writes
 //! the lines. When the queue is full, new lines are dropped, and the log later reports how many.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use std::cell::Cell;
 use std::io::{self, Write};

@@ -1,6 +1,6 @@
 //! Tests of the output and the exit codes of `keepright fsck` and `keepright dump`.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use super::run;
 use keepright_service::ZooKeeper;

@@ -1,6 +1,6 @@
 //! Tests that the checker's `replay` and `explain` process the journals of real servers.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use super::fixture::checker;
 use super::*;

@@ -1,6 +1,6 @@
 //! Tests the integration with a service manager such as systemd: notifications and SIGHUP.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::*;
 use std::os::unix::net::UnixDatagram;

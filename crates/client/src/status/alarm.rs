@@ -1,6 +1,6 @@
 //! The alarms that a server reports, and their format in the response to `quor`.
 //!
-//! Spec: `spec/server/server.md`, "Alarms".
+//! Spec: `spec/server/monitoring.md`, "Alarms".
 
 use serde::{Serialize, Serializer};
 use std::fmt;

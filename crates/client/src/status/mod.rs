@@ -3,7 +3,7 @@
 //! `keepright status` and the status page display the result. The queries change no znodes, and
 //! they also work with Apache ZooKeeper.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 mod alarm;
 mod discover;

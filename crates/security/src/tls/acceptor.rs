@@ -1,6 +1,6 @@
 //! Builds the TLS acceptor for the secure client port and the AdminServer.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use super::certificate::ClientVerifier;
 use super::error::TlsError;

@@ -5,7 +5,7 @@
 //! client. As in Java, such a certificate is accepted if the trust store contains exactly that
 //! certificate. `version1.rs` handles version 1 certificates.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
+//! Spec: `spec/server/clients.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 use super::error::{StoreProblem, TlsError};
 use super::store;

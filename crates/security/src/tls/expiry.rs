@@ -1,6 +1,6 @@
 //! Finds the certificate or revocation list of a store that expires first.
 //!
-//! Spec: `spec/server/server.md`, "Alarms".
+//! Spec: `spec/server/monitoring.md`, "Alarms".
 
 use crate::tls::settings::Store;
 use crate::tls::x509::parse;

@@ -1,6 +1,6 @@
 //! TLS for clients and peers: loads key stores and verifies certificates.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 mod acceptor;
 mod certificate;

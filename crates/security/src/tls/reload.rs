@@ -2,7 +2,7 @@
 //!
 //! If the new files are invalid, the server keeps the previous ones.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use super::acceptor::{Acceptor, acceptor};
 use super::error::TlsError;

@@ -5,7 +5,7 @@
 //! authority in the trust store has signed it directly, so no path has to be built. The crate
 //! `webpki` verifies the signatures, with the same algorithms as for other certificates.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
+//! Spec: `spec/server/clients.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 use super::x509::parse;
 use der::Decode;

@@ -1,6 +1,6 @@
 //! Decides who may use the routes that reveal or change more than the health of a server.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::config::Config;
 use crate::port::ClientPort;

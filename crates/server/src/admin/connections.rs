@@ -5,7 +5,7 @@
 //! a short time, because otherwise a pool that reconnects at once could replace a probe before its
 //! request has arrived.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use std::cell::Cell;
 use std::rc::Rc;

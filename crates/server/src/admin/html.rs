@@ -1,6 +1,6 @@
 //! Completes the AdminServer's web pages with their style sheet and their security policy.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::{Response, page};
 use base64::Engine;

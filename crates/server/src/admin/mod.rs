@@ -4,7 +4,7 @@
 //! commands do. Their connections are limited in number and duration, and a failure to bind their
 //! ports does not affect clients.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 mod authorization;
 mod browser;

@@ -1,6 +1,6 @@
 //! Routes requests to the pages of the AdminServer and of the Prometheus endpoint.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::authorization::{Requester, is_own_host};
 use super::status_page::{self, StatusPage};

@@ -1,6 +1,6 @@
 //! The read and write rates of the last five minutes, for the status page's chart.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::port::RequestCounts;
 use std::collections::VecDeque;

@@ -1,6 +1,6 @@
 //! `GET /commands/snapshot`: sends a snapshot of the tree to an administrator, as ZooKeeper does.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
+//! Spec: `spec/server/monitoring.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 
 use super::authorization::{Rejection, Requester, authorize};
 use super::browser::parameter;

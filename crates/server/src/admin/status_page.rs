@@ -3,7 +3,7 @@
 //! The server queries the other members with four-letter commands, on demand and at most once a
 //! second. An unknown state is never shown as healthy.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::rates::{Rates, SAMPLE_INTERVAL};
 use super::{Response, template};

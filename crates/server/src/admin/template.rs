@@ -5,7 +5,7 @@
 //! points of a polyline. The page's script applies the same rules when it refreshes. All values are
 //! escaped.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use serde_json::Value;
 

@@ -5,7 +5,7 @@
 //! ZooKeeper's `DigestLoginModule`, and the options of a `Krb5LoginModule` name the server's
 //! Kerberos principal and keytab. No error message or debug output contains a password.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 pub use keepright_security::tls::Password;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! The names and defaults are ZooKeeper's. If the configuration restricts access to a port, the
 //! port is never opened in plaintext.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::config::error::ConfigError;
 use crate::config::parser::Parser;

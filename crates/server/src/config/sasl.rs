@@ -1,6 +1,6 @@
 //! The keys for SASL authentication of clients, with passwords or with Kerberos.
 //!
-//! Spec: `spec/server/server.md` and `spec/server/kerberos.md`.
+//! Spec: `spec/server/clients.md` and `spec/server/kerberos.md`.
 
 use crate::config::error::{ConfigError, Origin};
 use crate::config::jaas::{self, KerberosModule, Users};

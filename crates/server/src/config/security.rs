@@ -2,7 +2,7 @@
 //!
 //! A server never starts with less protection than its configuration asks for.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::config::digest::DigestAlgorithm;
 use crate::config::error::{ConfigError, Origin};

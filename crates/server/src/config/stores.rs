@@ -3,7 +3,7 @@
 //! The client port and the peers have the same keys, with the prefixes `ssl` and `ssl.quorum`. The
 //! module `tls` reads the files.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
+//! Spec: `spec/server/clients.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 use crate::config::error::ConfigError;
 use crate::config::parser::Parser;

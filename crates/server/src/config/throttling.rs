@@ -3,7 +3,7 @@
 //! The names and defaults are those of ZooKeeper's administrator's guide, so by default keepright
 //! limits nothing that ZooKeeper allows.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::config::parser::Parser;
 use std::time::Duration;

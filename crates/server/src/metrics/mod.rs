@@ -2,7 +2,7 @@
 //!
 //! Names and formats are ZooKeeper's, so that existing dashboards and scripts work.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 mod process;
 mod protocol;

@@ -2,7 +2,7 @@
 //!
 //! A value that the system does not provide is omitted.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::{Metrics, Value};
 use keepright_platform::usage;

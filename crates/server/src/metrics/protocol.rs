@@ -3,7 +3,7 @@
 //! The tracker only observes the actor. As in ZooKeeper, latencies are measured from the timestamp
 //! that the leader gave the transaction. On other servers they therefore include clock skew.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::{Aggregate, Distribution, Sizes};
 use keepright_service::leader::NO_CXID;

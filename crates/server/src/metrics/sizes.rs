@@ -1,6 +1,6 @@
 //! Tracks the last, smallest and largest size of a kind of message.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::Aggregate;
 

@@ -9,7 +9,7 @@
 //! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the
 //! locks of a [`Handle`].
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{ClientPort, ConnectionId};

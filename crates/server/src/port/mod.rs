@@ -8,7 +8,7 @@
 //! The port preserves the order of each connection's requests and responses, bounds the memory that
 //! a client can use, and treats malformed input as an error.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 /// Logs a warning about a client, at most once a minute for each IP address and `kind`. Repetitions
 /// are logged at level `debug`.

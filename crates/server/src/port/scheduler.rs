@@ -10,7 +10,7 @@
 //! scheduled while its client has too much unread output. A read that has to wait inside the
 //! service is the service's concern: see [`keepright_service::LongRead`].
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use super::ConnectionId;
 use foldhash::HashMap;

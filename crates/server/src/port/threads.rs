@@ -2,7 +2,7 @@
 //!
 //! A connection stays on one thread for its whole lifetime.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use std::io;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //! The synchronization types come from the parent module, so that the tests can compile this file
 //! with loom's types.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use super::{AtomicUsize, RwLock};
 use std::sync::PoisonError;

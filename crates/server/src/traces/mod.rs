@@ -5,7 +5,7 @@
 //! sampler that is based on the trace id makes the same decision on all servers. Serving a request
 //! never waits for the collector.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 #[cfg(not(feature = "opentelemetry"))]
 mod disabled;

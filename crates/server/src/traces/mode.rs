@@ -1,6 +1,6 @@
 //! Decides from OpenTelemetry's standard environment variables whether tracing is enabled.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 /// The tracing mode that the environment requests.
 #[derive(Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@
 //! other frame contains one record: the time (`u64`, nanoseconds since the Unix epoch), the two
 //! [`ChainDigests`] (`u64` each) and the [`Input`], which is encoded with postcard.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use crate::replica::Timer;
 use crate::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};

@@ -6,7 +6,7 @@
 //! built immediately. Shorter listings take the same path, so that the server can encode them once
 //! for all clients.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::requests::keeper::features::Features;
 use crate::requests::response::{self, Reader};

@@ -7,7 +7,7 @@
 //! In particular, a view does not serve a request that sets a watch, must wait for an earlier
 //! request, or would extend its session's timeout.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 pub use crate::config::MAX_RESPONSE_BYTES;
 use crate::requests::classify::{Disposition, Read};

@@ -3,7 +3,7 @@
 //! The checks do not load the tree, so a running server can afford them. They run the recovery code
 //! on an *outline* of the data, in which transactions and snapshots have no content.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 use crate::directory::layout::Layout;
 use crate::directory::pairing;

@@ -4,7 +4,7 @@
 //! together. The manifest is one checksummed line with a zxid and the digest of the tree at that
 //! zxid, both in hexadecimal. The word `committed` follows if that zxid is known to be committed.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 use crate::directory::layout::{Layout, is_locked};
 use crate::disk::checksummed::{read_checksummed, with_checksum};

@@ -14,7 +14,7 @@
 //!
 //! A restored directory belongs to a [new ensemble](crate::backup::new_ensemble).
 //!
-//! Spec: `spec/server/server.md`, `spec/extensions/lineage.md`.
+//! Spec: `spec/server/tools.md`, `spec/extensions/lineage.md`.
 
 pub(crate) mod completeness;
 pub(crate) mod manifest;

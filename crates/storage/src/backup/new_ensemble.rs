@@ -11,7 +11,7 @@
 //! * The epoch jumps ahead, so zxids keep increasing for clients that have seen lost transactions.
 //! * The stored membership is erased, so the members come from the configuration file again.
 //!
-//! Spec: `spec/server/server.md`, `spec/extensions/lineage.md`. Differs from ZooKeeper: D130 in
+//! Spec: `spec/server/tools.md`, `spec/extensions/lineage.md`. Differs from ZooKeeper: D130 in
 //! `spec/deviations.toml`.
 
 use crate::backup::BackupError;

@@ -1,6 +1,6 @@
 //! Turns the copies that backup jobs make into the files of one data directory.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 use super::{BackupError, file_error};
 use crate::directory::layout::Layout;

@@ -1,6 +1,6 @@
 //! Keeps corrupt files for an investigation, under names that no server reads.
 //!
-//! Spec: `spec/server/server.md`, R8.
+//! Spec: `spec/server/storage.md`, R8.
 
 use crate::directory::layout::file_name;
 use crate::disk::Disk;

@@ -4,7 +4,7 @@
 //! binds its ports before it writes. It must read first, because a reconfiguration stores the
 //! addresses of those ports in the history.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::directory::data_dir::DataDir;
 use crate::directory::layout::Layout;

@@ -1,6 +1,6 @@
 //! The parts of a data directory that matter only when it comes from ZooKeeper.
 //!
-//! Spec: `spec/server/migration.md`, and S9 in `spec/server/server.md`.
+//! Spec: `spec/server/migration.md`, and S9 in `spec/server/storage.md`.
 
 use crate::directory::layout::{LOG_METADATA, Layout};
 use crate::directory::pairing::mismatch_error;

@@ -11,7 +11,7 @@
 //! A directory without metadata is new or comes from ZooKeeper. ZooKeeper's rule then applies
 //! (ZOOKEEPER-2967): `dataLogDir` must contain no snapshots, and `dataDir` no logs.
 //!
-//! Spec: `spec/server/server.md`, S9. Differs from ZooKeeper: D70 in `spec/deviations.toml`.
+//! Spec: `spec/server/storage.md`, S9. Differs from ZooKeeper: D70 in `spec/deviations.toml`.
 
 use crate::directory::layout::{LOG_METADATA, Layout, METADATA, list};
 use crate::disk::files::{self, in_memory};

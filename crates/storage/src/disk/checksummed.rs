@@ -4,7 +4,7 @@
 //! byte from being read as a different number. ZooKeeper reads only the first line, and its own
 //! files have no checksum line.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::disk::files;
 use crate::error::StorageError;

@@ -3,7 +3,7 @@
 //! Recovery and the log writer reach the operating system only through this module and
 //! [`crate::disk`]. The model checker can therefore run them on a file system in memory.
 //!
-//! Spec: `spec/server/server.md`, `spec/verification/disk-model.md`.
+//! Spec: `spec/server/storage.md`, `spec/verification/disk-model.md`.
 
 use crate::disk::identity::ensure_same_file;
 use crate::disk::zstd;

@@ -3,7 +3,7 @@
 //! An open file, or its directory, can be moved or removed. Writes to the file still succeed, but
 //! recovery would not find them. Comparing the device and inode numbers detects this.
 //!
-//! Spec: `spec/server/server.md`, S8.
+//! Spec: `spec/server/storage.md`, S8.
 
 use crate::error::StorageError;
 use keepright_platform::fs::FileId;

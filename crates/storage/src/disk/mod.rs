@@ -7,7 +7,7 @@
 //! The methods fail if a data directory or an open file was moved or replaced. See
 //! [`crate::disk::identity`].
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 pub(crate) mod checksummed;
 pub(crate) mod files;

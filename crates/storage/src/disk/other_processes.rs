@@ -11,7 +11,7 @@
 //!
 //! Processes in other containers or on other machines are not visible.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::directory::layout::{Layout, is_locked};
 use crate::error::StorageError;

@@ -4,7 +4,7 @@
 //! formatted through their `Serialize` implementation, so a new transaction type needs no code
 //! here.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 use crate::directory::layout::Layout;
 use crate::error::StorageError;

@@ -3,7 +3,7 @@
 //! The check never changes the directory. Its final verdict comes from the same code that runs at
 //! startup.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 pub mod dump;
 pub(crate) mod zookeeper_verdict;

@@ -8,7 +8,7 @@
 //! marker, and silently continues with the next file. A wrong checksum aborts its startup. It skips
 //! a snapshot that it cannot read.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/tools.md`.
 
 use crate::directory::layout::file_name;
 use crate::disk::checksummed::{LineFile, parse_line_file};

@@ -3,7 +3,7 @@
 //! The comparison relies on the invariant that two histories that contain the same zxid are
 //! identical up to that zxid.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use keepright_types::Zxid;
 use keepright_zab::{History, Payload};

@@ -4,7 +4,7 @@
 //! then commits them, so no old file is touched before its successor is durable and verified. A
 //! repair stages a log as well as a snapshot, because the server has acknowledged its transactions.
 //!
-//! Spec: `spec/server/server.md`, S4 and R8.
+//! Spec: `spec/server/storage.md`, S4 and R8.
 
 use crate::directory::aside::set_aside;
 use crate::directory::layout::{Layout, file_name, zxid_of};

@@ -5,7 +5,7 @@
 //! tail to append to it. The log writer would also have to compare histories. If a save only
 //! appends transactions, the event loop therefore passes on just those.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use keepright_types::{Epoch, Zxid};
 use keepright_zab::{DiskState, Entry, Lineage, Payload, Storage};

@@ -32,7 +32,7 @@
 //! Consecutive saves that only append share one flush. A newer snapshot of the same history delays
 //! no save, because the log still covers it (see [`crate::log::writer`]).
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
+//! Spec: `spec/server/storage.md`. Differs from ZooKeeper: D22 in `spec/deviations.toml`.
 
 use crate::directory::aside::copy_aside;
 use crate::directory::layout::{Layout, file_name};

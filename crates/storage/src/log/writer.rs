@@ -3,7 +3,7 @@
 //! It reports a save only after the save is flushed. After the first disk error it reports nothing
 //! more.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::directory::data_dir::DataDir;
 use crate::disk::space::SpaceMonitor;

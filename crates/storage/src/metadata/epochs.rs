@@ -3,7 +3,7 @@
 //! The [metadata](crate::metadata) has the same epochs and repairs these files. They let ZooKeeper
 //! use the directory, and they show whether it has done so, because it writes no checksum.
 //!
-//! Spec: `spec/server/server.md`, R5.
+//! Spec: `spec/server/storage.md`, R5.
 
 use crate::directory::layout::Layout;
 use crate::disk::checksummed::{LineFile, parse_line_file, read_redundant, with_checksum};

@@ -10,7 +10,7 @@
 //! kept ensemble=1/3-9f0c disk=5e disks=1/5e,2/c4,3/9f 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
 //! ```
 //!
-//! Spec: `spec/server/server.md`, `spec/extensions/lineage.md`.
+//! Spec: `spec/server/storage.md`, `spec/extensions/lineage.md`.
 
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};

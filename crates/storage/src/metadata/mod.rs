@@ -15,7 +15,7 @@
 //! flush would double the cost of a write. It is therefore exact while the machine runs, and at
 //! most one second old after a power loss. It never exceeds the durable history.
 //!
-//! Spec: `spec/server/server.md`, S10 and S11.
+//! Spec: `spec/server/storage.md`, S10 and S11.
 
 mod encoding;
 pub(crate) mod epochs;

@@ -1,6 +1,6 @@
 //! Summaries of many samples in bounded memory: count, sum, extremes and recent percentiles.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use hdrhistogram::Histogram;
 use std::collections::VecDeque;

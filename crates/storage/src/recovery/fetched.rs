@@ -4,7 +4,7 @@
 //! restore one from a backup. The file has the framing of a log, and each record starts with the
 //! zxid of the preceding transaction. If it is lost, the repair fetches the transactions again.
 //!
-//! Spec: `spec/server/server.md`, R8.
+//! Spec: `spec/server/storage.md`, R8.
 
 use crate::directory::layout::Layout;
 use crate::disk::Disk;

@@ -8,7 +8,7 @@
 //! record at a time, and keeps only the transactions that the previous process had in memory, and
 //! those after a gap.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
+//! Spec: `spec/server/storage.md`. Differs from ZooKeeper: D21 in `spec/deviations.toml`.
 
 pub(crate) mod fetched;
 pub(crate) mod overlap;

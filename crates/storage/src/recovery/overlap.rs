@@ -4,7 +4,7 @@
 //! a new file meanwhile, the names no longer show which file has a transaction. Truncation and
 //! purging rely on those names, so recovery merges such files.
 //!
-//! Spec: `spec/server/server.md`, R3.
+//! Spec: `spec/server/storage.md`, R3.
 
 use crate::disk::Disk;
 use crate::error::StorageError;

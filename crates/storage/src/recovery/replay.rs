@@ -4,7 +4,7 @@
 //! fuzzy snapshots match no single transaction, and a leader with wrong digests may have been
 //! replaced by a correct one.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::log::format::{Apply, Mismatch};
 use keepright_types::Epoch;

@@ -3,7 +3,7 @@
 //! The records that continue the snapshot form the history. Those after a hole form *runs*, which
 //! the protocol joins with the copies of other servers.
 //!
-//! Spec: `spec/server/server.md`, R3, R4 and R7.
+//! Spec: `spec/server/storage.md`, R3, R4 and R7.
 
 use crate::error::{Flaw, StorageError};
 use crate::log::format::Codec;

@@ -5,7 +5,7 @@
 //! It retires the older files that the [history](crate::retention) needs.
 //! If the [space](crate::disk::space) is tight, it keeps fewer snapshots.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
+//! Spec: `spec/server/storage.md`. Differs from ZooKeeper: D40 in `spec/deviations.toml`.
 
 use crate::directory::aside;
 use crate::directory::layout::Layout;

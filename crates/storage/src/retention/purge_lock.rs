@@ -4,7 +4,7 @@
 //! one while it purges. The server never waits for the lock. If the file system has no locks, as on
 //! some network drives, both proceed without one.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use crate::directory::layout::Layout;
 use crate::disk::files::in_memory;

@@ -9,7 +9,7 @@
 //! 3. The snapshot thread, for which every purge and truncation waits, reads the suspected files
 //!    again, and writes the corrupt ones from memory (`repair.rs`). Writes continue meanwhile.
 //!
-//! Spec: `spec/server/server.md`, "Scrubbing".
+//! Spec: `spec/server/storage.md`, "Scrubbing".
 
 mod repair;
 mod scan;

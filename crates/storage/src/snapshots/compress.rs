@@ -7,7 +7,7 @@
 //! the oldest compatible version (both a big-endian `int` 1), then blocks of at most 32 KiB. Each
 //! block is preceded by its compressed length (`int`).
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;

@@ -4,7 +4,7 @@
 //! neither the log nor the event loop. A snapshot file gets its final name only after it is
 //! durable.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 pub(crate) mod compress;
 pub(crate) mod pacing;

@@ -4,7 +4,7 @@
 //! because the server keeps the old log files and the old version of the tree until the snapshot is
 //! complete.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

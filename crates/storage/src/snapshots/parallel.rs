@@ -1,6 +1,6 @@
 //! A parallel map for decoding a snapshot at startup, when the other processors are still idle.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use std::iter;
 use std::num::NonZero;

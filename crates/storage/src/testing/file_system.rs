@@ -10,7 +10,7 @@
 //!
 //! Tests sample one outcome of a power loss, and the model checker enumerates the outcomes.
 //!
-//! Spec: `spec/server/server.md`, `spec/verification/disk-model.md`.
+//! Spec: `spec/server/storage.md`, `spec/verification/disk-model.md`.
 
 use crate::disk::Call;
 use crate::log::format::{HEADER, RECORD_HEADER_BYTES, SECTOR_BYTES};

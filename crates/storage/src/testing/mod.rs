@@ -1,7 +1,7 @@
 //! Storage for a simulated machine: the production store without threads, either on real files with
 //! fault injection or on a file system in memory. A server is built without this module.
 //!
-//! Spec: `spec/server/server.md`, `spec/verification/simulation.md`,
+//! Spec: `spec/server/storage.md`, `spec/verification/simulation.md`,
 //! `spec/verification/disk-model.md`.
 
 pub(crate) mod fault_model;

@@ -4,7 +4,7 @@
 //! The functions in this module only convert between types and bytes. They open no sockets or
 //! files, and no input makes them panic.
 //!
-//! Spec: `spec/service/service.md` and `spec/server/server.md`.
+//! Spec: `spec/service/service.md` and `spec/server/storage.md`.
 
 pub mod codec;
 pub mod description;

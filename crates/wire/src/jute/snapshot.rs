@@ -19,7 +19,7 @@
 //! refer to an ACL that is not in the list. Such a znode gets [`acl::deny_all`] until recovery
 //! replays the transaction that set its ACL.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use super::codec::{DecodeError, Reader, Writer, text};
 use crate::znode::{Acl, AuthId, Perms, SessionId};

@@ -2,7 +2,7 @@
 //!
 //! The tree has an index of such znodes, which it also builds when it loads a snapshot.
 //!
-//! Spec: `spec/server/server.md`, "Alarms".
+//! Spec: `spec/server/monitoring.md`, "Alarms".
 
 use super::node::Metadata;
 

@@ -7,7 +7,7 @@
 //! that change. As in ZooKeeper, it excludes sessions, ACL entries (but not ACL versions), and the
 //! znodes below `/zookeeper`, where each ZooKeeper server counts quota usage on its own.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use super::packed::MAX_INLINE_BYTES;
 use super::{Node, pieces};

@@ -2,7 +2,7 @@
 //!
 //! The builder rejects input that does not form a tree, such as a znode without a parent.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/storage.md`.
 
 use super::children::{ChildList, Key};
 use super::index::Item;

@@ -5,7 +5,7 @@
 //! servers' clocks break ties. The protocol's invariants are evaluated during the replay, and the
 //! report lists any part of the run that the journals do not cover.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 mod error;
 mod message;
@@ -296,7 +296,7 @@ impl Run {
         );
         let extent = format!(
             "The invariants were evaluated in {evaluated} of the {states} states that could affect them, on the last {} \
-             to {} transactions and selected older ones (see spec/server/server.md).",
+             to {} transactions and selected older ones (see spec/server/journal.md).",
             window::WINDOW_TXNS,
             2 * window::WINDOW_TXNS,
         );

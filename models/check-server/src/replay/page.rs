@@ -2,7 +2,7 @@
 //!
 //! The page has no scripts and loads no other resources, so it is safe to share.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use super::recorder::{LeaderlessPeriod, Recorder};
 use super::timeline::{Event, Status, Timeline, format_duration};

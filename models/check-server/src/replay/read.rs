@@ -3,7 +3,7 @@
 //! A corrupt record is an error and is never skipped. Only the last record of a file may be torn.
 //! It is then dropped with a note.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use super::error::Error;
 use keepright_service::journal::{

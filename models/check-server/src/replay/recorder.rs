@@ -4,7 +4,7 @@
 //! Individual steps are kept only while there is no leader, because nearly all steps occur in
 //! normal operation.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use super::message::Detail;
 use super::timeline::{StepInfo, Timeline};

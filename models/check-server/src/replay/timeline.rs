@@ -3,7 +3,7 @@
 //!
 //! The timeline never includes data that clients have written.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use super::trace::clock;
 use keepright_engine::explore::display::table::counted;

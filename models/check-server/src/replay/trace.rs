@@ -3,7 +3,7 @@
 //! The trace contains only the steps that can affect an invariant. They keep their numbers from the
 //! full run.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use super::message::{Detail, describe};
 use super::observer::Observer;

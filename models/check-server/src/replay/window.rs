@@ -15,7 +15,7 @@
 //! An omitted transaction was checked while it was recent. When another server delivers it later,
 //! it is compared once with the first delivery.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/journal.md`.
 
 use keepright_properties::invariants::Record;
 use keepright_service::ZooKeeper;

@@ -4,7 +4,7 @@
 //! never treated as empty. The size of a file, its number of keys and the work of deriving keys
 //! from its password are limited.
 //!
-//! Spec: `spec/server/server.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
+//! Spec: `spec/server/clients.md`. Differs from ZooKeeper: D43 in `spec/deviations.toml`.
 
 mod decoding;
 mod encryption;

@@ -4,7 +4,7 @@
 //! The browser must not turn that port into a way around the restrictions of the client port. By
 //! default, it therefore serves only local clients, and none if clients must use TLS.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::Rejection;
 use crate::config::{BrowserAccess, Config};

@@ -4,7 +4,7 @@
 //! stricter than getChildren, which also returns the names of unreadable children. Every list has a
 //! maximum length.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::Rejection;
 use crate::port::{SessionConnection, Status};

@@ -4,7 +4,7 @@
 //! an immutable copy of the tree with the ACL checks that the service applies to clients. The
 //! browser opens no session and sets no watch.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 mod access;
 mod contents;

@@ -4,7 +4,7 @@
 //! whose connection closes before the reply is logged as `invoked`, because it may still take
 //! effect. Control characters are replaced, so that a client cannot forge lines.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use keepright_service::{ClientInput, ZooKeeper};
 use keepright_types::Zxid;

@@ -4,7 +4,7 @@
 //! Each nonce is accepted once, digests are compared in constant time, and malformed input results
 //! in an error.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::config::jaas::Users;
 use md5::{Digest, Md5};

@@ -4,7 +4,7 @@
 //! secret. If the configuration enforces authentication, no request reaches the actor before the
 //! client has authenticated.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 pub mod audit;
 pub(crate) mod digest_md5;

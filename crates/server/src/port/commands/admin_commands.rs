@@ -4,7 +4,7 @@
 //! change nothing and reveal no secrets. A blocking thread builds, formats and frees every list of
 //! connections, sessions or watches, so that they do not stall the event loop.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 //!
 //! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
 

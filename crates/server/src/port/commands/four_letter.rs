@@ -3,7 +3,7 @@
 //! The output format is ZooKeeper's, so that existing parsers work. A command never waits for a
 //! quorum, and changes nothing except statistics and the trace mask.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 //!
 //! Departs from ZooKeeper: D24 and D53 in `spec/deviations.toml`.
 

@@ -3,7 +3,7 @@
 //! They use the data of the AdminServer command of the same name. Some of them reveal znode paths
 //! to unauthenticated clients, so they are available only if the configuration allows them.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::port::commands::watch_listing::WatchListing;
 use serde::{Serialize, Serializer};

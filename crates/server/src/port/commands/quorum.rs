@@ -3,7 +3,7 @@
 //! The command also works while there is no quorum. A leader lists every member, including those
 //! that it cannot reach.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::peer::status::PeerStatus;
 use crate::port::monitoring::status::links;

@@ -3,7 +3,7 @@
 //! The four-letter commands `gtmk` and `stmk` get and set the mask. The supported bits mean the
 //! same as in ZooKeeper. The log lines contain no znode data and no passwords.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::port::monitoring::operation::Operation;
 use keepright_service::ClientInput;

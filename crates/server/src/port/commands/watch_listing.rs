@@ -2,7 +2,7 @@
 //!
 //! The output is written directly from a copy of the table, so it needs little other memory.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use keepright_service::watches::Watches;
 use serde::{Serialize, Serializer};

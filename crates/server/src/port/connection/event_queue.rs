@@ -7,7 +7,7 @@
 //! * Above half of `maxQueuedEventBytes`, it closes those whose clients have stopped reading.
 //! * Above the whole limit, it closes those that are furthest behind.
 //!
-//! Spec: `spec/server/server.md`. Deviations from ZooKeeper: D183 in `spec/deviations.toml`.
+//! Spec: `spec/server/clients.md`. Deviations from ZooKeeper: D183 in `spec/deviations.toml`.
 
 use keepright_service::watches::{Event, EventMeter, Events};
 use std::collections::VecDeque;

@@ -3,7 +3,7 @@
 //! The buffer grows with the bytes received and not with the announced length, so a client cannot
 //! reserve memory cheaply. An idle connection has no buffer.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use bytes::{Buf, BufMut, BytesMut};
 use std::future::poll_fn;

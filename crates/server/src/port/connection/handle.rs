@@ -3,7 +3,7 @@
 //! When the actor closes a connection, the output that was queued before is still written, but
 //! nothing is written without the session's lease.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::port::Stats;
 use crate::port::auth::audit::AuditTrail;

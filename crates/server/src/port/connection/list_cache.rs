@@ -3,7 +3,7 @@
 //! When a list changes, all clients that watch it request it again. A cache hit produces exactly
 //! the bytes that encoding the list again would produce.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::port::monitoring::stats::LENGTH_PREFIX_BYTES;
 use crate::port::scheduler::LARGE_RESPONSE_BYTES;

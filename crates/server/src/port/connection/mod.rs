@@ -6,7 +6,7 @@
 //! A task is as large as its largest state, so large futures that an idle connection does not
 //! need are boxed.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 //!
 //! Departs from ZooKeeper: D62 and D95 in `spec/deviations.toml`.
 

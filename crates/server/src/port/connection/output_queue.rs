@@ -3,7 +3,7 @@
 //! An expensive response is queued as a placeholder and built later. Nothing that was queued after
 //! the placeholder may overtake it.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use std::collections::VecDeque;
 

@@ -6,7 +6,7 @@
 //!
 //! The records collect in the buffer of rustls, and a flush sends many with one system call.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::port::monitoring::stats::LENGTH_PREFIX_BYTES;
 use std::io::{self, Write};

@@ -1,7 +1,7 @@
 //! Recognizes other protocols on the client port: HTTP, TLS, a misspelled four-letter command, or
 //! an extension of ClickHouse Keeper.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::config::DEFAULT_COMMANDS;
 use keepright_types::spelling;

@@ -2,7 +2,7 @@
 //!
 //! Clients cannot use up all descriptors, so the server can always open a log or snapshot file.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 /// The descriptors reserved for storage, peer sockets, the journal and reads of `/proc`.
 const RESERVED: u64 = 128;

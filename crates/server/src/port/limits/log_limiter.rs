@@ -1,6 +1,6 @@
 //! Rate-limits warnings about clients, so that a client cannot fill the disk through the log.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;

@@ -2,7 +2,7 @@
 //!
 //! It admits every connection unless a bucket size is configured.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/clients.md`.
 
 use crate::config::{ConnectionThrottle, Weights};
 use std::time::Instant;

@@ -3,7 +3,7 @@
 //! `quor`, `keepright status`, the status page, the metric `alarm` and the log all show this list.
 //! An alarm is never stored, so it ends as soon as its condition does.
 //!
-//! Spec: `spec/server/server.md`, "Alarms".
+//! Spec: `spec/server/monitoring.md`, "Alarms".
 
 use crate::config::Config;
 use keepright_client::status::{Alarm, AlarmKind};

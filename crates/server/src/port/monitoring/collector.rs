@@ -2,7 +2,7 @@
 //!
 //! Only measured values are reported. `docs/src/reference/metrics.md` describes each metric.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::metrics::{Distribution, Metrics, Value, max_files, open_files};
 use crate::port::monitoring::status::{Status, links};

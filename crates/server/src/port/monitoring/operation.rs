@@ -1,6 +1,6 @@
 //! Classifies and names client requests for metrics, traces and the `cons` command.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use keepright_service::ClientInput;
 use keepright_wire::jute::{Class, KeeperWrite, Request};

@@ -1,6 +1,6 @@
 //! The data for the status page: this server's state, and its own knowledge of the other members.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::metrics::Distribution;
 use crate::port::monitoring::alarms::duration;

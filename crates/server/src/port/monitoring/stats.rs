@@ -2,7 +2,7 @@
 //!
 //! They are updated for every request, so each update costs only a few additions.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::metrics::{Aggregate, Distribution, Sizes};
 use crate::port::auth::EnsembleMatch;

@@ -3,7 +3,7 @@
 //! Large fields share their memory with the actor's state, so the cost of a snapshot does not
 //! depend on the size of the tree.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use crate::metrics::{Distribution, ProtocolMetrics};
 use crate::peer::status::PeerStatus;

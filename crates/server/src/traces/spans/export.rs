@@ -2,7 +2,7 @@
 //!
 //! An unreachable collector is logged once, and again when it recovers.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use keepright_security::tls;
 use keepright_security::tls::{Store, store};

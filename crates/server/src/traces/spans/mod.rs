@@ -1,6 +1,6 @@
 //! Samples requests and builds their spans.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 mod export;
 mod writes;

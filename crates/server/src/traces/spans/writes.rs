@@ -4,7 +4,7 @@
 //! Pending spans are discarded when the server stops serving, because their transactions may never
 //! commit.
 //!
-//! Spec: `spec/server/server.md`.
+//! Spec: `spec/server/monitoring.md`.
 
 use super::{Ids, Traces};
 use crate::metrics::{Advance, between};

@@ -2,7 +2,7 @@
 //!
 //! The reader's memory depends on the size of the longest record, and not on the size of the file.
 //!
-//! Spec: `spec/server/server.md`, R4 and R7.
+//! Spec: `spec/server/storage.md`, R4 and R7.
 
 mod records;
 mod salvage;

@@ -10,7 +10,7 @@
 //!
 //! The digests are verified once more before a repaired history is written.
 //!
-//! Spec: `spec/server/server.md`, R7.
+//! Spec: `spec/server/storage.md`, R7.
 
 use super::Bounds;
 use super::records::is_possible;

@@ -1,4 +1,4 @@
-//! The rules of recovery (`spec/server/server.md`), as a function of the description of a
+//! The rules of recovery (`spec/server/storage.md`), as a function of the description of a
 //! directory.
 
 use crate::disk::changes::{end_of, snapshot};
