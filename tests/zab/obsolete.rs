@@ -2,7 +2,7 @@
 //!
 //! The checker removes such messages from its network, which is sound only if this holds.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::cluster::{Cluster, Event, config, z};
 use crate::seeds::{few_seeds, with_seeds};

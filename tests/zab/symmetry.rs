@@ -3,7 +3,7 @@
 //! The checker merges states that differ only by a permutation of the voters. That is sound only if
 //! renaming and taking a step commute.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::cluster::Event;
 use crate::seeds::{Random, with_seeds};

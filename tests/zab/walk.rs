@@ -4,7 +4,7 @@
 //! walk goes deeper than the checker, but is not exhaustive. It never removes a message, because
 //! `obsolete.rs` uses it to test which messages may be removed.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::cluster::{
     Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, is_status, voters,

@@ -1,6 +1,6 @@
 //! The statement with which the protocol and the service call the hooks of the model checker.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 /// Marks a place where the model checker may inject a deliberate bug. A reader of the protocol can
 /// skip these statements: deleting all of them leaves the behaviour of a server unchanged.

@@ -7,7 +7,7 @@
 //!
 //! No other module may use `im` directly. Clippy and a test enforce this rule.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 #![allow(clippy::disallowed_types)] // This is the only module that may use `im`.
 

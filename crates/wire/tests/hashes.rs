@@ -4,7 +4,7 @@
 //! includes its length, the hashed bytes of one value are never a prefix of another's. The same
 //! then holds for every type that is composed of them.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use keepright_test_support::root;
 use keepright_types::Zxid;

@@ -4,7 +4,7 @@
 //!
 //! The model checker, the simulator and the tests use this crate. No server depends on it.
 //!
-//! Spec: `spec/invariants.toml`, `spec/protocol/assumptions.md`.
+//! Spec: `spec/invariants.toml`, `spec/verification/zab-models.md`.
 
 pub mod corruption;
 pub mod invariants;

@@ -4,7 +4,7 @@
 //! This is sound only if no sequence of later steps can give an obsolete message an effect. A
 //! property test checks that.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::{Mutant, Mutated};
 use keepright_types::{Epoch, ServerId, Zxid};

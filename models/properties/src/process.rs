@@ -1,6 +1,6 @@
 //! A simulated server with its disk, and the messages that such servers exchange.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::transaction::Writes;
 use crate::{Mutant, torn};

@@ -2,7 +2,7 @@
 //!
 //! The models of Zab, the liveness checks and the tests of the protocol all take their steps here.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::refinement::{self, Unrefined};
 use crate::{Envelope, Mutated, Process, Writes, invariants};

@@ -5,7 +5,7 @@
 //! reach every id in a value; a test compares the steps of both states. It omits statuses, because
 //! servers with external elections send none.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::invariants::Record;
 use crate::{Envelope, Process};

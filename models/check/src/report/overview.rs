@@ -162,7 +162,7 @@ impl Overview<'_> {
             print_item(&format!("Progress: {}.", progress.reasons().join("; ")));
         }
 
-        print_heading("Not covered by this verdict (spec/protocol/assumptions.md)");
+        print_heading("Not covered by this verdict (spec/verification/zab-models.md)");
         print_item(
             "Runs beyond the bounds: a bug that needs one more server, write or fault can be missed.",
         );

@@ -2,7 +2,7 @@
 //!
 //! The two configurations are compared in their serialized form, so a new field needs no code here.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use crate::explore::display::style::wrapped;
 use serde::Serialize;

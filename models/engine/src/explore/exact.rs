@@ -3,7 +3,7 @@
 //! Hashes only narrow down where to look for an equal state. Equality is decided by comparing the
 //! states, and the model's hash-keyed caches are not trusted.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::checked::Checked;
 use super::erased::{AnyModel, AnyState};

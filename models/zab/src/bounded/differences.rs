@@ -1,6 +1,6 @@
 //! The differences between a model and a real server, for the report of a search.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::model::{Disks, Environment};
 use keepright_engine::explore::differences::Differences;

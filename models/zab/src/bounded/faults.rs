@@ -3,7 +3,7 @@
 //! The possible results of a partly written save are defined in the `torn` module and not here, so
 //! that the storage tests can check the real files against the same definition.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::action::{Action, OutageOutcome};
 use super::bootstrap;

@@ -3,7 +3,7 @@
 //! [`Environment`] is a stateright `Model` over the same actor that the server runs. It must allow
 //! every behaviour that a real deployment can show within the stated assumptions.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::bootstrap;
 use super::bounds::{Bounds, Reconfiguration, Weights};

@@ -5,7 +5,7 @@
 //! timeout until the server takes its next role. The invariants are still evaluated in every
 //! intermediate state, and a macro step ends at the first violation.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::action::Action;
 use super::faults;

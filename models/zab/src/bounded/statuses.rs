@@ -12,7 +12,7 @@
 //! These rules are restrictions, not reductions. They limit only who is elected and when, and the
 //! models with the election oracle check safety for every result.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::action::Action;
 use super::model::Environment;

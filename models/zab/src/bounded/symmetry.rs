@@ -4,7 +4,7 @@
 //! fingerprint of a state uses the permutation with the smallest sum of these hashes. The search
 //! never rewrites a state; it treats two states as equal if their fingerprints are equal.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 use super::bounds::{Bounds, Reconfiguration, Weights};
 use super::state::{Envelope, World};

@@ -4,7 +4,7 @@
 //! Cases that are too large for an unreduced search are counted, so that the coverage cannot shrink
 //! unnoticed.
 //!
-//! Spec: `spec/protocol/assumptions.md`.
+//! Spec: `spec/verification/zab-models.md`.
 
 #![allow(clippy::disallowed_macros)] // The test harness captures the output.
 
