@@ -19,6 +19,7 @@ PROCEDURE = [
     ("Finalizing", "keepright"),
 ]
 
+
 def build_image(classpath):
     buildah = "buildah --storage-driver vfs --root $PWD/store --runroot $PWD/run"
     sh(f"""mkdir -p image/jars image/etc
@@ -30,6 +31,7 @@ def build_image(classpath):
         {buildah} config --env PATH=/usr/bin zookeeper
         {buildah} commit --quiet zookeeper docker-archive:image.tar:zookeeper:test
         ctr --namespace k8s.io images import image.tar""")
+
 
 def test_migration_rollback_and_finalization(keepright, classpath, cleanup):
     build_image(classpath)

@@ -18,11 +18,13 @@ from harness.process import eventually, run
 
 pytestmark = pytest.mark.ci
 
+
 def download(port, credentials):
     headers = {"Authorization": f"digest {credentials}"}
     request = urllib.request.Request(f"http://127.0.0.1:{port}/commands/snapshot", None, headers)
     with urllib.request.urlopen(request, timeout=30) as response:
         return response.read()
+
 
 def take_backups(keepright, servers, port):
     """Return the paths of two backups, of a copy whose logs are older, of its archive, and of a snapshot."""
@@ -49,6 +51,7 @@ def take_backups(keepright, servers, port):
     Path("nightly").write_bytes(download(port, "super:test"))
     return ["backup.tar.gz", "download.tar.gz", "copy", "copy.tar", "nightly"]
 
+
 @contextlib.contextmanager
 def writing(client):
     has_ended = threading.Event()
@@ -65,10 +68,12 @@ def writing(client):
         has_ended.set()
         thread.join()
 
+
 def destroy(servers, *sids):
     servers.kill(*sids)
     for sid in sids:
         shutil.rmtree(Path(servers.home(sid), "version-2"))
+
 
 def test_each_kind_of_backup_restores_an_ensemble(keepright):
     (port,) = free_ports(1)

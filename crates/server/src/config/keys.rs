@@ -485,7 +485,8 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// Requires TLS, with the certificate in `ssl.quorum.keyStore.location`.
         "admin.forceHttps": Switch => Parser::monitoring,
             default "`false`", zookeeper "property";
-        /// Lets the superuser download a [backup](../operators/backups.md#backups-over-the-network).
+        /// Lets the superuser download a
+        /// [backup](../operators/backups.md#backups-over-the-network).
         "admin.snapshot.enabled": Switch => Parser::monitoring,
             default "`true`", zookeeper "property";
         /// The shortest interval between two such backups.
@@ -498,8 +499,8 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// `local` or `all`.
         "admin.znodeBrowser": OneOf(&["off", "local", "all"]) => Parser::monitoring,
             default "`local`; `off` without a plaintext client port", zookeeper "no";
-        /// Further [names of this server](../operators/admin-server.md#host-names), separated by commas,
-        /// or `*`.
+        /// Further [names of this server](../operators/admin-server.md#host-names), separated by
+        /// commas, or `*`.
         "admin.allowedHosts": Text => Parser::monitoring,
             default "none", zookeeper "no";
         /// With `admin.forceHttps`, requires a client certificate trusted by
