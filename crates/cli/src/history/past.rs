@@ -132,6 +132,10 @@ impl Archive {
         let mut servers = self.candidates();
         if from.is_none() {
             servers.sort_by_key(|it| (!it.role.serves(), &it.history_since));
+            for server in self.servers.iter().filter(|it| it.address.is_none()) {
+                let name = server.name();
+                errln!("warning: {name} may have earlier changes; add its address to --server");
+            }
         }
         let mut listing = Listing {
             path,
@@ -193,7 +197,8 @@ impl Archive {
         let remaining = Vec::from_iter(remaining.iter().map(u64::to_string)).join(", ");
         ensure!(
             remaining.is_empty(),
-            "these servers still have their history: {remaining}; name all servers with --server"
+            "these servers still have their history: {remaining}; name all servers with --server. A \
+             file keepright.auth opens only its own server, so use it on each host"
         );
         Ok(())
     }
@@ -243,6 +248,13 @@ impl Archive {
         let channel = Channel::open(&self.login.connector, address)?;
         let found = &channel.greeting;
         let is_expected = self.ensemble.is_some() && server.id.is_none_or(|it| it == found.server);
+        if found.ensemble.is_some() && found.ensemble != self.ensemble {
+            return Err(io::Error::other(Failure {
+                kind: FailureKind::Gone,
+                message: "it belongs to another ensemble, as after a restore or behind a tunnel"
+                    .into(),
+            }));
+        }
         if found.ensemble != self.ensemble || !is_expected && !self.verified.contains(address) {
             return Err(io::Error::other(format!(
                 "{address} is not known to be this member of the ensemble; name it with --server"

@@ -9,9 +9,13 @@ use crate::shell::transfer::znode_of;
 use crate::tenants::end_session::parse_session;
 use anyhow::{Result, anyhow, ensure};
 use keepright_client::operator::Writer;
+use keepright_types::Zxid;
 use keepright_wire::znode::{Lifetime, SessionId, path};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+
+const UNKNOWN_USERS: &str = "a server knows only its own clients since its last start, and a \
+    file keepright.auth opens only one server. Use --session with the ids that `keepright history` shows";
 
 /// The transactions to revert. Without any condition, these are all.
 #[derive(Clone, clap::Args)]
@@ -41,10 +45,44 @@ impl Selection {
             resolved.session.extend(own.map(|(session, _)| *session));
             ensure!(
                 resolved.session.len() > count,
-                "no server remembers a write of {user}; `keepright history` shows the known users"
+                "no server that has responded remembers a write of {user}; {UNKNOWN_USERS}"
             );
         }
         Ok(resolved)
+    }
+
+    /// Fails if this selection, as the user wrote it, does not fit the changes after the zxid `to`
+    /// and up to `now`. An undo would then revert too much or too little.
+    pub fn check(
+        &self,
+        review: &Review,
+        writers: &BTreeMap<SessionId, Writer>,
+        [to, now]: [Zxid; 2],
+    ) -> Result<()> {
+        if let Some(until @ Point::Zxid(zxid)) = self.until {
+            let [first, last] = [to, now].map(Point::Zxid);
+            ensure!(
+                to < zxid && zxid <= now,
+                "--until {until} must be after {first}, and at most the present zxid {last}"
+            );
+        }
+        for session in &self.session {
+            ensure!(
+                review.sessions.contains_key(&session.to_string()),
+                "session {session} has not changed this subtree since that point; check the id"
+            );
+        }
+        let sessions = review.sessions.keys().flat_map(|it| parse_session(it));
+        let unknown = sessions.filter(|it| {
+            // The servers themselves use the id 0.
+            it.0 != 0 && !writers.contains_key(it) && !self.session.contains(it)
+        });
+        let unknown = Vec::from_iter(unknown.take(5).map(|it| it.to_string())).join(", ");
+        ensure!(
+            self.user.is_empty() || unknown.is_empty(),
+            "the users of sessions such as {unknown} are unknown; {UNKNOWN_USERS}"
+        );
+        Ok(())
     }
 
     pub fn is_all(&self) -> bool {
@@ -79,13 +117,15 @@ struct Trace {
     sequence: i32,
     version: Option<i32>,
     acl_version: i32,
-    /// The last change of each kind before the mistake, in their order.
+    /// The last change of each kind that is not reverted, in their order.
     earlier: Vec<Value>,
+    /// The mistaken creation of the present znode. It remains if another client writes the znode.
+    creation: Option<Value>,
     /// The sessions that have last created the znode before the mistake, and first deleted it after.
     creator: Option<SessionId>,
     deleter: Option<SessionId>,
     is_mistaken: bool,
-    /// Whether another change has followed a mistaken one.
+    /// Whether another change has followed the last mistaken one.
     is_superseded: bool,
 }
 
@@ -113,20 +153,23 @@ impl Review {
                 Some("closeSession") => continue,
                 _ => {}
             }
-            if is_selected {
-                trace.is_mistaken = true;
-                if operation == "delete" {
-                    trace.deleter = trace.deleter.or(parse_session(session).ok());
+            let replaces_all = operation == "create" || operation == "delete";
+            trace.creation.take_if(|_| replaces_all);
+            trace.is_mistaken |= is_selected;
+            trace.is_superseded = trace.is_mistaken && !is_selected;
+            if !is_selected {
+                if let Some(creation) = trace.creation.take() {
+                    trace.earlier = vec![creation];
                 }
-            } else if trace.is_mistaken {
-                trace.is_superseded = true;
-            } else {
-                let replaces_all = operation == "create" || operation == "delete";
                 (trace.earlier).retain(|it| !replaces_all && it["operation"] != *operation);
                 trace.earlier.push(change.clone());
                 if operation == "create" {
                     trace.creator = parse_session(session).ok();
                 }
+            } else if operation == "create" {
+                trace.creation = Some(change.clone());
+            } else if operation == "delete" {
+                trace.deleter = trace.deleter.or(parse_session(session).ok());
             }
         }
     }
@@ -149,7 +192,14 @@ impl Review {
             });
             match before {
                 _ if trace.is_superseded => {
-                    global.note(format_args!("{at} stays as it is: it has changed again."))
+                    global.note(format_args!(
+                        "{at} keeps its content: it has changed again."
+                    ));
+                    // A new znode at this path would otherwise repeat sequence numbers.
+                    let highest = past.get(at).map_or(0, |it| it.sequence).max(trace.sequence);
+                    if let Some(znode) = wanted.get_mut(at) {
+                        znode.sequence = znode.sequence.max(highest);
+                    }
                 }
                 Some(_) if is_orphan => {
                     global.note(format_args!("{at} is not restored: its parent is gone."))

@@ -117,6 +117,7 @@ fn undo(session: &Session, archive: &Archive, options: &Options, global: &Global
              To restore the data without them, use `export --at` and `import` in the shell."
         )
     })?;
+    (options.selection).check(&review, &writers, [past.last_zxid(), now])?;
     let mut wanted = subtree::copy(&past, root);
     drop(past);
     if !selection.is_all() {

@@ -416,6 +416,39 @@ fn an_undo_of_one_session_keeps_the_work_of_the_others() {
 }
 
 #[test]
+fn an_undo_of_a_session_that_has_alternated_with_another_reverts_its_last_write() {
+    let mut server = Server::start(&settings());
+    let mut operator = Operator::new(&mut server);
+    operator.shell("create /a\ncreate /a/lock\ncreate -s /a/lock/n\ndelete /a/lock/n0000000000");
+    let to = operator.zxid();
+    let mut careless = server.client();
+    let session = careless.session.id;
+    let mut write = |request| assert!(careless.ask(&request).result.is_ok());
+    write(delete("/a/lock"));
+    write(create_with_mode(
+        "/a/value",
+        Data::NULL,
+        CreateMode::Persistent,
+    ));
+    operator.shell("create /a/lock\nset /a/value good");
+    write(set_data("/a/value", b"bad".to_vec()));
+    for mistyped in ["--session 0x123", "--until 0x900000001", "--until 0x1"] {
+        let (_, error, code) = operator.run(&format!("undo /a --to {to} {mistyped} --yes"));
+        assert!(
+            code == 1 && error.contains(mistyped.split(' ').nth(1).unwrap()),
+            "{error}"
+        );
+    }
+    operator.undo(&format!("{to} --session {session}"));
+    assert_eq!(operator.shell("get /a/value"), "good");
+    assert!(
+        operator
+            .shell("create -s /a/lock/n")
+            .ends_with("n0000000001")
+    );
+}
+
+#[test]
 fn a_fenced_writer_stays_fenced_after_an_undo() {
     let mut server = Server::start(&settings());
     let mut operator = Operator::new(&mut server);
@@ -559,7 +592,7 @@ fn the_address_of_a_member_receives_credentials_only_if_it_leads_to_that_member(
     drop(stranger.client());
     ensemble.leader();
     let (_, error, code) = Operator::new(ensemble.server(1)).run("purge-history");
-    assert!(code == 1 && error.contains("not known to be"), "{error}");
+    assert!(code == 1 && error.contains("another ensemble"), "{error}");
     stranger.stop();
     assert!(!stranger.log().contains("operation=purgeHistory"));
 }
@@ -646,4 +679,13 @@ fn an_undo_selects_the_changes_of_a_user_whose_session_has_ended() {
     );
     operator.undo(&format!("{to} --user digest:bob"));
     assert_eq!(operator.shell("ls /a"), "[later, table]");
+
+    server.restart(Signal::SIGTERM);
+    let operator = Operator::new(&mut server);
+    run(
+        &["shell", &operator.host],
+        "addauth digest bob:x\ndelete /a/later",
+    );
+    let (_, error, code) = operator.run(&format!("undo /a --to {to} --user digest:bob -y"));
+    assert!(code == 1 && error.contains("are unknown"), "{error}");
 }

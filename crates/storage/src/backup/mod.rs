@@ -133,6 +133,9 @@ pub enum BackupError {
     /// The requested zxid is above this last zxid of the backup.
     #[error("the backup ends at zxid {:#x}", .0.0)]
     AfterEnd(Zxid),
+    /// No transaction has the requested zxid. This is the last one before it.
+    #[error("no transaction has that zxid, and the last one before it is {:#x}: check the number", .0.0)]
+    Unknown(Zxid),
     /// The state at this zxid is not exact, as happens shortly after a fuzzy snapshot.
     #[error("the state at zxid {:#x} does not match its digest or includes later changes: choose a later zxid", .0.0)]
     Inconsistent(Zxid),
@@ -412,7 +415,10 @@ fn must_be_new(file: &Path) -> Result<(), BackupError> {
     if file.exists() {
         return Err(BackupError::FileExists(file.to_owned()));
     }
-    Ok(())
+    match file.parent().filter(|dir| !dir.as_os_str().is_empty()) {
+        Some(dir) => dir.metadata().map(drop).map_err(file_error(dir)),
+        None => Ok(()),
+    }
 }
 
 /// Writes a file atomically. Only its owner may read it, because ACLs protect the data in it.
@@ -574,6 +580,15 @@ impl Drop for Scratch {
     }
 }
 
+/// Directories that are removed on drop if they are empty, starting with the innermost.
+struct NewDirs<'a>(Vec<&'a Path>);
+
+impl Drop for NewDirs<'_> {
+    fn drop(&mut self) {
+        let _ = self.0.iter().try_for_each(fs::remove_dir);
+    }
+}
+
 /// The options of a restore.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RestorePoint {
@@ -654,6 +669,10 @@ impl Restoration {
         start: RestorePoint,
     ) -> Result<Self, BackupError> {
         target.ensure_unused()?;
+        // A dry run must not leave a new directory behind.
+        let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && dir.symlink_metadata().is_err();
+        let new = Vec::from_iter(target.data_dir.ancestors().take_while(is_new));
+        let _new = NewDirs(new);
         let scratch = Scratch(target.data_dir.join(SCRATCH));
         drop(Scratch(scratch.0.clone()));
         let copy = Layout::new(&scratch.0, &scratch.0);
@@ -730,6 +749,12 @@ fn restored_state(
         return Err(BackupError::NotABackup(file.to_owned()));
     }
     let end = found.history.last_zxid();
+    // ZooKeeper reports the start of an epoch as its last zxid, although it logs nothing.
+    if let Some(to) = to.filter(|it| *it <= end && it.counter() > 0)
+        && let Some(before) = found.history.floor(to).filter(|it| *it != to)
+    {
+        return Err(BackupError::Unknown(before));
+    }
     // The logs may continue beyond the manifest, with transactions that were never committed.
     let recorded = Manifest::read(&copy.snapshots())?.map(|it| it.zxid);
     let to = to.or(recorded).unwrap_or(end);

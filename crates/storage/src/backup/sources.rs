@@ -3,7 +3,7 @@
 //! Spec: `spec/server/tools.md`.
 
 use super::{BackupError, file_error};
-use crate::directory::layout::Layout;
+use crate::directory::layout::{Layout, file_name};
 use crate::disk::files;
 use crate::log::log_reader::end_of;
 use crate::retention::retired;
@@ -33,8 +33,9 @@ pub(super) fn unpack(input: &mut dyn Read, dir: &Path) -> io::Result<()> {
         return store(&mut input, &dir.join(UNNAMED));
     }
     let mut archive = tar::Archive::new(input);
-    for entry in archive.entries()? {
-        let mut entry = entry?;
+    for (index, entry) in archive.entries()?.enumerate() {
+        let unknown = || io::Error::other("it is neither a snapshot nor a tar or tar.gz archive");
+        let mut entry = entry.map_err(|error| if index == 0 { unknown() } else { error })?;
         let path = entry.path()?.into_owned();
         // These directories have the data that a server has replaced.
         let is_old = |part: &std::ffi::OsStr| part.to_string_lossy().starts_with("version-2.");
@@ -103,5 +104,11 @@ fn peek<'a>(mut input: impl Read + 'a) -> io::Result<(Vec<u8>, Box<dyn Read + 'a
 }
 
 fn store(content: &mut dyn Read, path: &Path) -> io::Result<()> {
+    if path.exists() {
+        let name = file_name(path);
+        return Err(io::Error::other(format!(
+            "it has several files named {name}; use the data of only one server"
+        )));
+    }
     io::copy(content, &mut private_file().open(path)?).map(drop)
 }
