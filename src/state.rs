@@ -217,7 +217,8 @@ pub struct Diverged {
     /// The summary of the peer's history. The peer is readmitted if it is LOOKING with a
     /// different one.
     pub summary: StateSummary,
-    /// The epoch in which the divergence was detected.
+    /// The epoch in which the divergence was detected, or the peer's current epoch if that was
+    /// earlier. The peer is readmitted as the established leader of a later one.
     pub epoch: Epoch,
 }
 

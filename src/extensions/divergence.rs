@@ -178,6 +178,9 @@ impl<P: Payload> Step<'_, '_, P> {
         summary: StateSummary,
         divergence: Divergence,
     ) -> StepOutcome {
+        // A leader may only have proposed `epoch`, and establish it later with other data.
+        let status = self.state.status_of(peer);
+        let epoch = status.map_or(epoch, |it| epoch.min(it.facts.history.current_epoch));
         let state = self.state.to_mut();
         let diverged = Diverged {
             divergence,

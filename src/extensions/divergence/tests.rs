@@ -47,6 +47,19 @@ fn with_history(txns: &[u8], records: &[EpochRecord]) -> TestServer {
 }
 
 #[test]
+fn peer_that_only_proposed_an_epoch_is_readmitted_as_its_established_leader() {
+    let mut server = TestServer::new();
+    server.receive_status(2, LEADING, false, SUMMARY);
+    let _ = (server.step()).exclude(ServerId(2), Epoch(3), SUMMARY, DIVERGENCE);
+    let established = StateSummary {
+        current_epoch: Epoch(3),
+        ..SUMMARY
+    };
+    server.receive_status(2, LEADING, true, established);
+    assert_eq!(server.state.following(), Some(ServerId(2)));
+}
+
+#[test]
 fn peer_is_readmitted_with_another_history_or_as_the_leader_of_a_later_epoch() {
     for (peer, role, is_serving, epoch, is_readmitted) in [
         (2, LOOKING, false, 0, true),
