@@ -60,6 +60,21 @@ impl ActorStep<'_> {
             ClientInput::Request { .. } | ClientInput::Auth { .. } => {}
         }
         self.service.on_client(&mut self.env, id, input);
+        self.renew_while_waiting(id);
+    }
+
+    /// Requests a missing lease while a request waits for the leader, so that the response does not
+    /// wait for a second exchange.
+    fn renew_while_waiting(&mut self, id: Id) {
+        if let Some(lease) = self.leases.by_connection.get(&id)
+            && lease.scope == Scope::Global
+            && !lease.is_valid(self.env.config, self.service.now_ms(), false)
+            && (self.service.connections.get(&id)).is_some_and(|it| !it.is_idle())
+            && self.service.touched.contains(&lease.session)
+            && !self.renewals.is_due(lease.session)
+        {
+            self.renew(vec![lease.session]);
+        }
     }
 
     fn has_local_session(&self, id: Id) -> bool {
