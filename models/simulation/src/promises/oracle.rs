@@ -44,6 +44,8 @@ pub struct Oracle {
     last_xids: VecMap<SessionId, i32>,
     /// Whether a new membership has been proposed but not yet activated.
     changes_members: bool,
+    /// The number of committed activations of a membership, which may equal the previous one.
+    pub activations: usize,
     /// The last two memberships that were committed, latest first. `None` stands for the initial
     /// one.
     pub memberships: [Option<Members>; 2],
@@ -376,7 +378,10 @@ impl Oracle {
                 self.changes_members = true;
                 self.memberships = [reconfig::agreed(&tree), self.memberships[0].take()];
             }
-            Some(Change::Activate) => self.changes_members = false,
+            Some(Change::Activate) => {
+                self.changes_members = false;
+                self.activations += 1;
+            }
             None => {}
         }
         if is_rejected(&entry.txn) {

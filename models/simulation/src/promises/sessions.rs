@@ -148,6 +148,8 @@ pub struct Silences {
     /// The messages of clients that are in flight, with their times of arrival.
     arrivals: Vec<(Duration, SessionId, ServerId)>,
     sessions: VecMap<SessionId, Silence>,
+    /// The value of [`Oracle::activations`] in the previous interval.
+    activations: usize,
 }
 
 #[derive(Default)]
@@ -209,6 +211,9 @@ impl Silences {
         let Some(open) = oracle.tree(oracle.last()).map(|tree| tree.sessions()) else {
             return Vec::new();
         };
+        if std::mem::replace(&mut self.activations, oracle.activations) != oracle.activations {
+            interval.servers.iter().for_each(|it| self.forget(*it));
+        }
         for (_, session, server) in self.arrivals.extract_if(.., |it| it.0 <= oracle.now) {
             let silence = self.sessions.entry(session).or_default();
             silence.reporters.insert(server, Reporter::default());

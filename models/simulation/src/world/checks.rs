@@ -143,8 +143,12 @@ impl World<'_> {
             && self.network.loss_percent > 0
             && client.timeout < 6 * self.round_trip() + 3 * TCP_RETRANSMISSION;
         // A sync that a counter rollover has interrupted waits for the next heartbeat.
-        let is_interrupted = client.timeout <= 2 * self.setup.settings.tick
-            && (self.checks.leadership.rollover).is_some_and(|at| self.now < at + client.timeout);
+        let leader = self.leader().and_then(|it| self.machines[it].zab());
+        let rolls_over = leader.is_some_and(|it| it.storage.accepted_epoch > self.oracle.epoch());
+        let has_rolled_over =
+            (self.checks.leadership.rollover).is_some_and(|at| self.now < at + client.timeout);
+        let is_interrupted =
+            client.timeout <= 2 * self.setup.settings.tick && (rolls_over || has_rolled_over);
         if self.checks.settled.contains(id) && !is_ended && !is_too_short && !is_interrupted {
             self.check(client.check_loss_on_healthy_server(
                 self.instant(),
