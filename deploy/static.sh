@@ -27,7 +27,7 @@ case "$target" in
     *-musl) flags="$flags -C link-arg=-lgcc" ;;
 esac
 # With an explicit target, the flags do not apply to build scripts.
-RUSTFLAGS="$flags" CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false \
+RUSTFLAGS="$flags" CARGO_INCREMENTAL=0 CARGO_PROFILE_RELEASE_DEBUG=false CARGO_PROFILE_RELEASE_LTO=fat \
     cargo build --release --locked --target "$target" -p keepright --features kerberos,opentelemetry
 cp "${CARGO_TARGET_DIR:-target}/$target/release/keepright" "$out/keepright"
 cd "$out"

@@ -109,7 +109,8 @@ pub fn wheel(sh: &Shell, out: &Path, prebuilt: Option<&Path>, options: &[String]
     let bin = tools::install(sh, "python", "maturin")?;
     let out = sh.create_dir(out)?;
     let work = sh.create_temp_dir()?;
-    let mut maturin = cmd!(sh, "{bin}/maturin build --release --out {out} {options...}");
+    let mut maturin = cmd!(sh, "{bin}/maturin build --release --out {out} {options...}")
+        .env("CARGO_PROFILE_RELEASE_LTO", "fat");
     if let Some(prebuilt) = prebuilt {
         // maturin may link or move the file that Cargo reports, so it gets a copy.
         let copy = work.path().join("keepright");
