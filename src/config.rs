@@ -286,7 +286,7 @@ impl Default for FlowControl {
     fn default() -> Self {
         Self {
             stall_timeout: Duration::from_secs(1),
-            probe_delay: Duration::from_millis(10),
+            probe_delay: Duration::from_millis(50),
             fetch_tick: Duration::from_millis(5),
             max_fetch_ticks: 200,
             repeat_bytes: 128 << 10,

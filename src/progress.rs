@@ -68,37 +68,6 @@ impl<P: Payload> State<P> {
 }
 
 impl<P: Payload> Zab<P> {
-    /// Returns those of the `candidates` without which the leader `me` keeps committing at its
-    /// current speed. The runtime may briefly delay their proposals.
-    ///
-    /// The remaining servers that have the last committed transaction on disk are a quorum. If one
-    /// of them falls behind, a spare follower completes the next commit, and thus takes its place.
-    pub fn spare_followers(
-        &self,
-        me: ServerId,
-        state: &State<P>,
-        candidates: ServerSet,
-    ) -> ServerSet {
-        let Some(broadcast) = state.broadcast().filter(|_| !candidates.is_empty()) else {
-            return ServerSet::EMPTY;
-        };
-        let counted = state.counted_servers(me);
-        let acks = broadcast.acked.iter().map(|(peer, zxid)| (*peer, *zxid));
-        let acks = acks.chain([(me, state.durable.last_zxid)]);
-        let current = acks.filter(|(id, zxid)| *zxid >= state.committed && counted.contains(*id));
-        let mut quorum: ServerSet = current.map(|(id, _)| id).collect();
-        let voters = self.voter_config(state);
-        let mut spare = ServerSet::EMPTY;
-        for candidate in candidates.iter() {
-            let others = quorum.difference(&ServerSet::of(candidate));
-            if self.is_quorum(voters, &others) {
-                quorum = others;
-                spare.insert(candidate);
-            }
-        }
-        spare
-    }
-
     /// Returns the maximum size in bytes of the transactions up to `snapshot` that a leader keeps
     /// for its learners.
     ///

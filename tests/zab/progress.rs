@@ -80,25 +80,6 @@ fn fetch(cluster: &mut Cluster, epoch: u32, after: u32) -> Effects {
 }
 
 #[test]
-fn follower_is_spare_only_if_a_quorum_keeps_up_without_it() {
-    let mut cluster = ensemble();
-    let spare = |cluster: &Cluster, candidates: &[u64]| {
-        let candidates = candidates.iter().copied().map(s).collect();
-        let spare = cluster
-            .zab
-            .spare_followers(LEADER, leader(cluster), candidates);
-        Vec::from_iter(spare.iter().map(|id| id.0))
-    };
-    write(&mut cluster, 1);
-    cluster.run_ms(100);
-    assert_eq!(spare(&cluster, &[1, 2]), [1]);
-    assert_eq!(spare(&cluster, &[2]), [2]);
-    write_without(&mut cluster, 2, 5);
-    assert_eq!(spare(&cluster, &[1, 2]), [2]);
-    assert!(spare(&cluster, &[1]).is_empty());
-}
-
-#[test]
 fn learner_does_not_keep_a_proposal_that_precedes_its_predecessor() {
     let mut cluster = ensemble();
     let zxid = z(1, 1);

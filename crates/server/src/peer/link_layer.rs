@@ -71,8 +71,6 @@ pub struct LinkLayer {
     described_at: u32,
     /// Whether the actor's timeouts allow a repeated status to wait.
     pub(crate) holds_repetitions: bool,
-    /// The time at which the first delayed message is due.
-    delayed_until: Option<Instant>,
     corruption: Arc<OnceLock<String>>,
 }
 
@@ -95,7 +93,6 @@ impl LinkLayer {
             encoder: Encoder::new(),
             described_at: 0,
             holds_repetitions: false,
-            delayed_until: None,
             corruption: Arc::default(),
         }
     }
@@ -105,9 +102,8 @@ impl LinkLayer {
         self.transport.lock()
     }
 
-    /// Describes the actor's state to the transport. `has_readers` is false if no client could
-    /// notice that this server applies a transaction slightly later.
-    pub fn describe(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>, has_readers: bool) {
+    /// Describes the actor's state to the transport.
+    pub fn describe(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) {
         let mut transport = self.transport.lock();
         let me = transport.own.from;
         let role = match state.is_ready() {
@@ -117,19 +113,8 @@ impl LinkLayer {
         };
         transport.set_role(role);
         self.is_serving = role != Role::NotServing;
-        let tolerant = transport
-            .partners
-            .iter()
-            .filter(|id| transport.tolerates_delay(*id));
-        transport.spare = zab.spare_followers(me, state, tolerant.collect());
-
         let tick = transport.own.tick;
         let has_ticked = std::mem::replace(&mut self.described_at, tick) != tick;
-        let tolerates_delay = role == Role::Learner && !has_readers;
-        // Short connections must not cause a heartbeat each.
-        if has_ticked || !tolerates_delay {
-            transport.set_tolerates_delay(tolerates_delay);
-        }
         // At the slow pace all peers serve, so none of them needs the very latest description.
         if has_ticked || transport.own.pace != Pace::Slow {
             transport.own.has_data = zab.reports_data(me, state);
@@ -325,7 +310,7 @@ impl LinkLayer {
             transport.partners = partners;
             transport.alert();
         }
-        self.delayed_until = transport.flush(now);
+        transport.flush(now);
         transport.transmit(now, emit);
     }
 
@@ -334,13 +319,9 @@ impl LinkLayer {
     pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
         let transport = self.transport();
         let has_news = are_known(&transport, state) && !transport.lost.is_empty();
-        (has_news || self.has_backlog()).then_some(now).or_else(|| {
-            transport
-                .deadline()
-                .into_iter()
-                .chain(self.delayed_until)
-                .min()
-        })
+        (has_news || self.has_backlog())
+            .then_some(now)
+            .or_else(|| transport.deadline())
     }
 }
 

@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(4);
 /// The interval of the periodic checks. They run in the next iteration, without a wake-up.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait in which the log writer may leave the loop asleep.
-const MAX_SAVED_DELAY: Duration = Duration::from_millis(10);
+const MAX_SAVED_DELAY: Duration = Duration::from_millis(50);
 
 /// An event of the log writer, and the time at which it occurred.
 pub(crate) type TimedLogEvent = (Instant, LogEvent);

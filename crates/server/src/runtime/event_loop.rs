@@ -327,7 +327,7 @@ impl<S: Io> EventLoop<S> {
         let zab = self.replica.zab();
         let state = self.state.as_ref().expect(HAS_STATE);
         let link_layer = &mut self.link_layer;
-        link_layer.describe(zab, state.zab(), self.replica.has_readers(state));
+        link_layer.describe(zab, state.zab());
         link_layer.transmit(now, state.zab().partners(), |it| self.io.send(it));
         // Queue the saves after sending. The log writer may preempt this thread, and the peers need
         // longer because they must both receive and save.

@@ -187,16 +187,6 @@ impl Replica {
         u32::try_from(ticks).unwrap_or(u32::MAX).max(2) - 1
     }
 
-    /// Returns whether a client could notice that this server applies a transaction slightly later.
-    ///
-    /// A client that connects later cannot, because its handshake is a transaction that follows all
-    /// earlier ones. A local session has no such handshake.
-    pub fn has_readers(&self, state: &State) -> bool {
-        !state.service.connections.is_empty()
-            || self.config.local_sessions
-            || self.config.is_migrating
-    }
-
     /// Returns the statistics of this server.
     pub fn stats(&self, state: &State) -> Stats {
         let Config { sid, .. } = self.config;

@@ -16,9 +16,8 @@ use std::time::Duration;
 /// The number of duplicate acknowledgements that indicates a loss. Reordering rarely causes as
 /// many.
 const DUPLICATE_ACK_THRESHOLD: u32 = 3;
-/// The minimum timeout. It is short, because the leader acknowledges a write without waiting for a
-/// flush.
-const MIN_TIMEOUT: Duration = Duration::from_millis(5);
+/// The minimum timeout. The transport repairs a lost packet sooner, and each expiry wakes the server.
+const MIN_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The range of forwarded writes that the leader has not acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,7 +160,7 @@ mod tests {
         let far: Vec<u128> = (20..80)
             .map(|number| request_retransmission(number, 80))
             .collect();
-        assert_eq!((near[0], near[19]), (200, 5));
+        assert_eq!((near[0], near[19]), (200, 50));
         assert!((80..100).contains(&far[59]), "{far:?}");
     }
 

@@ -147,11 +147,12 @@ fn snapshot_size_limit_grows_with_the_tree() {
     for (mebibytes, share) in [(0, 2), (40, 1)] {
         let data = Data::from(vec![0; mebibytes << 20]);
         let mut builder = TreeBuilder::new(Zxid(5));
-        let root = Node {
+        let large = Node {
             data: (&data).into(),
             ..Node::initial()
         };
-        builder.node("/", root).unwrap();
+        builder.node("/", Node::initial()).unwrap();
+        builder.node("/large", large).unwrap();
         let zxid = Zxid(5);
         let state = builder.finish().unwrap();
         let mut stub = StubReplication::new(1, 1);
@@ -161,7 +162,7 @@ fn snapshot_size_limit_grows_with_the_tree() {
             data: vec![0; 36 << 10].into(),
             version: 1,
         });
-        let mut server = Server::new(zxid);
+        let mut server = Server::new(Zxid::ZERO);
         server.0.snap_count = 1000;
         server.settle(&mut stub);
         assert_eq!(

@@ -472,7 +472,6 @@ fn envelopes() -> [String; 2] {
         },
         version: EnsembleVersion(2),
         pace: crate::peer::transport::links::Pace::Slow,
-        tolerates_delay: true,
         shutdown: Some(crate::peer::status::Shutdown::Started),
     };
     assert_eq!(Heartbeat::decode(&heartbeat.encode()).unwrap(), heartbeat);

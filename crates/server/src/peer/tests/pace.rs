@@ -1,6 +1,5 @@
 //! Tests of a serving ensemble: its slow heartbeats, and its delayed messages.
 
-use super::streams::proposal;
 use super::*;
 use crate::peer::transport::links::Pace;
 use crate::peer::transport::schedule::Role;
@@ -37,14 +36,6 @@ fn at_each_phase() -> impl Iterator<Item = Net> {
         net.run(millis);
         net
     })
-}
-
-fn commit(counter: u32) -> PeerMsg {
-    PeerMsg::Zab(Message::Commit(keepright_zab::Commit {
-        epoch: Epoch(1),
-        zxid: Zxid::new(Epoch(1), counter),
-        counts: true,
-    }))
 }
 
 #[test]
@@ -145,43 +136,4 @@ fn election_status_waits_only_if_nothing_but_its_zxids_has_changed() {
     assert_eq!(net.messages(3), [status(100, true)]);
     net.run(1000);
     assert_eq!(net.messages(3), []);
-}
-
-#[test]
-fn only_messages_for_which_no_client_waits_are_delayed() {
-    // The last column has the numbers of messages that arrive without a delay.
-    for (writes, has_client, is_spare, prompt) in [
-        (3, false, true, [1, 1]),
-        (10, false, true, [0, 2]),
-        (30, false, false, [0, 2]),
-        (30, false, true, [0, 0]),
-        (30, true, true, [1, 1]),
-    ] {
-        let mut net = serving(3);
-        net.transport(1).set_tolerates_delay(true);
-        net.transport(2).spare = if is_spare { ids([1]) } else { ids([]) };
-        net.run(600);
-        net.step = Duration::from_micros(500);
-        let tick = net.transport(2).own.tick;
-        (1..=writes).for_each(|it| net.host(2).send(ServerId(1), &commit(it)));
-        while net.transport(2).own.tick == tick {
-            net.run(1);
-        }
-        net.transport(1).set_tolerates_delay(!has_client);
-        net.run(10);
-        net.messages(1);
-
-        let messages = [commit(98), proposal(99, 0)];
-        let mut received = Vec::new();
-        for (message, expected) in messages.iter().zip(prompt) {
-            net.host(2).send(ServerId(1), message);
-            net.run(1);
-            let new = net.messages(1);
-            assert_eq!(new.len(), expected, "{writes}, {has_client}, {is_spare}");
-            received.extend(new);
-        }
-        net.run(1);
-        received.extend(net.messages(1));
-        assert_eq!(received, messages);
-    }
 }

@@ -13,12 +13,16 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::Instant;
 
+/// The number of packets that a receiver may leave without an immediate acknowledgement.
+pub(super) const MAX_UNACKNOWLEDGED_PACKETS: u8 = 4;
+
 /// Builds controllers that ignore the loss of packets which were sent before the path worked.
 pub(super) struct Factory;
 
 struct Cubic {
     inner: Box<dyn Controller>,
     created_at: Instant,
+    mtu: u16,
     /// The time at which the first of its packets to be acknowledged was sent.
     works_since: Option<Instant>,
 }
@@ -28,6 +32,7 @@ impl ControllerFactory for Factory {
         Box::new(Cubic {
             inner: Arc::new(CubicConfig::default()).build(now, mtu),
             created_at: now,
+            mtu,
             works_since: None,
         })
     }
@@ -54,11 +59,14 @@ impl Controller for Cubic {
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {
+        self.mtu = mtu;
         self.inner.on_mtu_update(mtu);
     }
 
     fn window(&self) -> u64 {
-        self.inner.window()
+        // With a smaller window, each round trip would wait for the receiver's timer.
+        let least = u64::from(MAX_UNACKNOWLEDGED_PACKETS + 2) * u64::from(self.mtu);
+        self.inner.window().max(least)
     }
 
     fn initial_window(&self) -> u64 {

@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::delays::Urgency;
+use super::congestion::MAX_UNACKNOWLEDGED_PACKETS;
 use super::links::{Activity, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
 use crate::peer::encoding::{Decoder, Received};
@@ -24,9 +24,9 @@ const MAX_HEARTBEAT_BYTES: usize = 1100;
 /// The UDP payload that every path must carry (RFC 9000, section 14).
 const MIN_PAYLOAD_BYTES: u16 = 1200;
 
-/// The time for which an acknowledgement waits. Most packets get a response sooner, which then
-/// carries it.
-const MAX_ACK_DELAY: Duration = Duration::from_millis(2);
+/// The time for which an acknowledgement waits, which is QUIC's default. Under an ordinary load, the
+/// next message leaves sooner, and carries it.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
 
 /// The silence, in addition to a round trip, from which the response to a heartbeat is overdue.
 const OVERDUE_TICKS: u32 = 3;
@@ -55,7 +55,7 @@ pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<Transpo
         discovery.upper_bound(MAX_LOOPBACK_PAYLOAD_BYTES);
     }
     let mut acks = AckFrequencyConfig::default();
-    acks.ack_eliciting_threshold(4u8.into())
+    acks.ack_eliciting_threshold(MAX_UNACKNOWLEDGED_PACKETS.into())
         .reordering_threshold(1u8.into())
         .max_ack_delay(Some(MAX_ACK_DELAY));
     let mut config = TransportConfig::default();
@@ -206,7 +206,7 @@ impl Connection {
         self.quiet = self.activity.count(self.quiet);
         self.age = self.age.saturating_add(1);
         self.since_heartbeat = self.since_heartbeat.saturating_add(1);
-        self.outgoing.delays.tick();
+        self.outgoing.repetitions.tick();
     }
 
     /// Continues after an outage, now that packets arrive again.
@@ -249,14 +249,9 @@ impl Connection {
         }
     }
 
-    /// Writes the queued messages to their streams, unless they can wait. The peer needs those of
-    /// the urgency `needed` at once.
-    pub(super) fn flush(&mut self, now: Instant, needed: Urgency, is_partner: bool) {
-        // A timer that is due sends a packet anyway.
-        if self.deadline.is_none_or(|at| at > now) && self.outgoing.waits(now, needed) {
-            return;
-        }
-        self.is_resting &= !self.outgoing.delays.has_messages() && !self.outgoing.has_transfer();
+    /// Writes the queued messages to their streams.
+    pub(super) fn flush(&mut self, is_partner: bool) {
+        self.is_resting &= !self.outgoing.repetitions.has_messages && !self.outgoing.has_transfer();
         self.outgoing.flush(&mut self.quic, is_partner);
         self.is_dirty = true;
     }

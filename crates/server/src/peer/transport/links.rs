@@ -76,8 +76,6 @@ pub(crate) struct Heartbeat {
     /// The ensemble version that the sender has applied.
     pub(crate) version: EnsembleVersion,
     pub(crate) pace: Pace,
-    /// Whether the sender is a learner on which no client could notice a [delay](super::delays).
-    pub(crate) tolerates_delay: bool,
     /// The stage of the sender's shutdown. It is appended only if there is one, so a later version
     /// that appends more must also write `None`.
     #[serde(skip)]
@@ -271,8 +269,6 @@ impl Link {
     pub(super) fn on_heartbeat(&mut self, me: ServerId, heartbeat: Heartbeat) -> ServerSet {
         let elapsed = heartbeat.tick.wrapping_sub(self.latest.tick);
         if elapsed.cast_signed() <= 0 {
-            // A learner announces its first client without waiting for a tick.
-            self.latest.tolerates_delay &= heartbeat.tolerates_delay;
             return ServerSet::EMPTY;
         }
         if self.is_receiving() && !self.has_failed() {

@@ -18,12 +18,12 @@
 mod admission;
 mod congestion;
 mod connection;
-mod delays;
 mod distance;
 mod evidence;
 pub(crate) mod links;
 pub(crate) mod outgoing;
 mod pace;
+mod repetitions;
 pub(crate) mod schedule;
 mod upkeep;
 
@@ -31,7 +31,6 @@ use crate::peer::encoding::{self, Frame, Inventory, TransferId};
 use crate::peer::identity::Identity;
 use crate::peer::status::{Availability, PeerStatus, Problem, Shutdown};
 use connection::{Close, Connection, MAX_LOOPBACK_PAYLOAD_BYTES};
-use delays::Urgency;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::{Build, EnsembleVersion};
@@ -48,7 +47,7 @@ pub use upkeep::Resolved;
 
 /// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
 /// heartbeats and frames. The heartbeats then determine the version of the messages.
-pub const PROTOCOL: &[u8] = b"keepright/22";
+pub const PROTOCOL: &[u8] = b"keepright/23";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
@@ -140,8 +139,6 @@ pub struct Transport {
     pub(crate) lost: ServerSet,
     /// The peers with which the actor exchanges transactions. Only they can be suspected.
     pub(crate) partners: ServerSet,
-    /// The followers whose proposals may be delayed.
-    pub(crate) spare: ServerSet,
     /// The members that are ZooKeeper servers, during a migration. The actor reaches them in
     /// another way, so they count as links, and their silence here is no problem.
     pub foreign: ServerSet,
@@ -179,14 +176,6 @@ struct Peer {
     duplicated: u32,
 }
 
-impl Peer {
-    fn tolerates_delay(&self) -> bool {
-        self.link
-            .as_ref()
-            .is_some_and(|it| it.latest.tolerates_delay)
-    }
-}
-
 impl Transport {
     /// Creates a transport without peers.
     pub fn new(settings: Settings, identity: Identity) -> Self {
@@ -210,7 +199,6 @@ impl Transport {
             peers: BTreeMap::new(),
             next_tick: None,
             schedule: Schedule::default(),
-            spare: ServerSet::EMPTY,
             up: ServerSet::EMPTY,
             lost: ServerSet::EMPTY,
             partners: ServerSet::EMPTY,
@@ -233,24 +221,6 @@ impl Transport {
     pub fn set_version(&mut self, version: EnsembleVersion) {
         self.own.version = version;
         self.alert();
-    }
-
-    /// Sets whether this server's leader may delay its messages. The leader learns at once that it
-    /// no longer may.
-    pub(crate) fn set_tolerates_delay(&mut self, tolerates: bool) {
-        if std::mem::replace(&mut self.own.tolerates_delay, tolerates) && !tolerates {
-            let own = self.own.clone();
-            for leader in self.partners.iter() {
-                if let Some(connection) = self.primary(leader) {
-                    connection.send_heartbeat(&own);
-                }
-            }
-        }
-    }
-
-    /// Returns whether `peer` has reported that it tolerates a delay of its messages.
-    pub(crate) fn tolerates_delay(&self, peer: ServerId) -> bool {
-        self.peers.get(&peer).is_some_and(Peer::tolerates_delay)
     }
 
     /// Returns the version of the messages for `peer`, if it is older than this server's latest.
@@ -289,24 +259,14 @@ impl Transport {
         }
     }
 
-    /// Passes the messages of a finished loop iteration to QUIC. Returns the time at which the
-    /// first delayed one is due.
-    pub(crate) fn flush(&mut self, now: Instant) -> Option<Instant> {
+    /// Passes the messages of a finished loop iteration to QUIC.
+    pub(crate) fn flush(&mut self, now: Instant) {
         self.run_ticks(now); // A heartbeat may release messages.
-        let connections = self.connections.values_mut();
-        let deadlines = connections
-            .filter(|it| it.outgoing.has_work())
-            .filter_map(|it| {
-                let id = it.peer?;
-                let needed = match self.peers.get(&id).is_some_and(Peer::tolerates_delay) {
-                    true if self.spare.contains(id) => Urgency::Other,
-                    true => Urgency::Proposal,
-                    false => Urgency::Commit,
-                };
-                it.flush(now, needed, self.partners.contains(id));
-                it.outgoing.delays.deadline
-            });
-        deadlines.min()
+        for it in self.connections.values_mut() {
+            if let Some(peer) = it.peer.filter(|_| it.outgoing.has_work()) {
+                it.flush(self.partners.contains(peer));
+            }
+        }
     }
 
     /// Emits all datagrams that are due. Call it after each input and at [`Self::deadline`].

@@ -10,7 +10,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use super::delays::{Delays, Urgency};
+use super::repetitions::Repetitions;
 use crate::peer::encoding::{self, TransferId};
 use bytes::Bytes;
 use keepright_service::PeerMsg;
@@ -20,7 +20,6 @@ use quinn_proto::{Connection, Dir, StreamId};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::time::Instant;
 use tokio::sync::mpsc::Receiver;
 
 /// The log stream is congested while more than this many bytes are unacknowledged. The messages of
@@ -35,7 +34,7 @@ pub(crate) const WINDOW_BYTES: u32 = 8 << 20;
 /// The data that a connection has to send.
 #[derive(Default)]
 pub(crate) struct Outgoing {
-    pub(super) delays: Delays,
+    pub(super) repetitions: Repetitions,
     control: Queue,
     log: Queue,
     transfer: Queue,
@@ -52,7 +51,7 @@ pub(crate) struct Outgoing {
 #[derive(Default)]
 struct Queue {
     stream: Option<StreamId>,
-    /// The frames of this loop iteration, and those that are delayed.
+    /// The frames of this loop iteration.
     open: Vec<u8>,
     /// The chunks that flow control has not yet let into the stream.
     unsent: VecDeque<Bytes>,
@@ -81,7 +80,7 @@ impl Outgoing {
 
     /// Queues the frame of a message. With `may_hold`, a repeated status may wait.
     pub(crate) fn send(&mut self, message: &PeerMsg, frame: Cow<'_, [u8]>, may_hold: bool) {
-        if !self.delays.admit(message, &frame, may_hold) {
+        if !self.repetitions.admit(message, &frame, may_hold) {
             return;
         }
         let queue = self.queue(message);
@@ -174,21 +173,15 @@ impl Outgoing {
 
     /// Returns whether the traffic is heavy enough to lengthen round trips.
     pub(super) fn is_loaded(&self) -> bool {
-        self.has_backlog() || self.delays.has_frequent_commits()
+        self.has_backlog() || self.repetitions.has_frequent_commits()
     }
 
     /// Returns whether [`Self::flush`] may have an effect.
     pub(super) fn has_work(&self) -> bool {
-        self.delays.has_work() || self.has_backlog()
+        self.repetitions.has_work() || self.has_backlog()
     }
 
-    /// Returns whether the queued messages are [delayed](super::delays).
-    pub(super) fn waits(&mut self, now: Instant, needed: Urgency) -> bool {
-        !self.has_backlog() && self.delays.waits(now, needed)
-    }
-
-    /// Returns whether the streams are blocked, or have so much data that a delay could make them
-    /// look congested.
+    /// Returns whether the streams are blocked, or have so much data that they may become congested.
     fn has_backlog(&self) -> bool {
         self.has_transfer()
             || self.log.bytes > CONGESTED_BYTES / 2
@@ -200,7 +193,7 @@ impl Outgoing {
     /// abandons the transfer, and the log stream if it is congested.
     pub(super) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {
         let is_congested = self.log.bytes > CONGESTED_BYTES;
-        if let Some(frame) = self.delays.take_election_status() {
+        if let Some(frame) = self.repetitions.take_election_status() {
             self.control.open.extend_from_slice(&frame);
             self.control.bytes += frame.len();
         }
@@ -209,7 +202,7 @@ impl Outgoing {
         } else {
             &mut self.log
         };
-        for frame in self.delays.finish() {
+        for frame in self.repetitions.finish() {
             queue.open.extend_from_slice(frame);
             queue.bytes += frame.len();
         }

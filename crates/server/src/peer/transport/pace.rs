@@ -156,7 +156,7 @@ impl Transport {
             if it.is_dialed() || !it.peer.is_some_and(is_spare) {
                 it.send_heartbeat(&self.own);
             }
-            it.outgoing.delays.release_repetitions();
+            it.outgoing.repetitions.release();
         }
     }
 
@@ -180,7 +180,7 @@ impl Transport {
                 it.send_heartbeat(&self.own);
             }
             if is_due && is_report {
-                it.outgoing.delays.release_repetitions();
+                it.outgoing.repetitions.release();
             }
         }
     }

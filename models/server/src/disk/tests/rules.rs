@@ -124,7 +124,9 @@ impl Directory {
         let from_empty = lineage.records().iter().filter(|it| it.after == Zxid::ZERO);
         let starts = from_empty.map(|it| Zxid::new(it.epoch, 1));
         let mut starts = starts.chain([1, 0x1_0000_0001].map(Zxid));
-        let is_whole = run.first().is_none_or(|first| starts.any(|it| it == first.zxid));
+        let is_whole = run
+            .first()
+            .is_none_or(|first| starts.any(|it| it == first.zxid));
         require!(readable.is_some() || is_whole, "R3 (first zxid)");
         let last = end_of(&run).max(base);
         require!(self.snapshots.iter().all(|(zxid, _)| *zxid <= last), "R2");

@@ -1,46 +1,26 @@
-//! Delays the messages for which no client waits, so that they share packets and wake-ups.
+//! Holds back the statuses that the actor only repeats, so that an idle ensemble sends few packets.
 //!
-//! | message | waits if | until |
-//! | --- | --- | --- |
-//! | Commit | writes are frequent, and the follower has no clients | the next proposal |
-//! | Propose | writes are very frequent, and the quorum does not need that follower either | 2 ms |
-//! | a repeated status | there are no writes | the next [report](super::pace) |
-//! | an election status | all servers serve, and only its zxids have changed | the next report |
-//!
-//! Any other message takes the first three kinds along. The actors decide which followers are
-//! eligible. Safety does not depend on these rules, because the network may delay any message.
+//! A repeated Commit, Ack or Capacity waits for the next [report](super::pace), or for any other
+//! message. So does the election status of a serving server, if only its zxids have changed. Safety
+//! does not depend on this, because the network may delay any message.
 //!
 //! Spec: `spec/server/server.md`.
 
 use keepright_service::PeerMsg;
 use keepright_zab::Message;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
-/// The longest delay of a new commit or proposal.
-const MAX_DELAY: Duration = Duration::from_millis(2);
-/// The commits per tick from which a commit waits. A few isolated writes would gain nothing.
+/// The commits per tick from which they lengthen round trips.
 const FREQUENT_COMMITS: u32 = 4;
-/// The commits per tick from which a proposal waits. This is one commit per [`MAX_DELAY`].
-const VERY_FREQUENT_COMMITS: u32 = 25;
 /// The ticks after a new Commit or Ack in which its repetitions do not wait. They reveal a loss or
 /// the end of the peer's process.
 const RECENT_TICKS: u32 = 2;
 
-/// The kinds of message, from the least to the most urgent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Urgency {
-    Commit,
-    Proposal,
-    Other,
-}
-
 /// The waiting messages of one connection.
 #[derive(Default)]
-pub(crate) struct Delays {
-    /// The highest urgency of the queued messages, and the end of their delay.
-    urgency: Option<Urgency>,
-    pub(crate) deadline: Option<Instant>,
+pub(crate) struct Repetitions {
+    /// Whether the actor has queued other messages since the last [`Self::finish`].
+    pub(super) has_messages: bool,
     /// Whether the repetitions should be sent now.
     is_released: bool,
     /// The number of new commits in this tick and in the previous one.
@@ -62,7 +42,7 @@ struct Status {
     is_waiting: bool,
 }
 
-impl Delays {
+impl Repetitions {
     /// Advances time by one tick.
     pub(super) fn tick(&mut self) {
         self.previous_commits = std::mem::take(&mut self.commits);
@@ -83,55 +63,35 @@ impl Delays {
             }
         }
         let [protocol, service] = &mut self.statuses;
-        let (urgency, status) = match message {
-            PeerMsg::Zab(Message::Commit(_)) => (Urgency::Commit, Some(protocol)),
-            PeerMsg::Zab(Message::Ack(_)) => (Urgency::Other, Some(protocol)),
-            PeerMsg::Zab(Message::Propose(_)) => (Urgency::Proposal, None),
-            PeerMsg::Capacity(_) => (Urgency::Other, Some(service)),
-            _ => (Urgency::Other, None),
+        let status = match message {
+            PeerMsg::Zab(Message::Commit(_) | Message::Ack(_)) => Some(protocol),
+            PeerMsg::Capacity(_) => Some(service),
+            _ => None,
         };
         if let Some(status) = status {
             if status.frame != frame {
                 frame.clone_into(&mut status.frame);
                 status.age = 0;
-                self.commits += u32::from(urgency == Urgency::Commit);
+                self.commits += u32::from(matches!(message, PeerMsg::Zab(Message::Commit(_))));
             }
             status.is_waiting = may_hold && status.age > RECENT_TICKS;
             if status.is_waiting {
                 return false;
             }
         }
-        self.urgency = self.urgency.max(Some(urgency));
+        self.has_messages = true;
         true
     }
 
     /// Lets the waiting repetitions leave with the next packet.
-    pub(super) fn release_repetitions(&mut self) {
+    pub(super) fn release(&mut self) {
         self.is_released =
             self.election_frame.is_some() || self.statuses.iter().any(|it| it.is_waiting);
     }
 
-    /// Returns whether the actor has queued messages since the last [`Self::finish`].
-    pub(super) fn has_messages(&self) -> bool {
-        self.urgency.is_some()
-    }
-
-    /// Returns whether there is anything to send, now or after a delay.
+    /// Returns whether there is anything to send.
     pub(super) fn has_work(&self) -> bool {
-        self.has_messages() || self.is_released
-    }
-
-    /// Returns whether the queued messages wait. The peer needs the urgency `needed` at once.
-    pub(super) fn waits(&mut self, now: Instant, needed: Urgency) -> bool {
-        // All followers get the first proposal of a tick at once, so that the fastest ones form the
-        // quorum.
-        let by_rate = match self.previous_commits {
-            VERY_FREQUENT_COMMITS.. if self.commits > 0 => Urgency::Other,
-            FREQUENT_COMMITS.. => Urgency::Proposal,
-            _ => Urgency::Commit,
-        };
-        self.urgency.is_some_and(|it| it < needed.min(by_rate))
-            && now < *self.deadline.get_or_insert(now + MAX_DELAY)
+        self.has_messages || self.is_released
     }
 
     /// Returns whether this server has sent many commits in the previous tick.
@@ -144,10 +104,9 @@ impl Delays {
         self.election_frame.take_if(|_| self.is_released)
     }
 
-    /// Ends all delays, and returns the frames of the repetitions.
+    /// Ends all waits, and returns the frames of the repetitions.
     pub(super) fn finish(&mut self) -> impl Iterator<Item = &[u8]> {
-        self.urgency = None;
-        self.deadline = None;
+        self.has_messages = false;
         self.is_released = false;
         let statuses = self.statuses.iter_mut();
         statuses.filter_map(|it| std::mem::take(&mut it.is_waiting).then_some(&it.frame[..]))
