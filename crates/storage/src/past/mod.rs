@@ -1,8 +1,9 @@
 //! Reads earlier transactions and trees from the retained files of a running server.
 //!
-//! A reader takes no lock, so it never delays a purge. Instead, it checks that each transaction
-//! directly follows the previous one, and fails at any gap. It reads only up to a zxid that is
-//! committed and durable, so a concurrent truncation cannot affect it.
+//! A reader takes no lock, so it never delays a purge. Instead, it follows the files that a purge
+//! renames, checks that each transaction directly follows the previous one, and fails at any gap.
+//! It reads only up to a zxid that is committed and durable, so a concurrent truncation cannot
+//! affect it.
 //!
 //! Spec: `spec/server/history.md`.
 
@@ -113,6 +114,7 @@ pub struct Past {
     snapshots: Vec<(Zxid, PathBuf)>,
     logs: Vec<(Zxid, PathBuf)>,
     metadata: Metadata,
+    layout: Layout,
 }
 
 impl Past {
@@ -136,7 +138,16 @@ impl Past {
             snapshots,
             logs,
             metadata,
+            layout: layout.clone(),
         })
+    }
+
+    /// Returns the new path of a listed file, if a purge has retired it since.
+    fn renamed(&self, file: &Path) -> Option<PathBuf> {
+        let name = file_name(file);
+        let listed = AllFiles::list(&self.layout).ok()?;
+        let renamed = (listed.retired()).find(|it| retired::original_name(it) == name);
+        renamed.map(Path::to_owned)
     }
 
     /// Converts a point to a zxid. A time stands for the state before the first later transaction.
@@ -159,7 +170,8 @@ impl Past {
     fn zxid_at(&self, time: i64) -> Result<Option<Zxid>, PastError> {
         let is_early = |(first, path): &&(Zxid, PathBuf)| {
             (self.start.zxid..=self.end).contains(first)
-                && first_time(path).is_some_and(|it| it <= time)
+                && (first_time(path).or_else(|| first_time(&self.renamed(path)?)))
+                    .is_some_and(|it| it <= time)
         };
         let mut found = self.logs.iter().rfind(is_early).map(|(first, _)| *first);
         loop {
@@ -218,7 +230,13 @@ impl Past {
         let first = self.logs.iter().rposition(|(zxid, _)| *zxid <= from);
         for (index, (_, path)) in self.logs.iter().enumerate().skip(first.unwrap_or(0)) {
             let bounds = self.metadata.log_bounds().of_log(&self.logs, index);
-            let mut log = match LogReader::open(path, &codec, bounds) {
+            let opened = LogReader::open(path, &codec, bounds);
+            let renamed = opened.is_err().then(|| self.renamed(path)).flatten();
+            let (path, opened) = match &renamed {
+                Some(path) => (path, LogReader::open(path, &codec, bounds)),
+                None => (path, opened),
+            };
+            let mut log = match opened {
                 Err(_) if !files::exists(path) => break,
                 opened => opened?,
             };
@@ -322,7 +340,7 @@ impl Past {
         let copy = |input: &mut dyn io::Read| {
             jute::snapshot::copy_part(input, |path| scope.needs(path), sender.snapshot())
         };
-        compress::read(files::reader(file)?, copy)?;
+        compress::read(file, copy)?;
         let mut sent = Ok(());
         self.read(&mut Cursor::after(last), zxid, &mut |zxid, txn| {
             last = zxid;
@@ -339,16 +357,19 @@ impl Past {
         Ok(sender.finish(last)?)
     }
 
-    /// Returns the newest intact snapshot that has no change after `zxid`.
-    fn base(&self, zxid: Zxid) -> Result<(Zxid, &Path), PastError> {
+    /// Opens the newest intact snapshot that has no change after `zxid`.
+    fn base(&self, zxid: Zxid) -> Result<(Zxid, Box<dyn io::Read>), PastError> {
         let mut error = PastError::Empty;
         for (name, file) in self.snapshots.iter().rev().filter(|it| it.0 <= zxid) {
             let check = |input: &mut dyn io::Read| {
                 jute::snapshot::last_change(input, *name).map_err(io::Error::other)
             };
-            error = match files::reader(file).and_then(|it| compress::read(it, check)) {
-                Ok(last_change) if last_change <= zxid => return Ok((*name, file)),
-                Ok(last_change) => PastError::Fuzzy(last_change),
+            // A purge may remove the file during the check.
+            let open = |it: &Path| io::Result::Ok((files::reader(it)?, files::reader(it)?));
+            let opened = open(file).or_else(|error| open(&self.renamed(file).ok_or(error)?));
+            error = match opened.and_then(|(it, again)| Ok((compress::read(it, check)?, again))) {
+                Ok((last_change, reader)) if last_change <= zxid => return Ok((*name, reader)),
+                Ok((last_change, _)) => PastError::Fuzzy(last_change),
                 Err(error) => {
                     let flaw = format!("{} is corrupt or unreadable ({error})", file_name(file));
                     self.gap(*name, files::exists(file).then_some(flaw))

@@ -661,6 +661,28 @@ fn old_files_are_thinned_and_compressed_and_keep_their_times() {
 }
 
 #[test]
+fn a_reader_follows_the_files_that_a_purge_retires_after_the_listing() {
+    let mut server = Server::with_rounds(2);
+    server.store.disk.limits.log_per_snapshot = 3;
+    let past = server.past();
+    let read = || {
+        let at = |(zxid, _): &(Zxid, _)| past.subtree("/", Point::Zxid(*zxid), Depth::All);
+        let trees = past.snapshots.iter().chain(&past.logs).map(at);
+        Vec::from_iter(trees.map(|it| it.ok().map(|tree| tree.digest())))
+    };
+    let before = read();
+    assert!(before.iter().flatten().count() > 3);
+    for _ in 0..5 {
+        (0..3).for_each(|_| server.propose(&[(0, 1)]));
+        server.commit();
+        server.snapshot();
+    }
+    server.compress();
+    assert!(!past.logs[0].1.exists());
+    assert_eq!(read(), before);
+}
+
+#[test]
 fn the_scrubber_finds_each_corrupt_file_of_the_history_within_a_few_passes() {
     let count = retired::list(&Server::with_rounds(9).store.layout)
         .unwrap()

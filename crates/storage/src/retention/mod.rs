@@ -82,12 +82,13 @@ pub(crate) struct AllFiles {
 
 impl AllFiles {
     pub(crate) fn list(layout: &Layout) -> Result<Self, StorageError> {
-        let retired = retired::list(layout)?;
+        // A concurrent purge retires snapshots first, and then logs. In this order, no file is missed.
         let mut all = Self {
-            snapshots: layout.list_snapshots()?,
             logs: layout.list_logs()?,
+            snapshots: layout.list_snapshots()?,
             unrelated: Vec::new(),
         };
+        let retired = retired::list(layout)?;
         if retired.is_empty() {
             return Ok(all);
         }
@@ -105,8 +106,11 @@ impl AllFiles {
                 (None, None) => all.unrelated.push(file),
             }
         }
-        all.snapshots.sort();
-        all.logs.sort();
+        for list in [&mut all.snapshots, &mut all.logs] {
+            // A retired name sorts before the name that the file had a moment ago.
+            list.sort();
+            list.dedup_by(|old, new| old.0 == new.0 && !files::exists(&old.1));
+        }
         Ok(all)
     }
 
