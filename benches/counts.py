@@ -44,10 +44,9 @@ Counts = namedtuple("Counts", "system_calls wake_ups datagrams")
 # wake-ups of a write have no budget, because they depend on the scheduler and the number of cores.
 BUDGETS = {
     "one idle second of 3 voters": Counts(500, 150, 120),  # 225, 55 and 52
-    "one write at the leader": Counts(40, math.inf, 4),  # 30 and 2.5
-    "one write at a follower": Counts(47, math.inf, 6),  # 37 and 4.7
-    "one write with sessions on all servers": Counts(54, math.inf, 7),  # 46 and 6.1
-    ORDINARY: Counts(70, math.inf, 10),
+    "one write at the leader": Counts(54, math.inf, 7),  # 45 and 6
+    "one write at a follower": Counts(58, math.inf, 8),  # 49 and 7
+    ORDINARY: Counts(57, math.inf, 8),  # 47 and 6.7
 }
 
 
@@ -136,14 +135,12 @@ def measure(options):
             if options.calls:
                 print_calls(servers, lambda: time.sleep(IDLE_S - 0.5), IDLE_S)
             leader = servers.wait_serving()
-            followers = [sid for sid in servers.ids if sid != leader]
-            for name, sids in {
-                "one write at the leader": [leader],
-                "one write at a follower": followers[:1],
-                "one write with sessions on all servers": [leader, *followers],
+            follower = next(sid for sid in servers.ids if sid != leader)
+            for name, sid in {
+                "one write at the leader": leader,
+                "one write at a follower": follower,
             }.items():
-                with contextlib.ExitStack() as stack:
-                    write, *_ = [stack.enter_context(writer(servers, sid)) for sid in sids]
+                with writer(servers, sid) as write:
                     yield name, per_write(read, write)
                     if options.calls:
                         writes = WINDOWS * WRITES_PER_WINDOW

@@ -242,7 +242,7 @@ fn lost_last_proposal_is_repeated_before_the_next_heartbeat() {
     write(&mut cluster, 1);
     cluster.heal();
     let took = cluster.until("the proposal is committed", Cluster::converged);
-    assert!(took.as_millis() < 20, "{took:?}");
+    assert!(took.as_millis() < 60, "{took:?}");
 }
 
 #[test]

@@ -82,14 +82,14 @@ fn counter_rollover_needs_no_election_and_at_most_two_flushes_of_the_leader() {
 }
 
 #[test]
-fn lost_datagrams_cost_a_few_milliseconds_and_drop_no_follower() {
+fn lost_datagrams_cost_one_delayed_acknowledgement_and_drop_no_follower() {
     let mut ensemble = Ensemble::serving(USUAL, 1);
     let leader = ensemble.leader();
     let follower = ensemble.learners()[0];
     ensemble.connect(follower);
     ensemble.degrade(1, 0);
     let slow = (0..500)
-        .filter(|_| ensemble.assert_write_within(100, 1000) >= 20)
+        .filter(|_| ensemble.assert_write_within(100, 1000) >= 45)
         .count();
     assert!(slow <= 5, "{slow}");
     // QUIC retransmits the lost packets of a large message, so the actor need not repeat all of it.

@@ -229,7 +229,7 @@ pub fn check_round_trips(random: &mut Random, (actor, first): (&Actor, &State)) 
         let delay_ms = random.pick(&[0, 3, 40, 700]);
         for loss in 0..=losses {
             let expected =
-                ((mean + 4.0 * deviation).max(5.0) * f64::from(1 << loss.min(6))).min(1e3);
+                ((mean + 4.0 * deviation).max(50.0) * f64::from(1 << loss.min(6))).min(1e3);
             let found = send(std::mem::replace(
                 &mut input,
                 Input::Timeout(Timer::Retransmit),
