@@ -223,7 +223,9 @@ impl<P: Payload> Step<'_, '_, P> {
         let history = status.facts.history;
         let has_changed = match status.role {
             PeerRole::Looking(_) => history != diverged.summary,
-            PeerRole::Following(_) => false,
+            PeerRole::Following(leader) => {
+                status.is_serving && self.state.serving() && self.state.following() == Some(leader)
+            }
             PeerRole::Leading { .. } => status.is_serving && history.current_epoch > diverged.epoch,
         };
         let both_look = status.leader(peer).is_none() && matches!(self.state.role, Role::Looking);
