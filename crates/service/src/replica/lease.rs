@@ -63,12 +63,13 @@ impl ActorStep<'_> {
         self.renew_while_waiting(id);
     }
 
-    /// Requests a missing lease while a request waits for the leader, so that the response does not
-    /// wait for a second exchange.
+    /// Renews a lease that is half over while a request waits for the leader, so that the response
+    /// does not wait for a second exchange.
     fn renew_while_waiting(&mut self, id: Id) {
         if let Some(lease) = self.leases.by_connection.get(&id)
             && lease.scope == Scope::Global
-            && !lease.is_valid(self.env.config, self.service.now_ms(), false)
+            && let soon_ms = self.service.now_ms() + i64::from(lease.timeout_ms / 6)
+            && !lease.is_valid(self.env.config, soon_ms, false)
             && (self.service.connections.get(&id)).is_some_and(|it| !it.is_idle())
             && self.service.touched.contains(&lease.session)
             && !self.renewals.is_due(lease.session)
