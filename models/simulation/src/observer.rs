@@ -4,8 +4,9 @@ use crate::Bug;
 use crate::promises::{Promise, Violation};
 use keepright_properties::refinement::{self, Monitor};
 use keepright_service::replica::{State, Timer};
-use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, PeerMsg, Replica, ZooKeeper};
 use keepright_types::Zxid;
+use keepright_wire::znode::SessionId;
 use keepright_zab::{Difference, Message, StepOutcome};
 use stateright::actor::{Command, Out};
 use std::hash::{BuildHasher, Hash};
@@ -26,6 +27,8 @@ pub struct Observation {
     /// The input, if the run is recorded.
     pub input: Option<Input>,
     pub receives_snapshot: bool,
+    /// The session, if the input is a client's handshake.
+    pub handshake: Option<SessionId>,
     pub outcome: StepOutcome,
     pub violation: Option<Violation>,
 }
@@ -56,6 +59,10 @@ impl Observer {
         let logged = state
             .as_ref()
             .map(|it| it.zab().storage().history.last_zxid());
+        let handshake = match &input {
+            Input::Client(_, ClientInput::Connect { request, .. }) => Some(request.session),
+            _ => None,
+        };
         let receives_snapshot = matches!(&input, Input::Peer(_, PeerMsg::Zab(Message::Sync(sync))) if matches!(sync.step, Difference::Snap { .. }));
         let received = input.protocol_message();
         input.run(replica, state, out);
@@ -84,6 +91,7 @@ impl Observer {
             behaviour: foldhash::quality::FixedState::default().hash_one(behaviour),
             input: recorded,
             receives_snapshot,
+            handshake,
             outcome,
             violation: unrefined.or_else(|| self.check_timestamps(state, logged?)),
         })

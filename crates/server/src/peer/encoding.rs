@@ -23,7 +23,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::mpsc::Sender;
 
 /// A synchronization message with more data than this is sent as a transfer.
-const MAX_INLINE_BYTES: usize = 16 << 10;
+pub const MAX_INLINE_BYTES: usize = 16 << 10;
 /// The average size of a chunk.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The size at which a chunk ends whatever its content is.

@@ -494,6 +494,13 @@ impl Client {
         self.check_session(now, oracle).map(|()| messages)
     }
 
+    /// Records that a server reads a handshake. If the client is connected, it has abandoned that.
+    pub fn on_handshake_read(&mut self, now: Instant, session: SessionId) {
+        if self.opened && session == self.session {
+            self.abandoned_handshake = self.abandoned_handshake.max(Some(now));
+        }
+    }
+
     /// Returns whether a server has accepted the client's current connection.
     pub fn is_open(&self) -> bool {
         self.opened

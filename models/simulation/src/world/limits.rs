@@ -4,6 +4,7 @@ use super::{SAMPLE_INTERVAL, World, millis};
 use crate::promises::Violation;
 use crate::promises::client::LEASE_MS;
 use crate::witness::Witness;
+use keepright_server::peer::encoding::MAX_INLINE_BYTES;
 use keepright_service::ZooKeeper;
 use keepright_types::small::{VecMap, VecSet};
 use keepright_types::{Epoch, Zxid};
@@ -115,9 +116,10 @@ impl World<'_> {
                 self.count(Witness::RetainedLog);
             }
         } else if receives_snapshot && extent.response_at <= self.now {
-            // Unlike the transport, a bare link does not report a short transfer. A leader then also
-            // responds to the requests that were repeated before the first snapshot arrived.
-            if !self.setup.runs_servers {
+            // Only a transfer of the transport keeps a leader from responding to the requests that
+            // were repeated before the first snapshot arrived.
+            let is_inline = ZooKeeper::snapshot_weight(&snapshot.state) <= MAX_INLINE_BYTES;
+            if !self.setup.runs_servers || is_inline {
                 extent.response_at = self.now + 2 * self.network.latency(self.now, index, leader);
             }
             // A learner needs another snapshot if its leader may not keep what it lacks.

@@ -296,6 +296,10 @@ impl World<'_> {
                 }
             }
             receives_snapshot |= step.receives_snapshot;
+            if let Some(session) = step.handshake {
+                let now = self.instant();
+                (self.users.iter_mut()).for_each(|it| it.client.on_handshake_read(now, session));
+            }
             violation = violation.or(step.violation);
             if let Some(input) = step.input
                 && (is_notable
