@@ -60,6 +60,15 @@ pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
     fn membership(_: &Self::Snapshot) -> Option<Membership> {
         None
     }
+
+    /// Returns the configured membership that the last leader has recorded in a snapshot and the
+    /// transactions after it, if leaders record it.
+    fn leaders_membership<'a>(
+        _: &'a Self::Snapshot,
+        _: impl Iterator<Item = &'a Self::Txn>,
+    ) -> Option<Membership> {
+        None
+    }
 }
 
 /// A payload whose transactions and snapshots can be serialized, as those of a real server must.
@@ -164,13 +173,16 @@ impl<P: Payload> History<P> {
             })
             .is_some();
         let later = entries.iter().filter(|entry| entry.zxid > snapshot.zxid);
-        let history = Self {
+        let mut history = Self {
             start,
             membership_log: MembershipLog::of::<P>(&snapshot.state, later),
             entries: entries.into(),
             snapshot,
         };
-        (ordered && history.contains(history.snapshot.zxid)).then_some(history)
+        (ordered && history.contains(history.snapshot.zxid)).then(|| {
+            history.index_first_membership();
+            history
+        })
     }
 
     /// Returns the zxid of the last transaction, or [`Zxid::ZERO`] if the history is empty.
@@ -238,6 +250,7 @@ impl<P: Payload> History<P> {
         );
         if let Some(change) = P::change(&txn) {
             MembershipLog::push(&mut self.membership_log, zxid, change);
+            self.index_first_membership();
         }
         self.entries.push(Entry { zxid, txn });
     }
@@ -282,6 +295,7 @@ impl<P: Payload> History<P> {
         let external = self.external_config().cloned();
         self.membership_log =
             MembershipLog::of::<P>(&self.snapshot.state, self.after(self.snapshot.zxid));
+        self.index_first_membership();
         self.set_external_config(external);
     }
 

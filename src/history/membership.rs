@@ -26,6 +26,8 @@ pub enum Change {
 pub(crate) struct MembershipLog {
     /// The membership in the snapshot.
     base: Option<Membership>,
+    /// Without a `base`, the configured membership of the leader that proposed the first change.
+    first: Option<Membership>,
     /// The changes after the snapshot, in order.
     changes: Vec<(Zxid, Change)>,
     /// The replacement of the configured membership. It is not stored on disk.
@@ -116,6 +118,7 @@ impl MembershipLog {
         let changes = later.filter_map(|entry| Some((entry.zxid, P::change(&entry.txn)?)));
         let log = Self {
             base: P::membership(snapshot),
+            first: None,
             changes: changes.collect(),
             external: None,
         };
@@ -130,7 +133,9 @@ impl MembershipLog {
     /// Removes the changes after `zxid`.
     pub(crate) fn truncate(log: &mut Option<Arc<Self>>, zxid: Zxid) {
         if let Some(known) = log {
-            Arc::make_mut(known).changes.retain(|(at, _)| *at <= zxid);
+            let MembershipLog { changes, first, .. } = Arc::make_mut(known);
+            changes.retain(|(at, _)| *at <= zxid);
+            first.take_if(|_| changes.is_empty());
             if **known == Self::default() {
                 *log = None;
             }
@@ -139,7 +144,10 @@ impl MembershipLog {
 
     /// Returns the voter configuration after all changes up to `end`.
     fn voter_config<'a>(&'a self, configured: &'a Membership, end: Zxid) -> VoterConfig<'a> {
-        let mut voter_config = VoterConfig::single(self.base.as_ref().unwrap_or(configured));
+        let has_change = self.changes.first().is_some_and(|(zxid, _)| *zxid <= end);
+        let first = self.first.as_ref().filter(|_| has_change);
+        let base = self.base.as_ref().or(first);
+        let mut voter_config = VoterConfig::single(base.unwrap_or(configured));
         if let (None, Some(external)) = (&self.base, &self.external) {
             voter_config.now = &external.now;
             voter_config.next = external
@@ -175,6 +183,21 @@ impl<P: Payload> History<P> {
         match &self.membership_log {
             None => VoterConfig::single(configured),
             Some(log) => log.voter_config(configured, end),
+        }
+    }
+
+    /// Records which membership the first change replaces. The configured one may differ, because
+    /// the file of a joiner also lists the joiner.
+    pub(crate) fn index_first_membership(&mut self) {
+        let log = self.membership_log.as_ref().filter(|it| it.base.is_none());
+        let Some(&(proposed, _)) = log.and_then(|it| it.changes.first()) else {
+            return;
+        };
+        let snapshot = self.snapshot();
+        let earlier = (self.after(snapshot.zxid)).take_while(|it| it.zxid < proposed);
+        let first = P::leaders_membership(&snapshot.state, earlier.map(|it| &it.txn));
+        if let Some(log) = &mut self.membership_log {
+            Arc::make_mut(log).first = first;
         }
     }
 

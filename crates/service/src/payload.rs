@@ -55,6 +55,24 @@ impl Payload for ZooKeeper {
     fn membership(tree: &Tree) -> Option<Membership> {
         Some(agreed(tree)?.membership().clone())
     }
+
+    /// Each leader writes its list to `/zookeeper/config` before it handles a request.
+    fn leaders_membership<'a>(
+        tree: &'a Tree,
+        later: impl Iterator<Item = &'a Arc<Txn>>,
+    ) -> Option<Membership> {
+        let written = later.filter_map(|txn| match &txn.body {
+            TxnBody::SetData {
+                path,
+                data,
+                version: -1,
+            } if path == CONFIG => Some(&data[..]),
+            TxnBody::Reconfigure { data } => Some(&data[..]),
+            _ => None,
+        });
+        let text = std::str::from_utf8(written.last().or(published(tree))?).ok()?;
+        Some(Members::parse(text).ok()?.membership().clone())
+    }
 }
 
 /// Returns a transaction without a digest.
