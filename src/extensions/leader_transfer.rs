@@ -95,7 +95,9 @@ impl<P: Payload> Step<'_, '_, P> {
         let is_valid = match self.state.election.leader_transfer {
             LeaderTransfer::None => !self.state.is_leading(),
             stage @ (LeaderTransfer::Tolerated(peer) | LeaderTransfer::Considered(peer, _)) => {
-                self.reason_for(peer).map(|it| self.first_stage(peer, it)) == Some(stage)
+                // A counter rollover ends the wait, because it needs the leader's disk.
+                self.state.broadcast().is_some()
+                    && self.reason_for(peer).map(|it| self.first_stage(peer, it)) == Some(stage)
             }
             LeaderTransfer::CatchingUp(peer, reason, _) => self.reason_for(peer) == Some(reason),
             // The operator's choice suspends its penalty when it receives the offer.
