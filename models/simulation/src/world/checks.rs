@@ -295,6 +295,16 @@ impl World<'_> {
         stall.map_err(|it| self.fail(it)).unwrap_or_default()
     }
 
+    /// Returns whether the network reorders proposals, and a learner has a test value of
+    /// `early_bytes` that holds none of them. It may then fetch them more slowly than they arrive.
+    fn drops_reordered_proposals(&self, index: usize) -> bool {
+        let process = self.machines[index].process.as_ref();
+        let flow = process.and_then(|it| it.replica.zab().config.flow_control);
+        self.now < self.network.degraded_until
+            && self.network.jitter_ms > 0
+            && flow.is_some_and(|it| it.early_bytes == 1)
+    }
+
     /// Returns whether no fault affects a server or the quality of its links.
     pub(super) fn is_healthy(&self, index: usize) -> bool {
         self.machines[index].is_responsive(self.now)
@@ -435,6 +445,7 @@ impl World<'_> {
         let is_due = |index: &usize| {
             let machine = &self.machines[*index];
             quorum.contains(machine.id)
+                && !self.drops_reordered_proposals(*index)
                 && self.members().servers().contains_key(&machine.id)
                 && ((machine.has_data && !machine.runs_zookeeper)
                     || self.now >= self.checks.changed_at + self.time_to_join(*index))
