@@ -26,6 +26,10 @@ impl World<'_> {
         if machine.is_up() || !machine.is_installed || self.now < machine.down_until {
             return;
         }
+        if machine.foreign_ensemble.is_some() {
+            // The other servers notice this fault only now.
+            self.checks.changed_at = self.now;
+        }
         let incarnation = machine.rng.next_u64().max(1);
         let boot_id = (machine.booted_at.as_micros() as u64) << 8 | (1 + index as u64);
         let bug = &self.subject.bug;
