@@ -73,7 +73,8 @@ use crate::leader::LeaderState;
 use crate::message::{RenewalId, Touch};
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::{Outbox, StreamId};
+use crate::requests::forward::StreamId;
+use crate::requests::forwarder::Forwarder;
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -136,9 +137,9 @@ impl Service {
     /// Returns the leader of the current serving period, or `None` if the server is not serving.
     /// `me` is this server's id.
     pub fn leader(&self, me: ServerId) -> Option<ServerId> {
-        match self.role {
+        match &self.role {
             ServingRole::NotServing => None,
-            ServingRole::Learner { leader, .. } => Some(leader),
+            ServingRole::Learner(forwarder) => Some(forwarder.leader()),
             ServingRole::Leader(_) => Some(me),
         }
     }
@@ -151,17 +152,15 @@ impl Service {
     /// Returns the stream that carries this server's writes to the leader, or `None` if the
     /// server is not serving.
     pub fn stream(&self) -> Option<StreamId> {
-        self.is_serving().then_some(self.stream)
+        self.is_serving().then_some(self.period)
     }
 
     /// On a learner, returns its stream and the half-open range of sequence numbers that it has
     /// forwarded without an acknowledgement.
     pub fn forwarded_in_flight(&self) -> Option<(StreamId, u64, u64)> {
-        let ServingRole::Learner { outbox, .. } = &self.role else {
-            return None;
-        };
+        let outbox = self.forwarder()?.outbox();
         let (first, end) = outbox.in_flight();
-        Some((self.stream, first, end))
+        Some((outbox.stream(), first, end))
     }
 
     /// On the leader, returns the zxid of the last proposed transaction.
@@ -169,10 +168,17 @@ impl Service {
         Some(self.leader_state()?.proposed)
     }
 
+    fn forwarder(&self) -> Option<&Forwarder> {
+        match &self.role {
+            ServingRole::Learner(forwarder) => Some(forwarder),
+            ServingRole::Leader(_) | ServingRole::NotServing => None,
+        }
+    }
+
     fn leader_state(&self) -> Option<&LeaderState> {
         match &self.role {
             ServingRole::Leader(leading) => Some(leading),
-            ServingRole::Learner { .. } | ServingRole::NotServing => None,
+            ServingRole::Learner(_) | ServingRole::NotServing => None,
         }
     }
 
@@ -182,8 +188,7 @@ impl Service {
             self.end(env); // ZooKeeper cannot reattach a connection.
         }
         self.begin_period(env, epoch);
-        let outbox = Outbox::new(self.stream, epoch).with_limits(env.config.forwarding);
-        self.role = ServingRole::Learner { leader, outbox };
+        self.role = ServingRole::Learner(Forwarder::new(env.config, leader, self.period, epoch));
         self.review_addresses(env);
         self.resume(env);
     }
@@ -222,8 +227,7 @@ impl Service {
     fn begin_period(&mut self, env: &mut Env, epoch: Epoch) {
         self.suspend(env);
         self.epoch = epoch;
-        self.stream.incarnation = env.config.incarnation;
-        self.stream.period += 1;
+        self.period = self.period.next(env.config.incarnation);
     }
 
     /// Ends the serving period and closes every client connection. Global sessions stay open, but
@@ -342,13 +346,8 @@ impl Service {
             ServingRole::Leader(leading) => {
                 leading.submit(env.config.sid, env.config.incarnation, submission);
             }
-            ServingRole::Learner { leader, outbox } => {
-                if outbox.is_empty() {
-                    env.out.push(Effect::SetRetransmitTimer);
-                }
-                if let Some(message) = outbox.push(submission) {
-                    env.forward(*leader, message);
-                }
+            ServingRole::Learner(forwarder) => {
+                forwarder.send(env, submission);
                 mutant!(env.config.hooks, write_forwarded(self, env, id, cxid));
             }
         }
@@ -369,25 +368,13 @@ impl Service {
                 }
                 _ => {} // The other messages are for learners.
             },
-            ServingRole::Learner { leader, outbox } if *leader == from => match message {
-                PeerMsg::Accepted { stream, through } if stream == self.stream => {
-                    if let Some(message) = outbox.on_accepted(through) {
-                        env.send_to_peer(from, PeerMsg::Forward(message));
-                    }
-                }
-                // Either the leader has lost its state for the stream, or it mistook a stream from
-                // an earlier incarnation for a newer one. The next serving period starts a new
-                // stream. Until this server has the leader's epoch, that one would be rejected too.
-                PeerMsg::StreamRejected { stream, began }
-                    if stream == self.stream
-                        && (began <= self.epoch || !env.config.hold_connections) =>
-                {
+            ServingRole::Learner(forwarder) => {
+                if forwarder.on_peer(env, from, message, self.epoch).is_break() {
                     self.suspend(env);
                 }
-                _ => {} // The message is for a leader, or about an earlier stream.
-            },
+            }
             // The sender will learn about the current leader through Zab.
-            ServingRole::Learner { .. } | ServingRole::NotServing => {}
+            ServingRole::NotServing => {}
         }
     }
 
@@ -415,11 +402,8 @@ impl Service {
 
     /// Retransmits forwarded writes that the leader has not acknowledged.
     pub fn on_retransmit_timeout(&mut self, env: &mut Env) {
-        if let ServingRole::Learner { leader, outbox } = &self.role
-            && let Some(message) = outbox.retransmission()
-        {
-            env.send_to_peer(*leader, PeerMsg::Forward(message));
-            env.out.push(Effect::SetRetransmitTimer);
+        if let Some(forwarder) = self.forwarder() {
+            forwarder.on_retransmit_timeout(env);
         }
     }
 
@@ -452,7 +436,8 @@ impl Service {
                 leading.on_tick(env, &self.tree);
                 self.on_cleanup_tick(env);
             }
-            &mut ServingRole::Learner { leader, .. } => {
+            ServingRole::Learner(forwarder) => {
+                let leader = forwarder.leader();
                 for touch in self.touches(env.config, &Vec::from_iter(touched)) {
                     env.send_to_peer(leader, PeerMsg::Touch(touch));
                 }

@@ -5,7 +5,8 @@ use crate::clock::Clock;
 use crate::jobs::QuotaCount;
 use crate::leader::state::LeaderState;
 use crate::requests::connection::Connection;
-use crate::requests::forward::{Outbox, StreamId};
+use crate::requests::forward::StreamId;
+use crate::requests::forwarder::Forwarder;
 use crate::requests::rounds::Rounds;
 use crate::sessions::handshakes::Handshakes;
 use crate::sessions::holding::Holding;
@@ -40,8 +41,8 @@ pub struct Service {
     pub(crate) role: ServingRole,
     /// The current epoch of this server.
     pub(crate) epoch: Epoch,
-    /// The stream of the latest serving period. Its period is 0 until the server first serves.
-    pub(crate) stream: StreamId,
+    /// The id of the latest serving period, which is the default until the server first serves.
+    pub(crate) period: StreamId,
     pub(crate) connections: OrdMap<Id, Connection>,
     /// The connection of each session that is open here.
     pub(crate) sessions: OrdMap<SessionId, Id>,
@@ -79,10 +80,7 @@ pub struct Service {
 pub(crate) enum ServingRole {
     #[default]
     NotServing,
-    Learner {
-        leader: ServerId,
-        outbox: Outbox,
-    },
+    Learner(Forwarder),
     Leader(Box<LeaderState>),
 }
 

@@ -1,9 +1,9 @@
 //! Statistics that a server reports through four-letter commands and metrics.
 
+use crate::Service;
 use crate::leader::LeaderState;
 use crate::requests::connection::SessionStage;
 use crate::watches::Watches;
-use crate::{Service, ServingRole};
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::znode::SessionId;
 use stateright::actor::Id;
@@ -89,10 +89,7 @@ pub struct ConnectionStats {
 impl Service {
     /// Returns the number of forwarded writes that the leader has not acknowledged.
     pub fn unaccepted(&self) -> usize {
-        match &self.role {
-            ServingRole::Learner { outbox, .. } => outbox.len(),
-            ServingRole::Leader(_) | ServingRole::NotServing => 0,
-        }
+        self.forwarder().map_or(0, |it| it.outbox().len())
     }
 
     /// Returns the number of handshakes that wait for their transaction.

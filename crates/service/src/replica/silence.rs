@@ -48,7 +48,7 @@ impl ActorStep<'_> {
         for sessions in slice.chunks(MAX_TOUCHED_SESSIONS) {
             let query = SilentSessions {
                 epoch: self.service.epoch,
-                period: self.service.stream,
+                period: self.service.period,
                 sessions: sessions.to_vec(),
             };
             let followers = self.unconfirmed_followers(&ServerSet::EMPTY);
@@ -83,7 +83,7 @@ impl ActorStep<'_> {
 
     /// Leader: expires the inherited sessions that have timed out on a quorum.
     pub(super) fn on_silence_report(&mut self, from: ServerId, report: SilentSessions) {
-        let is_current = report.period == self.service.stream;
+        let is_current = report.period == self.service.period;
         let (ServingRole::Leader(leading), true) = (&mut self.service.role, is_current) else {
             return;
         };

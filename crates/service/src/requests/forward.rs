@@ -67,6 +67,17 @@ pub struct StreamId {
     pub period: u64,
 }
 
+impl StreamId {
+    /// Returns the id of the next serving period in the process `incarnation`.
+    pub(crate) fn next(self, incarnation: u64) -> Self {
+        let period = self.period + 1;
+        Self {
+            incarnation,
+            period,
+        }
+    }
+}
+
 /// A message with consecutive writes of one stream.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Forward {
@@ -121,6 +132,11 @@ impl Outbox {
     /// Replaces the default limits.
     pub fn with_limits(self, limits: Limits) -> Self {
         Self { limits, ..self }
+    }
+
+    /// Returns the id of the stream.
+    pub fn stream(&self) -> StreamId {
+        self.stream
     }
 
     /// Returns whether the leader has acknowledged every write.

@@ -13,6 +13,7 @@ pub mod classify;
 pub mod connection;
 pub(crate) mod fair_queue;
 pub mod forward;
+pub(crate) mod forwarder;
 pub mod keeper;
 pub mod long_read;
 pub mod sync;

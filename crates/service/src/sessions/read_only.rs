@@ -7,6 +7,7 @@
 
 use crate::requests::classify::Write;
 use crate::requests::connection::Handshake;
+use crate::requests::forward::StreamId;
 use crate::sessions::secret::{self, Secret};
 use crate::{ClientOutput, Env, Service};
 use keepright_wire::jute::{ConnectResponse, Reply, Response};
@@ -28,7 +29,8 @@ impl Service {
     /// serve it, so it never reaches read-only mode. That mode ends a hold, because a client must
     /// reconnect in order to use it.
     pub(crate) fn on_leaderless_tick(&mut self, env: &mut Env) {
-        if env.config.read_only_mode && self.stream.period > 0 && self.mismatch().is_none() {
+        let has_served = self.period != StreamId::default();
+        if env.config.read_only_mode && has_served && self.mismatch().is_none() {
             self.leaderless = (self.leaderless + 1).min(READ_ONLY_DELAY_TICKS);
         }
         if self.is_read_only() && self.is_holding() {

@@ -126,7 +126,7 @@ fn end_of_a_serving_period_clears_all_client_state() {
     let fresh = Service::new(ended.tree.clone(), ended.applied);
     let expected = Service {
         // Keep the counters that must not repeat, and the state that does not belong to clients.
-        stream: ended.stream,
+        period: ended.period,
         epoch: ended.epoch,
         last_transactions: ended.last_transactions.clone(),
         handshakes: ended.handshakes.clone(),
