@@ -29,6 +29,7 @@ from . import chart, paced
 from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
 
 ZOOKEEPER = "ZooKeeper"
+FLOOR = "floor"
 RATES = [200, 500, 1000, 2000, 5000]
 PARTS = ["idle", "ordinary", "writes", "applications", "delayed", "pipelined"]
 PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
@@ -54,6 +55,11 @@ class System(Ensemble):
     def command(self, config):
         if self.name == ZOOKEEPER:
             return [*self.delays.wrapper, *zookeeper_command("3.9", "-Xmx1g"), config]
+        if self.name == FLOOR:
+            home = Path(config).parent
+            sid = int((home / "myid").read_text())
+            arguments = home, sid, self.client_ports[sid], self.address, *self.peer_ports.values()
+            return [*self.delays.wrapper, self.binary, *map(str, arguments)]
         return [*self.delays.wrapper, *super().command(config)]
 
     def hosts_by_role(self, turn):
@@ -86,6 +92,9 @@ class Comparison:
             self.programs[ZOOKEEPER] = "java"
         if options.baseline:
             self.programs["baseline"] = options.baseline
+        if options.floor:
+            program = self.programs[FLOOR] = Path(tempfile.gettempdir(), FLOOR)
+            run("cc", "-O2", "-pthread", "-o", program, Path(__file__).with_name("floor.c"))
         self.systems = self.start(self.programs, 3)
         # With only its first compiler, the client reaches its final speed within seconds.
         java = ["java", "-XX:+UseSerialGC", "-Xmn256m", "-XX:TieredStopAtLevel=1"]
@@ -276,6 +285,7 @@ def compare(options):
 def add_arguments(add):
     add_program(add)
     add("--baseline", metavar="PROGRAM", help="also measure this keepright program")
+    add("--floor", action="store_true", help="also measure servers that only replicate and flush")
     add("--no-zookeeper", dest="zookeeper", action="store_false", help="omit ZooKeeper")
     add("--only", nargs="+", choices=PARTS, default=PARTS, help="print only these tables")
     add("--rounds", type=int, default=5, help="the number of rounds (default: 5)")
@@ -287,6 +297,8 @@ def add_arguments(add):
 def main(options):
     if min(options.rounds, options.seconds) < 1:
         raise UsageError("--rounds and --seconds must be at least 1")
+    if options.floor and options.only != ["ordinary"]:
+        raise UsageError("--floor supports only the ordinary load; add --only ordinary")
     if os.geteuid():
         raise UsageError("the benchmark needs root")
     options.short_seconds = max(1, options.seconds // 2)
