@@ -7,6 +7,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::outgoing::WINDOW_BYTES;
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{Controller, ControllerFactory, CubicConfig};
 use std::any::Any;
@@ -15,6 +16,9 @@ use std::time::Instant;
 
 /// The number of packets that a receiver may leave without an immediate acknowledgement.
 pub(super) const MAX_UNACKNOWLEDGED_PACKETS: u8 = 4;
+/// The window after a handshake or an outage. quinn spreads it over a round trip. Its default of ten
+/// packets would add three round trips to each recovery.
+const INITIAL_WINDOW_BYTES: u64 = 120_000;
 
 /// Builds controllers that ignore the loss of packets which were sent before the path worked.
 pub(super) struct Factory;
@@ -29,8 +33,10 @@ struct Cubic {
 
 impl ControllerFactory for Factory {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
+        let mut config = CubicConfig::default();
+        config.initial_window(INITIAL_WINDOW_BYTES);
         Box::new(Cubic {
-            inner: Arc::new(CubicConfig::default()).build(now, mtu),
+            inner: Arc::new(config).build(now, mtu),
             created_at: now,
             mtu,
             works_since: None,
@@ -55,7 +61,9 @@ impl Controller for Cubic {
         if sent >= self.created_at {
             self.works_since.get_or_insert(sent);
         }
-        self.inner.on_ack(now, sent, bytes, idle, rtt);
+        // quinn leaves slow start only after a loss, by which time the window has doubled twice more.
+        let must_not_grow = idle || self.inner.window() >= u64::from(WINDOW_BYTES);
+        self.inner.on_ack(now, sent, bytes, must_not_grow, rtt);
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {

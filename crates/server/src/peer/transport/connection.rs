@@ -71,7 +71,8 @@ pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<Transpo
         .time_threshold(2.0)
         .max_concurrent_bidi_streams(0u8.into())
         .max_concurrent_uni_streams(8u8.into())
-        .stream_receive_window(WINDOW_BYTES.into())
+        // The sender continues while the receiver waits for a lost packet.
+        .stream_receive_window((2 * WINDOW_BYTES).into())
         .send_window(u64::MAX) // A shared limit would let a transfer block the other streams.
         // The buffer holds one datagram of the maximum size, with an overhead of 32 bytes.
         .datagram_send_buffer_size(MAX_HEARTBEAT_BYTES + 48);

@@ -25,11 +25,14 @@ use tokio::sync::mpsc::Receiver;
 /// The log stream is congested while more than this many bytes are unacknowledged. The messages of
 /// discovery stay below this size, so they never hold up synchronization.
 pub(crate) const CONGESTED_BYTES: usize = 16 << 10;
-/// A queue accepts a message of any length while it has less than this many bytes.
-pub(crate) const MAX_QUEUED_BYTES: usize = 16 << 20;
-/// The flow control window of each stream, which bounds the receiver's buffer. It fills 300 Mbit/s
-/// with a round trip of 200 ms.
+/// A queue accepts a message of any length while it has less than this many bytes. It must have
+/// room for the actor's window of missed transactions.
+pub(crate) const MAX_QUEUED_BYTES: usize = 20 << 20;
+/// The largest congestion window, and the limit on the unacknowledged data of a transfer. It fills
+/// 300 Mbit/s with a round trip of 200 ms.
 pub(crate) const WINDOW_BYTES: u32 = 8 << 20;
+/// The size at which a chunk ends. A chunk counts toward its queue until all of it has arrived.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// The data that a connection has to send.
 #[derive(Default)]
@@ -91,6 +94,9 @@ impl Outgoing {
                 queue.push_open();
                 queue.push(frame.into());
             }
+        }
+        if queue.open.len() >= CHUNK_BYTES {
+            queue.push_open();
         }
         let end = queue.released + queue.bytes;
         let batch = range(message).map(|(after, last)| (last, (after, end)));
