@@ -28,6 +28,7 @@ use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::retransmission::Window;
 use crate::state::Broadcast;
+use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 
 /// The leader's side of broadcast.
@@ -90,6 +91,8 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         // uncommitted proposals. The next heartbeat resends them.
         let observers = self.voter_config().observers();
         let followers = self.state.streaming().difference(&observers);
+        let is_current = |peer: &ServerId| !self.state.has_unsent_backlog(*peer);
+        let followers: ServerSet = followers.iter().filter(is_current).collect();
         let epoch = self.broadcast().epoch;
         let max_bytes = self.zab.config.max_batch_bytes;
         let (state, out) = self.state_and_out();
@@ -224,7 +227,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         let observers = self.voter_config().observers();
         let learners = self.state.streaming();
         for peer in learners.iter() {
-            if was_established && observers.contains(peer) {
+            if was_established && observers.contains(peer) && !self.state.has_unsent_backlog(peer) {
                 self.send_entries(peer, previous, Window::ALL);
             } else {
                 self.send_commit(peer, self.state.committed);

@@ -290,7 +290,9 @@ impl Default for FlowControl {
             fetch_tick: Duration::from_millis(5),
             max_fetch_ticks: 200,
             repeat_bytes: 128 << 10,
-            window_bytes: 8 << 20, // This fills 300 Mbit/s with a round trip of 200 ms.
+            // Half of this fills 300 Mbit/s with a round trip of 200 ms. The other half keeps the
+            // link busy while a lost packet holds up the Acks.
+            window_bytes: 16 << 20,
             early_bytes: 32 << 20,
             unsaved_bytes: 64 << 20,
         }

@@ -219,6 +219,14 @@ impl<P: Payload> Step<'_, '_, P> {
             self.set_timer(Timer::Peer(peer));
             return StepOutcome::Handled;
         }
+        if self.state.progress(peer).may_return
+            && let Some(mut leader) = self.as_broadcaster()
+        {
+            leader.update_progress(peer, |it| it.may_return = false);
+            if !leader.leader().active.contains(peer) {
+                return StepOutcome::Handled;
+            }
+        }
         self.on_peer_timeout(peer)
     }
 

@@ -34,8 +34,8 @@ impl<P: Payload> State<P> {
         self.streaming().iter().filter(is_synchronized).collect()
     }
 
-    /// Returns the learners to which this leader sends every new proposal and commit. They are
-    /// active, have acknowledged the epoch, and are not stalled.
+    /// Returns the learners to which this leader sends every proposal and commit. They are active,
+    /// have acknowledged the epoch, and are not stalled.
     pub fn streaming(&self) -> ServerSet {
         let (Some(leader), Some(broadcast)) = (self.leading(), self.broadcast()) else {
             return ServerSet::EMPTY;
@@ -47,6 +47,14 @@ impl<P: Payload> State<P> {
             }
         }
         streaming
+    }
+
+    /// Returns whether missed transactions still wait to be sent to a learner.
+    ///
+    /// New transactions must not overtake them. They would take the bandwidth that the learner
+    /// needs to catch up, and it would discard them once its buffer for early messages is full.
+    pub(crate) fn has_unsent_backlog(&self, peer: ServerId) -> bool {
+        self.progress(peer).backlog.is_some_and(|it| it.has_unsent)
     }
 
     /// Returns this leader's record of a learner, or the default if it has none.
@@ -89,6 +97,14 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         }
         self.active_mut().insert(peer);
         self.bring_up_to_date(peer);
+    }
+
+    /// Keeps the log for an active learner whose link has failed, until its peer timer fires. A
+    /// compaction during a short outage would otherwise cost the transfer of a snapshot.
+    pub(crate) fn expect_return(&mut self, peer: ServerId) {
+        if self.leader().active.contains(peer) {
+            self.update_progress(peer, |it| it.may_return = true);
+        }
     }
 
     /// Records that a learner has acknowledged `zxid`, which it had not acknowledged before.
@@ -207,10 +223,11 @@ impl<P: Payload> Step<'_, '_, P> {
         let (Some(leader), Some(broadcast)) = (self.state.leading(), self.state.broadcast()) else {
             return snapshot.zxid;
         };
-        let active = &leader.active;
+        let is_expected =
+            |peer| leader.active.contains(peer) || self.state.progress(peer).may_return;
         let history = &self.state.storage.history;
         let acked = broadcast.acked.iter();
-        let acked = acked.filter_map(|(peer, zxid)| active.contains(*peer).then_some(*zxid));
+        let acked = acked.filter_map(|(peer, zxid)| is_expected(*peer).then_some(*zxid));
         // The target of an inactive learner counts too. A learner sends nothing while it saves a
         // snapshot, which can take longer than the peer timeout.
         let targets = broadcast.progress.values().filter_map(|it| it.sync_target);
@@ -224,7 +241,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
 /// Returns whether `history` has all transactions after `after`, and those up to `end` have at most
 /// `limit` bytes.
-fn fits<P: Payload>(history: &History<P>, after: Zxid, end: Zxid, limit: usize) -> bool {
+pub(crate) fn fits<P: Payload>(history: &History<P>, after: Zxid, end: Zxid, limit: usize) -> bool {
     let mut needed = history.after(after).take_while(|entry| entry.zxid <= end);
     let left = needed.try_fold(limit, |left, entry| left.checked_sub(P::weight(&entry.txn)));
     after >= history.start() && left.is_some()

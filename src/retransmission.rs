@@ -14,6 +14,7 @@ use crate::history::{Batch, Payload};
 use crate::message::{Fetch, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
 use crate::outcome::{Ignored, StepOutcome};
+use crate::progress::fits;
 use crate::state::{Backlog, Stage};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
@@ -240,43 +241,79 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         }
     }
 
-    /// Sends the first window of a range, or all of it without flow control. Returns the last zxid
-    /// sent, or `after` if nothing was sent.
+    /// Starts to send a learner the transactions that it has missed. Returns the last zxid sent,
+    /// or `after` if nothing was sent.
+    ///
+    /// A learner that is more than one window behind receives everything after `after`. It may
+    /// have many gaps beyond `through`, each of which would otherwise cost a round trip.
     fn start_backlog(&mut self, peer: ServerId, after: Zxid, through: Zxid) -> Zxid {
-        let flow = self.zab.config.flow_control;
+        let last = self.last_for(peer);
+        let is_close = !self.state.has_unsent_backlog(peer)
+            && fits(
+                &self.state.storage.history,
+                after,
+                last,
+                self.window_bytes(),
+            );
         let backlog = Backlog {
             after,
             sent: after,
-            through: through.min(self.last_for(peer)),
+            bytes: 0,
+            has_unsent: true,
         };
-        self.send_backlog(peer, backlog, flow.map_or(usize::MAX, |it| it.window_bytes))
+        self.send_backlog(
+            peer,
+            backlog,
+            if is_close { through.min(last) } else { last },
+        )
     }
 
-    /// Sends as much of a learner's backlog as it has just acknowledged, which keeps one window in
-    /// flight.
+    /// Removes the acknowledged transactions from a learner's window, and fills it again.
     pub(crate) fn continue_backlog(&mut self, peer: ServerId, acked: Zxid) {
         let backlog = self.state.progress(peer).backlog;
         let Some(mut backlog) = backlog.filter(|it| it.after < acked) else {
             return;
         };
-        let entries = self.state.storage.history.after(backlog.after);
-        let entries = entries.take_while(|entry| entry.zxid <= acked.min(backlog.sent));
-        let bytes = entries.map(|entry| P::weight(&entry.txn)).sum();
+        if acked < backlog.sent {
+            backlog.bytes -= self.bytes_between(backlog.after, acked);
+        } else {
+            backlog.sent = acked;
+            backlog.bytes = 0;
+        }
         backlog.after = acked;
-        backlog.sent = backlog.sent.max(acked);
-        self.send_backlog(peer, backlog, bytes);
+        let through = if backlog.has_unsent {
+            self.last_for(peer)
+        } else {
+            backlog.sent
+        };
+        self.send_backlog(peer, backlog, through);
     }
 
-    fn send_backlog(&mut self, peer: ServerId, mut backlog: Backlog, bytes: usize) -> Zxid {
+    /// Fills the window with transactions up to `through`, and returns the last zxid in it.
+    fn send_backlog(&mut self, peer: ServerId, mut backlog: Backlog, through: Zxid) -> Zxid {
         let window = Window {
-            through: backlog.through,
-            bytes,
+            through,
+            bytes: self.window_bytes().saturating_sub(backlog.bytes),
             ..Window::ALL
         };
-        backlog.sent = self.send_entries(peer, backlog.sent, window);
-        let is_in_flight = backlog.after < backlog.sent;
+        let sent = self.send_entries(peer, backlog.sent, window);
+        backlog.bytes += self.bytes_between(backlog.sent, sent);
+        backlog.sent = sent;
+        backlog.has_unsent = sent < through;
+        let is_in_flight = backlog.after < sent;
         self.update_progress(peer, |it| it.backlog = is_in_flight.then_some(backlog));
-        backlog.sent
+        sent
+    }
+
+    fn window_bytes(&self) -> usize {
+        let flow = self.zab.config.flow_control;
+        flow.map_or(usize::MAX, |it| it.window_bytes)
+    }
+
+    fn bytes_between(&self, after: Zxid, through: Zxid) -> usize {
+        let entries = self.state.storage.history.after(after);
+        let entries = entries.take_while(|entry| entry.zxid <= through);
+        entries.map(|entry| P::weight(&entry.txn)).sum()
     }
 
     /// Sends a follower the last proposal, so that it notices if it lacks any. This is not

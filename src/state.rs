@@ -172,19 +172,23 @@ pub struct Progress {
     pub idle: Duration,
     /// Whether `idle` has exceeded [`stall_timeout`](crate::FlowControl::stall_timeout).
     pub is_stalled: bool,
+    /// Whether the learner has lost its link, and has been silent for less than the peer timeout.
+    pub may_return: bool,
     /// The missed transactions that the leader is sending, until the learner has acknowledged them.
     pub backlog: Option<Backlog>,
 }
 
-/// A range of transactions that a learner has missed.
+/// The transactions in flight to a learner that has missed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Backlog {
     /// The zxid before the first transaction that may still be in flight.
     pub after: Zxid,
     /// The last zxid that the leader has sent.
     pub sent: Zxid,
-    /// The last zxid of the range.
-    pub through: Zxid,
+    /// The size of the transactions between those two zxids, in bytes.
+    pub bytes: usize,
+    /// Whether later transactions wait for the window. New proposals then wait behind them.
+    pub has_unsent: bool,
 }
 
 /// The content of a learner's [`AckEpoch`], as the leader stores it during discovery.

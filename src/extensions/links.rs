@@ -218,6 +218,9 @@ impl<P: Payload> Step<'_, '_, P> {
         self.expire_statuses(&before.difference(&links));
         self.needs_status = links.difference(&before);
         for lost in self.state.partners().difference(&links).iter() {
+            if let Some(mut leader) = self.as_broadcaster() {
+                leader.expect_return(lost);
+            }
             if let outcome @ StepOutcome::StartedElection(_) = self.on_peer_timeout(lost) {
                 return outcome;
             }

@@ -222,6 +222,42 @@ fn one_request_is_enough_for_several_windows() {
 }
 
 #[test]
+fn new_transactions_do_not_overtake_a_backlog() {
+    for learner in [s(1), s(4)] {
+        let mut cluster = ensemble();
+        write_without(&mut cluster, learner.0, 20);
+        cluster.hang_disk(learner);
+        cluster.input(LEADER, Msg::Congested(ServerSet::of(learner)));
+        write(&mut cluster, 3);
+        cluster.sent.clear();
+        write(&mut cluster, 5);
+        let is_new = |it: &Message<_>| it.proposal().is_some_and(|it| it.after > z(1, 20));
+        assert_eq!(count(&cluster, LEADER, learner, is_new), 0);
+        cluster.resume_disk(learner);
+        cluster.until("the learner has caught up", Cluster::converged);
+    }
+}
+
+#[test]
+fn learner_that_is_far_behind_receives_more_than_its_first_gap() {
+    let mut cluster = ensemble();
+    write(&mut cluster, 1);
+    cluster.cut_one_way(LEADER, s(1));
+    assert!((2..=9).all(|number| cluster.write(number)));
+    cluster.run_ms(20);
+    cluster.heal();
+    cluster.sent.clear();
+    for last in [3, 5, 7] {
+        cluster.deliver(&batch(s(1), last - 1, last));
+    }
+    cluster.until("the leader responds", |it| {
+        count(it, LEADER, s(1), is_data) > 0
+    });
+    assert_eq!(count(&cluster, LEADER, s(1), is_data), 4, "one window");
+    cluster.until("the learner has caught up", Cluster::converged);
+}
+
+#[test]
 fn lost_request_is_repeated_with_a_growing_timeout() {
     let mut cluster = ensemble();
     write_without(&mut cluster, 1, 9);
@@ -290,6 +326,20 @@ fn log_is_kept_for_a_learner_only_if_all_of_it_fits() {
     for (missed, kept) in [(5, 5), (6, 0)] {
         let mut cluster = ensemble();
         write_without(&mut cluster, 1, missed);
+        cluster.snapshot(LEADER);
+        assert_eq!(leader(&cluster).storage().history.entries().len(), kept);
+    }
+}
+
+#[test]
+fn log_is_kept_during_an_outage_until_the_peer_timeout() {
+    for (outage_ms, kept) in [(500, 3), (1100, 0)] {
+        let mut cluster = ensemble();
+        cluster.cut(LEADER, s(1));
+        cluster.input(LEADER, Msg::Links([s(2), s(4)].into_iter().collect()));
+        write(&mut cluster, 3);
+        cluster.run_ms(outage_ms);
+        assert!(!leader(&cluster).partners().contains(s(1)));
         cluster.snapshot(LEADER);
         assert_eq!(leader(&cluster).storage().history.entries().len(), kept);
     }

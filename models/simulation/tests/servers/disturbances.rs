@@ -18,6 +18,7 @@ fn with_empty_follower(settings: Settings) -> (Ensemble, u8) {
     let mut ensemble = Ensemble::serving(settings, 1);
     let follower = ensemble.learners()[0];
     ensemble.kill(follower);
+    ensemble.run_ms(11_000); // The leader keeps its log for syncLimit.
     ensemble.grow(TREE_MEGABYTES);
     ensemble.set_latency_ms(10);
     ensemble.set_bandwidth(follower, 20);
@@ -88,6 +89,18 @@ fn distant_learner_catches_up_although_writes_continue() {
         let lag = ensemble.lag(distant);
         assert!(lag < 30, "{lag} transactions behind; {ends_unevenly}");
     }
+}
+
+#[test]
+fn learner_catches_up_at_the_speed_of_its_link_after_a_burst() {
+    let mut ensemble = Ensemble::serving(USUAL, 1);
+    let distant = ensemble.learners()[0];
+    ensemble.set_latency_ms(20);
+    ensemble.set_bandwidth(distant, 40);
+    ensemble.run_ms(2000);
+    // The link needs eight seconds for these 40 MB, which exceed the leader's queue.
+    ensemble.load(2000, 1, 20_000);
+    ensemble.within(9000, |it| it.lag(distant) == 0);
 }
 
 #[test]
