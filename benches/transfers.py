@@ -1,8 +1,9 @@
 """Measures how a distant observer catches up, beside ZooKeeper 3.9.5.
 
 The observer's links have a round trip of 200 ms and 200 Mbit/s. It first restarts with an empty
-disk, while its links fail for 2 s every 9 s. It then misses a burst of writes during an outage. Each
-server has a network namespace, so the benchmark needs root.
+disk, while its links fail for 2 s every 9 s. It then misses a burst of writes during an outage, and
+another one while writes continue. Finally, writes exceed its bandwidth for a few seconds. Each server
+has a network namespace, so the benchmark needs root.
 """
 
 import contextlib
@@ -30,6 +31,7 @@ TREE_BYTES = 300_000_000
 MISSED_BYTES = 200_000_000
 OUTAGE_S = 2
 PERIOD_S = 9
+WRITE_BYTES = 50_000
 LIMIT_S = 120
 POLL_S = 0.05
 
@@ -77,7 +79,10 @@ def measure(system, tools, result):
         servers = Servers(plan(), tools.servers[system], tools, timeline=None)
     try:
         servers.prepare()
-        result.write_text(json.dumps(interrupted_snapshot(servers) | catch_up(servers)))
+        rows = {}
+        for case in (interrupted_snapshot, catch_up, catch_up_beside_writes, overload):
+            rows |= case(servers)
+        result.write_text(json.dumps(rows))
     finally:
         servers.kill(*servers.processes)
         shutil.rmtree(servers.dir)
@@ -123,6 +128,44 @@ def catch_up(servers):
             *map(reached, (0.05, 0.95))
         ),
     }
+
+
+def write(client, share, seconds):
+    """Write at a share of the observer's bandwidth, and return the last zxid."""
+    value = os.urandom(WRITE_BYTES)
+    interval = WRITE_BYTES / (share * MBIT * 125_000)
+    start = time.monotonic()
+    for number in range(1, round(seconds / interval) + 1):
+        result = client.set_async("/", value)
+        time.sleep(max(0, start + number * interval - time.monotonic()))
+    return result.get().mzxid
+
+
+def seconds_until_current(servers, client, share):
+    """Keep writing, and return the time until the observer is less than a second behind."""
+    start = time.monotonic()
+    target = client.exists("/").mzxid
+    while time.monotonic() < start + LIMIT_S:
+        latest = write(client, share, 1)
+        if last_zxid(servers, OBSERVER) >= target:
+            break
+        target = latest
+    return time.monotonic() - start
+
+
+def catch_up_beside_writes(servers):
+    with connected(servers.host(1)) as client:
+        with servers.isolating(OBSERVER):
+            write(client, 0.6, 4)
+        seconds = seconds_until_current(servers, client, 0.6)
+    return {f"Time to catch up beside writes at 60 % of the link (s, at most {LIMIT_S})": seconds}
+
+
+def overload(servers):
+    with connected(servers.host(1)) as client:
+        write(client, 1.5, 4)
+        seconds = seconds_until_current(servers, client, 0.1)
+    return {f"Time to catch up after 4 s at 150 % of the link (s, at most {LIMIT_S})": seconds}
 
 
 def interrupted_snapshot(servers):
