@@ -140,7 +140,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             && progress.idle <= config.heartbeat;
         let is_in_transit = has_advanced || self.state.congested.contains(peer);
         let acked = self.broadcast().acked[&peer];
-        if !is_in_transit && !progress.is_stalled {
+        if !is_in_transit && !self.waits_for_fetch(peer) {
             let bytes = config.flow_control.map(|it| it.repeat_bytes);
             let window = Window {
                 count: config.repeat_window,
@@ -153,6 +153,16 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             self.announce_last_proposal(peer);
         }
         self.repeat_commit(peer);
+    }
+
+    /// Returns whether the leader repeats transactions to a learner only on request.
+    ///
+    /// If a long backlog is lost, the learner would mistake the short repetitions for it. It would
+    /// not repeat its request, and would receive only one repetition in each round trip.
+    fn waits_for_fetch(&self, peer: ServerId) -> bool {
+        let progress = self.state.progress(peer);
+        let in_flight = progress.backlog.zip(self.zab.config.flow_control);
+        progress.is_stalled || in_flight.is_some_and(|(it, flow)| it.bytes > flow.repeat_bytes)
     }
 
     /// Sends each streaming learner enough to notice that it has missed a message.
@@ -176,9 +186,9 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
 
     /// Handles an Ack that reports no progress. It is a heartbeat or a delayed message, or
     /// the learner's disk was replaced. The learner may be stuck at a gap, so the leader resends
-    /// the next transaction, unless the learner is stalled or congested.
+    /// the next transaction, unless the learner is congested or must fetch it.
     pub(crate) fn on_duplicate_ack(&mut self, peer: ServerId, zxid: Zxid) {
-        if !self.state.progress(peer).is_stalled && !self.state.congested.contains(peer) {
+        if !self.waits_for_fetch(peer) && !self.state.congested.contains(peer) {
             let window = Window {
                 count: 1,
                 ..Window::ALL

@@ -258,6 +258,20 @@ fn learner_that_is_far_behind_receives_more_than_its_first_gap() {
 }
 
 #[test]
+fn lost_backlog_is_repeated_only_on_request() {
+    let mut cluster = ensemble();
+    write(&mut cluster, 1);
+    cluster.cut_one_way(LEADER, s(1));
+    write(&mut cluster, 9);
+    fetch(&mut cluster, 1, 1);
+    cluster.sent.clear();
+    cluster.run_ms(250);
+    assert_eq!(count(&cluster, LEADER, s(1), is_data), 0);
+    cluster.heal();
+    cluster.until("the learner has caught up", Cluster::converged);
+}
+
+#[test]
 fn lost_request_is_repeated_with_a_growing_timeout() {
     let mut cluster = ensemble();
     write_without(&mut cluster, 1, 9);
