@@ -16,9 +16,10 @@ use std::time::Instant;
 
 /// The number of packets that a receiver may leave without an immediate acknowledgement.
 pub(super) const MAX_UNACKNOWLEDGED_PACKETS: u8 = 4;
-/// The window after a handshake or an outage. quinn spreads it over a round trip. Its default of ten
-/// packets would add three round trips to each recovery.
-const INITIAL_WINDOW_BYTES: u64 = 120_000;
+/// The window after a handshake or an outage, which quinn spreads over a round trip. Its default of
+/// ten packets adds almost three round trips to each recovery. A hundred packets delay the recovery
+/// of a link with 1 Mbit/s.
+const INITIAL_WINDOW_BYTES: u64 = 64 * 1200;
 
 /// Builds controllers that ignore the loss of packets which were sent before the path worked.
 pub(super) struct Factory;
