@@ -223,19 +223,26 @@ impl<P: Payload> Step<'_, '_, P> {
         let (Some(leader), Some(broadcast)) = (self.state.leading(), self.state.broadcast()) else {
             return snapshot.zxid;
         };
-        let is_expected =
-            |peer| leader.active.contains(peer) || self.state.progress(peer).may_return;
         let history = &self.state.storage.history;
-        let acked = broadcast.acked.iter();
-        let acked = acked.filter_map(|(peer, zxid)| is_expected(*peer).then_some(*zxid));
+        let limit = self.zab.learner_log_limit(snapshot);
+        let acked = broadcast.acked.iter().filter_map(|(peer, zxid)| {
+            if leader.active.contains(*peer) {
+                return Some((*zxid, limit));
+            }
+            // A learner that returns should receive the snapshot if that is smaller than the log.
+            let may_return = self.state.progress(*peer).may_return;
+            may_return.then(|| (*zxid, P::snapshot_weight(&snapshot.state)))
+        });
         // The target of an inactive learner counts too. A learner sends nothing while it saves a
         // snapshot, which can take longer than the peer timeout.
         let targets = broadcast.progress.values().filter_map(|it| it.sync_target);
 
-        let limit = self.zab.learner_log_limit(snapshot);
-        let needed = acked.chain(targets);
-        let fitting = needed.filter(|after| fits(history, *after, snapshot.zxid, limit));
-        fitting.min().unwrap_or(snapshot.zxid)
+        let needed = acked.chain(targets.map(|target| (target, limit)));
+        let fitting = needed.filter(|(after, limit)| fits(history, *after, snapshot.zxid, *limit));
+        fitting
+            .map(|(after, _)| after)
+            .min()
+            .unwrap_or(snapshot.zxid)
     }
 }
 

@@ -346,20 +346,6 @@ fn log_is_kept_for_a_learner_only_if_all_of_it_fits() {
 }
 
 #[test]
-fn log_is_kept_during_an_outage_until_the_peer_timeout() {
-    for (outage_ms, kept) in [(500, 3), (1100, 0)] {
-        let mut cluster = ensemble();
-        cluster.cut(LEADER, s(1));
-        cluster.input(LEADER, Msg::Links([s(2), s(4)].into_iter().collect()));
-        write(&mut cluster, 3);
-        cluster.run_ms(outage_ms);
-        assert!(!leader(&cluster).partners().contains(s(1)));
-        cluster.snapshot(LEADER);
-        assert_eq!(leader(&cluster).storage().history.entries().len(), kept);
-    }
-}
-
-#[test]
 fn log_after_a_snapshot_in_transit_is_kept_within_the_limit() {
     let mut cluster = ensemble();
     write(&mut cluster, 1);

@@ -66,6 +66,27 @@ fn snapshot_resumes_under_another_leader() {
 }
 
 #[test]
+fn log_is_kept_during_a_short_outage_unless_the_snapshot_is_smaller() {
+    for (outage_ms, bytes, is_kept) in [
+        (2000, 10, true),
+        (2000, 200_000, false),
+        (11_000, 10, false),
+    ] {
+        let mut ensemble = Ensemble::serving(SHORT_LOG, 1);
+        let follower = ensemble.learners()[0];
+        ensemble.grow(1);
+        ensemble.cut(|from, to| [from, to].contains(&follower));
+        ensemble.run_ms(outage_ms);
+        for _ in 0..30 {
+            ensemble.assert_write_within(bytes, 200);
+        }
+        let history = |sid| &ensemble.state(sid).zab().storage().history;
+        let has_log = history(ensemble.leader()).start() <= history(follower).last_zxid();
+        assert_eq!(has_log, is_kept, "{outage_ms} ms, {bytes} bytes");
+    }
+}
+
+#[test]
 fn distant_learner_catches_up_although_writes_continue() {
     // One window of a megabyte per round trip would be slower than these 6 MB/s.
     let load = |ensemble: &mut Ensemble, seconds: u64| {
