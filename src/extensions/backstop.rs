@@ -174,12 +174,15 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 broadcast.acked.get(&id).copied()
             }
         };
-        let mut receivers = self.transfer_peers().iter();
-        if receivers.any(|peer| acked(peer) < Some(committed)) {
+        let voters = self.voter_config().voters();
+        let congested = self.state.congested.intersection(&self.leader().active);
+        let receivers = self
+            .transfer_peers()
+            .union(&congested.intersection(&voters));
+        if receivers.iter().any(|peer| acked(peer) < Some(committed)) {
             self.set_timer(Timer::Commit);
             return StepOutcome::Handled;
         }
-        let voters = self.voter_config().voters();
         let late = voters.iter().filter(|id| acked(*id) <= Some(committed));
         let reason = ElectionReason::CannotCommit(late.collect());
         self.step_down(reason)

@@ -125,6 +125,23 @@ fn learner_catches_up_at_the_speed_of_its_link_after_a_burst() {
 }
 
 #[test]
+fn leader_waits_for_a_commit_while_a_voter_catches_up() {
+    let mut ensemble = Ensemble::serving(USUAL, 1);
+    let epoch = ensemble.epoch();
+    let followers = ensemble.learners();
+    ensemble.set_bandwidth(followers[0], 2);
+    ensemble.cut(|from, to| [from, to].contains(&followers[0]));
+    // The link needs longer than syncLimit for these 4 MB.
+    ensemble.load(2000, 1, 2000);
+    ensemble.cut(|_, _| false);
+    ensemble.run_ms(1500);
+    ensemble.kill(followers[1]);
+    let took_ms = ensemble.assert_write_within(10, 25_000);
+    assert!(took_ms > 10_000, "{took_ms}");
+    assert_eq!(ensemble.epoch(), epoch);
+}
+
+#[test]
 fn late_packets_do_not_reduce_the_throughput() {
     let mut ensemble = Ensemble::serving(USUAL, 1);
     ensemble.set_latency_ms(30);
