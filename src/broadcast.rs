@@ -161,10 +161,19 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             self.broadcast_mut().acked.insert(peer, zxid);
             self.record_advance(peer, zxid);
         }
+        if zxid >= self.last_for(peer) {
+            self.record_return(peer);
+        }
+        self.continue_backlog(peer, zxid);
         if !was_streaming {
-            self.bring_up_to_date(peer);
-        } else {
-            self.continue_backlog(peer, zxid);
+            // After an outage, the Ack may be old, and its sender may discard all proposals. After
+            // a stall, the learner may already have them. It therefore fetches what it lacks.
+            if previous.is_some() && self.zab.config.flow_control.is_some() {
+                self.reveal_gap(peer);
+                self.repeat_commit(peer);
+            } else {
+                self.bring_up_to_date(peer);
+            }
         }
         if self.catches_up(peer, zxid) {
             let leader = self.on_caught_up(peer);

@@ -54,7 +54,8 @@ impl<P: Payload> State<P> {
     /// New transactions must not overtake them. They would take the bandwidth that the learner
     /// needs to catch up, and it would discard them once its buffer for early messages is full.
     pub(crate) fn has_unsent_backlog(&self, peer: ServerId) -> bool {
-        self.progress(peer).backlog.is_some_and(|it| it.has_unsent)
+        let progress = self.progress(peer);
+        progress.may_return || progress.backlog.is_some_and(|it| it.has_unsent)
     }
 
     /// Returns this leader's record of a learner, or the default if it has none.
@@ -92,7 +93,8 @@ impl<P: Payload> Zab<P> {
 impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Counts a learner as active. If the leader had dropped it, sends it what it missed.
     pub(crate) fn activate(&mut self, peer: ServerId) {
-        if self.leader().active.contains(peer) {
+        let has_returned = self.record_return(peer);
+        if self.leader().active.contains(peer) && !has_returned {
             return;
         }
         self.active_mut().insert(peer);
@@ -103,8 +105,20 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// compaction during a short outage would otherwise cost the transfer of a snapshot.
     pub(crate) fn expect_return(&mut self, peer: ServerId) {
         if self.leader().active.contains(peer) {
-            self.update_progress(peer, |it| it.may_return = true);
+            self.update_progress(peer, |it| {
+                it.may_return = true;
+                it.backlog = None;
+            });
         }
+    }
+
+    /// Records that a learner accepts transactions. Returns whether its link had failed before.
+    pub(crate) fn record_return(&mut self, peer: ServerId) -> bool {
+        let was_absent = self.state.progress(peer).may_return;
+        if was_absent {
+            self.update_progress(peer, |it| it.may_return = false);
+        }
+        was_absent
     }
 
     /// Records that a learner has acknowledged `zxid`, which it had not acknowledged before.
@@ -114,6 +128,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 sync_target: progress.sync_target.filter(|target| *target > zxid),
                 catch_up_target: progress.catch_up_target,
                 backlog: progress.backlog,
+                may_return: progress.may_return,
                 has_advanced: true,
                 ..Progress::default()
             };

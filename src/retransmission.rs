@@ -148,9 +148,8 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 ..Window::ALL
             };
             self.send_entries(peer, acked, window);
-        } else if !is_in_transit && acked >= self.state.committed {
-            // The commit point cannot reveal this learner's gap, and a quorum may need the learner.
-            self.announce_last_proposal(peer);
+        } else if !is_in_transit {
+            self.reveal_gap(peer);
         }
         self.repeat_commit(peer);
     }
@@ -162,7 +161,9 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     fn waits_for_fetch(&self, peer: ServerId) -> bool {
         let progress = self.state.progress(peer);
         let in_flight = progress.backlog.zip(self.zab.config.flow_control);
-        progress.is_stalled || in_flight.is_some_and(|(it, flow)| it.bytes > flow.repeat_bytes)
+        progress.is_stalled
+            || progress.may_return
+            || in_flight.is_some_and(|(it, flow)| it.bytes > flow.repeat_bytes)
     }
 
     /// Sends each streaming learner enough to notice that it has missed a message.
@@ -171,14 +172,24 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             // One transaction is enough to reveal a gap. Probes are frequent, so whole windows
             // could fill a narrow link with duplicates.
             let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
-            if !is_in_transit && self.broadcast().acked[&peer] < self.last_for(peer) {
+            let is_behind = self.broadcast().acked[&peer] < self.last_for(peer);
+            if !is_in_transit && is_behind && !self.state.progress(peer).may_return {
                 self.announce_last_proposal(peer);
             }
             self.repeat_commit(peer);
         }
     }
 
-    fn repeat_commit(&mut self, peer: ServerId) {
+    /// Sends a learner the last proposal if the commit point cannot reveal its gap. A quorum may
+    /// need that learner.
+    pub(crate) fn reveal_gap(&mut self, peer: ServerId) {
+        let acked = self.broadcast().acked[&peer];
+        if acked >= self.state.committed && acked < self.last_for(peer) {
+            self.announce_last_proposal(peer);
+        }
+    }
+
+    pub(crate) fn repeat_commit(&mut self, peer: ServerId) {
         if self.broadcast().established {
             self.send_commit(peer, self.state.committed);
         }
@@ -213,8 +224,10 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         if self.zab.config.flow_control.is_none() || !history.covers(fetch.after) {
             return StepOutcome::Ignored(Ignored::Malformed);
         }
+        let is_compacted = fetch.after < history.start();
+        self.record_return(peer);
         let is_congested = self.state.congested.contains(peer);
-        if fetch.after < history.start() {
+        if is_compacted {
             if !is_congested {
                 self.send_snapshot(peer);
             }

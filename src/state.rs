@@ -172,7 +172,8 @@ pub struct Progress {
     pub idle: Duration,
     /// Whether `idle` has exceeded [`stall_timeout`](crate::FlowControl::stall_timeout).
     pub is_stalled: bool,
-    /// Whether the learner has lost its link, and has been silent for less than the peer timeout.
+    /// Whether the learner has lost its link, and has neither returned nor timed out. An Ack does
+    /// not prove its return, because the link may deliver one from before the outage.
     pub may_return: bool,
     /// The missed transactions that the leader is sending, until the learner has acknowledged them.
     pub backlog: Option<Backlog>,

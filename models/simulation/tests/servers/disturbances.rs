@@ -142,6 +142,24 @@ fn leader_waits_for_a_commit_while_a_voter_catches_up() {
 }
 
 #[test]
+fn missed_transactions_cross_a_narrow_link_once_and_in_order() {
+    for (latency_ms, outage_ms) in [(1, 2000), (25, 1800), (25, 2000), (100, 1900), (100, 2200)] {
+        let mut ensemble = Ensemble::serving(USUAL, 1);
+        let follower = ensemble.learners()[0];
+        ensemble.set_latency_ms(latency_ms);
+        ensemble.run_ms(2000);
+        ensemble.set_bandwidth(follower, 2);
+        ensemble.cut(|from, to| [from, to].contains(&follower));
+        ensemble.load(1500, 1, 2000);
+        ensemble.run_ms(outage_ms - 1500);
+        ensemble.cut(|_, _| false);
+        // The link needs 13 s.
+        let first_ms = ensemble.within(2000, |it| it.lag(follower) < 1500);
+        ensemble.within(16_000 - first_ms, |it| it.lag(follower) == 0);
+    }
+}
+
+#[test]
 fn late_packets_do_not_reduce_the_throughput() {
     let mut ensemble = Ensemble::serving(USUAL, 1);
     ensemble.set_latency_ms(30);
