@@ -188,7 +188,8 @@ impl Service {
             self.end(env); // ZooKeeper cannot reattach a connection.
         }
         self.begin_period(env, epoch);
-        self.role = ServingRole::Learner(Forwarder::new(env.config, leader, self.period, epoch));
+        let forwarder = Forwarder::new(env.config.forwarding, leader, self.period, epoch);
+        self.role = ServingRole::Learner(forwarder);
         self.review_addresses(env);
         self.resume(env);
     }
