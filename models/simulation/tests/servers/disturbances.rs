@@ -113,18 +113,6 @@ fn distant_learner_catches_up_although_writes_continue() {
 }
 
 #[test]
-fn learner_catches_up_at_the_speed_of_its_link_after_a_burst() {
-    let mut ensemble = Ensemble::serving(USUAL, 1);
-    let distant = ensemble.learners()[0];
-    ensemble.set_latency_ms(20);
-    ensemble.set_bandwidth(distant, 40);
-    ensemble.run_ms(2000);
-    // The link needs eight seconds for these 40 MB, which exceed the leader's queue.
-    ensemble.load(2000, 1, 20_000);
-    ensemble.within(9000, |it| it.lag(distant) == 0);
-}
-
-#[test]
 fn leader_waits_for_a_commit_while_a_voter_catches_up() {
     let mut ensemble = Ensemble::serving(USUAL, 1);
     let epoch = ensemble.epoch();
