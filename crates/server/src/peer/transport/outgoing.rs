@@ -25,8 +25,8 @@ use tokio::sync::mpsc::Receiver;
 /// The log stream is congested while more than this many bytes are unacknowledged. The messages of
 /// discovery stay below this size, so they never hold up synchronization.
 pub(crate) const CONGESTED_BYTES: usize = 16 << 10;
-/// A queue accepts a message of any length while it has less than this many bytes. It must have
-/// room for the actor's window of missed transactions.
+/// A queue accepts a message of any length while it has less than this many bytes. The limit must
+/// exceed the actor's window of missed transactions.
 pub(crate) const MAX_QUEUED_BYTES: usize = 20 << 20;
 /// The largest congestion window, and the limit on the unacknowledged data of a transfer. It fills
 /// 300 Mbit/s with a round trip of 200 ms.
