@@ -108,8 +108,9 @@ class Run:
             return self.clients[-1]
 
         watchers = []
+        # A fault can hit different servers in the two systems, so all servers have equal clients.
+        timeout_s = self.random.choice(self.plan["timeouts_s"])
         for home in self.plan["homes"]:
-            timeout_s = self.random.choice(self.plan["timeouts_s"])
             add(Reader, home, timeout_s)
             add(Writer, home, timeout_s)
             watchers.append(add(Watcher, home, timeout_s))

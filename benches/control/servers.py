@@ -17,7 +17,9 @@ from harness.ensemble import PRODUCTION_SETTINGS, Ensemble
 from harness.network import PORT, Network
 from harness.process import eventually, sh
 
-KINDS = "Pause Kill Restart Isolation SlowDisk HungDisk DegradedNetwork Connections".split()
+# The faults that impair one server until they end.
+LASTING_KINDS = "Pause Kill Restart Isolation SlowDisk HungDisk".split()
+KINDS = [*LASTING_KINDS, "DegradedNetwork", "Connections"]
 # The table of relay.c.
 HOSTS = 8
 LINK = struct.Struct("6d")
@@ -47,6 +49,8 @@ class Servers(Ensemble):
         self.faults = []
         # The last zxid of each server whose latest response has reported it as the leader.
         self.leaders = {}
+        # The server that now takes the place of each server of the plan.
+        self.places = {sid: sid for sid in self.ids}
         self.network = Network(self.ids)
         self.links = shared_file(f"{self.dir}/links", HOSTS * HOSTS * LINK.size)
         self.disks = {sid: shared_file(f"{self.home(sid)}.disk", 8) for sid in self.ids}
@@ -168,19 +172,27 @@ class Servers(Ensemble):
         self._update_tables()
 
     async def _aim(self, fault):
-        """Return the server that a fault hits."""
-        if fault["target"] == "any":
-            return fault["server"]
+        """Return the server that a fault hits.
+
+        The systems replace their leaders at different times. For their faults to remain equal, the
+        current leader and the first one exchange their places in the plan. A server keeps its place
+        during a fault, so the same faults coincide on one server in both systems.
+        """
         await asyncio.gather(*map(self._poll, self.ids))
-        # Overlapping faults with one target hit one server. Otherwise the system that replaces its
-        # leader sooner would lose more servers.
-        for other in self.faults:
-            if other["target"] == fault["target"] and other["kind"] != "DegradedNetwork":
-                return other["server"]
-        leader = max(self.leaders, key=self.leaders.get, default=None)
+        faulty = {it["server"] for it in self.faults if it["kind"] in LASTING_KINDS}
+        if not faulty:
+            self.places = {sid: sid for sid in self.ids}
+        first = self.voters[-1]
+        previous = self.places[first]
+        leader = max(self.leaders, key=self.leaders.get, default=previous)
+        if not faulty & {previous, leader}:
+            exchange = {previous: leader, leader: previous}
+            self.places = {place: exchange.get(sid, sid) for place, sid in self.places.items()}
         if fault["target"] == "leader":
-            return leader or fault["server"]
-        return leader % len(self.ids) + 1 if leader == fault["server"] else fault["server"]
+            return self.places[first]
+        if fault["target"] != "any" and fault["server"] == first:
+            return self.places[first % len(self.ids) + 1]
+        return self.places[fault["server"]]
 
     def _active(self, kind, sid=None):
         return [it for it in self.faults if it["kind"] == kind and sid in (None, it["server"])]
