@@ -55,7 +55,11 @@ impl Cluster {
         if self.checks_refinement {
             self.check_refinement(event, before, effects);
         }
-        // Sending a message affects the invariants only through this flag.
+        if let (Some(before), Some(after)) = (before, &self.nodes[&id].state) {
+            let sent = Vec::from_iter(effects.sent.iter().map(|it| (it.dst, &it.message)));
+            self.record.left_behind |= invariants::leaves_behind(&self.zab, before, after, &sent);
+        }
+        // Without a change, a message affects the invariants only through this flag.
         if self.invariants.is_empty() || !(effects.changed || self.record.sent_before_durable) {
             return;
         }

@@ -184,7 +184,7 @@ pub fn serving_adopted_history<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 
 /// Invariant: a leader sends each streaming follower the commit point and every proposal after the
 /// follower's acknowledgement. With flow control, a follower that starts streaming receives enough
-/// to notice what it lacks.
+/// to notice what it lacks, and new proposals wait behind those that it has missed.
 pub fn late_joiner_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     unless_flagged(e.record.left_behind)
 }
@@ -210,6 +210,12 @@ pub fn leaves_behind<P: Payload>(
     sent: &[(ServerId, &Message<P>)],
 ) -> bool {
     left_behind(zab, before, after, sent).is_some()
+}
+
+/// Returns whether a leader's new proposals wait behind those that a learner has missed.
+fn has_backlog<P: Payload>(leader: &State<P>, peer: ServerId) -> bool {
+    let progress = leader.progress(peer);
+    progress.may_return || progress.backlog.is_some_and(|it| it.has_unsent)
 }
 
 /// A message that a leader failed to send.
@@ -245,7 +251,15 @@ pub(super) fn left_behind<P: Payload>(
         let to_peer = || sent.iter().filter(|(to, _)| to == peer);
         let last = after.storage().history.last_zxid();
         let may_fetch = !known && zab.config.flow_control.is_some();
-        let is_required = |zxid| !may_fetch || (zxid == last && zxid > after.committed());
+        // A later commit point reveals the gap as well as the last proposal does.
+        let needs_last = *zxid >= after.committed();
+        let is_required = |zxid| {
+            if may_fetch {
+                needs_last && zxid == last
+            } else {
+                !has_backlog(before, *peer) && !has_backlog(after, *peer)
+            }
+        };
         let mut required = after
             .storage()
             .history
