@@ -27,18 +27,20 @@ from .run import run_isolated
 from .timeline import Span
 
 HERE = Path(__file__).resolve().parent
+# The plans whose disadvantages are listed in the known failures.
+SEEDS = "301-340"
 # The number of rounds of a plan that may be discarded.
 SPARE_ROUNDS = 3
 
 # A temporary directory, the commands by system and by library, and the two helpers in C.
 Tools = namedtuple("Tools", "directory servers drivers relay flushes")
-Result = namedtuple("Result", "spans values violations")
+Result = namedtuple("Result", "spans values violations faults")
 
 
 def add_arguments(add):
     add_program(add)
     kinds = f"seeds, ranges, JSON files, {', '.join(plans.NAMED)}"
-    add("--plans", nargs="+", default=["1-40"], metavar="PLAN", help=f"{kinds} (default: 1-40)")
+    add("--plans", nargs="+", default=[SEEDS], metavar="PLAN", help=f"{kinds} (default: {SEEDS})")
     add("--rounds", type=int, default=1, help="the least number of rounds per plan (default: 1)")
     add("--repeats", type=int, default=2, help="how often a disadvantage must recur (default: 2)")
     add("--jobs", type=int, default=1, help="the plans that run at the same time (default: 1)")
@@ -107,6 +109,12 @@ def compare(options, tools, named_plan):
         found = verdict.worse(rounds, "keepright", "ZooKeeper")
         if len(rounds) >= options.rounds and (not found or len(rounds) > options.repeats):
             lines += ["", report.table(rounds), ""]
+            if found and not verdict.hit_same_servers(results):
+                replayed = replay(plan, tools, directory / str(number), results)
+                if replayed and not verdict.flaw(replayed):
+                    lines += ["With ZooKeeper's faults on the same servers as keepright's:", ""]
+                    lines += [report.table([replayed]), ""]
+                    found = verdict.worse([*rounds, replayed], "keepright", "ZooKeeper")
             known = {key: verdict.known_failures(name, *key) for key in found}
             lines += sorted({f"Known failure: {it}" for ids in known.values() for it in ids})
             for measure, library in (key for key in found if not known[key]):
@@ -135,10 +143,22 @@ def run_round(plan, tools, directory):
     return None
 
 
+def replay(plan, tools, directory, results):
+    """Run ZooKeeper with the faults that keepright had in a round. Return None if the run fails.
+
+    A fault that follows keepright's leader can hit every server in turn, and thus also the clients
+    that have moved away from it, while on ZooKeeper it hits only one.
+    """
+    plan = plan | {"faults": results["keepright"].faults}
+    tools = tools._replace(servers={"ZooKeeper": tools.servers["ZooKeeper"]})
+    replayed = run_round(plan, tools, directory / "same-servers")
+    return replayed and results | replayed
+
+
 def read_result(file):
     record = json.loads(file.read_text())
     spans = [Span(**span) for span in record["spans"]]
-    return Result(spans, verdict.measure(spans), record["violations"])
+    return Result(spans, verdict.measure(spans), record["violations"], record["faults"])
 
 
 def digest(data):

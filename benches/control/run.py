@@ -92,7 +92,8 @@ class Run:
         for span in self.timeline.unfinished():
             self.timeline.end(span)
         violations = [*verdict.check_locks(self.timeline.spans), *self.check_writes()]
-        return {"unix_time": began, "violations": violations, "spans": self.timeline.spans}
+        record = {"unix_time": began, "faults": self.servers.injected}
+        return record | {"violations": violations, "spans": self.timeline.spans}
 
     def spawn(self, coroutine):
         self.tasks.append(self.group.create_task(coroutine))

@@ -47,6 +47,8 @@ class Servers(Ensemble):
         self.voters = [it["id"] for it in plan["servers"] if not it["observer"]]
         # The faults that are in effect, each with the server that it has hit.
         self.faults = []
+        # The same for all faults so far.
+        self.injected = []
         # The last zxid of each server whose latest response has reported it as the leader.
         self.leaders = {}
         # The server that now takes the place of each server of the plan.
@@ -140,7 +142,8 @@ class Servers(Ensemble):
     async def inject(self, fault):
         await self.timeline.reach(fault["at_ms"] / 1000)
         sid = await self._aim(fault)
-        fault = fault | {"server": sid}
+        fault = fault | {"server": sid, "target": "server"}
+        self.injected.append(fault)
         span = self.timeline.begin("fault", "server", sid, fault["kind"])
         self.faults.append(fault)
         self._apply(sid)
@@ -178,6 +181,8 @@ class Servers(Ensemble):
         current leader and the first one exchange their places in the plan. A server keeps its place
         during a fault, so the same faults coincide on one server in both systems.
         """
+        if fault["target"] == "server":
+            return fault["server"]
         await asyncio.gather(*map(self._poll, self.ids))
         faulty = {it["server"] for it in self.faults if it["kind"] in LASTING_KINDS}
         if not faulty:

@@ -62,6 +62,15 @@ def flaw(results):
     return None
 
 
+def hit_same_servers(results):
+    """Return whether each fault of a round has hit the same server in both systems."""
+    one, other = (
+        {(it["at_ms"], it["server"]) for it in result.faults if it["kind"] != "DegradedNetwork"}
+        for result in results.values()
+    )
+    return one == other
+
+
 def known_failures(plan_name, measure, library):
     """Return the ids of the known failures that list a disadvantage."""
 
