@@ -3,6 +3,7 @@
 use crate::sites::{Path, Sites};
 use keepright_service::PeerMsg;
 use keepright_types::rng::Rng;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The additional one-way delay on a congested link.
@@ -56,6 +57,8 @@ pub struct Network {
     pub loss_percent: u64,
     /// The longest additional delay in a degraded network.
     pub jitter_ms: u64,
+    /// If datagrams keep their order, the time at which the latest one on each path arrives.
+    pub last_arrivals: Option<BTreeMap<(usize, usize), Duration>>,
 }
 
 impl Network {
@@ -70,6 +73,7 @@ impl Network {
             degraded_until: Duration::ZERO,
             loss_percent: 0,
             jitter_ms: 0,
+            last_arrivals: None,
         }
     }
 
@@ -99,7 +103,13 @@ impl Network {
             return [None; 2];
         }
         let delay = self.occupy(now, (from, to), path, bytes) + path.latency;
-        self.degrade(now, delay)
+        let delays = self.degrade(now, delay);
+        let (Some(arrivals), [_, Some(delay)]) = (&mut self.last_arrivals, delays) else {
+            return delays;
+        };
+        let last = arrivals.entry((from, to)).or_default();
+        *last = (*last).max(now + delay);
+        [None, Some(*last - now)]
     }
 
     /// Applies loss, jitter and duplication. Returns the delay of each copy that arrives.

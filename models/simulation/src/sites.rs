@@ -58,6 +58,15 @@ impl Sites {
         }
     }
 
+    /// Moves a machine to a site of its own, with this latency to all others.
+    pub fn separate(&mut self, machine: usize, latency: Duration) {
+        self.remote.push(Path {
+            latency,
+            ..self.local
+        });
+        self.of_machine[machine] = self.remote.len();
+    }
+
     /// Delays a share of the packets within a site by `late`.
     pub fn reorder(&mut self, percent: u64, late: Duration) {
         self.local.reorder_percent = percent;

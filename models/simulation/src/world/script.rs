@@ -260,6 +260,16 @@ impl Script {
         self.world.network.sites = Sites::single(self.world.machines.len(), millis(ms));
     }
 
+    /// Sets the one-way latency between one server and all others.
+    pub fn set_distance_ms(&mut self, sid: u8, ms: u64) {
+        self.world.network.sites.separate(index(sid), millis(ms));
+    }
+
+    /// Makes a delayed datagram hold up the later ones on its path, as a queue does.
+    pub fn keep_order(&mut self) {
+        self.world.network.last_arrivals.get_or_insert_default();
+    }
+
     /// Delays a share of the datagrams on all links, so that later ones overtake them.
     pub fn reorder(&mut self, percent: u64, late_ms: u64) {
         self.world.network.sites.reorder(percent, millis(late_ms));

@@ -233,3 +233,40 @@ fn status_reports_loss_and_a_peer_that_sends_no_packets() {
     assert_eq!(ensemble.link(1, 2).problem, Some(Problem::NoPackets));
     assert!(ensemble.link(1, 3).is_up);
 }
+
+#[test]
+fn distant_leader_moves_although_it_pauses_repeatedly() {
+    let mut ensemble = Ensemble::new(USUAL, 1);
+    ensemble.set_distance_ms(3, 200);
+    ensemble.kill(2);
+    ensemble.run_ms(8000);
+    ensemble.start(2);
+    ensemble.run_ms(4000);
+    assert_eq!(ensemble.leader(), 3);
+    for _ in 0..3 {
+        ensemble.pause_ms(3, 1000);
+        ensemble.run_ms(6300);
+    }
+    assert_ne!(ensemble.leader(), 3);
+}
+
+/// The slowest write of a run takes a second without loss, and a round trip takes half of that.
+#[test]
+fn lost_packet_delays_a_light_load_by_about_one_round_trip() {
+    let longest_write_ms = |seed| {
+        let mut ensemble = Ensemble::serving(USUAL, seed);
+        let follower = ensemble.learners()[0];
+        ensemble.connect(follower);
+        ensemble.run_ms(2000);
+        ensemble.keep_order();
+        ensemble.degrade(10, 300);
+        let pending = (1..=50).map(|sent| {
+            ensemble.write(100);
+            ensemble.run_ms(100);
+            sent - ensemble.writes(follower)
+        });
+        100 * pending.max().unwrap()
+    };
+    let mean_ms = (0..30).map(longest_write_ms).sum::<i32>() / 30;
+    assert!(mean_ms < 2900, "{mean_ms} ms");
+}

@@ -3,7 +3,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::congestion::MAX_UNACKNOWLEDGED_PACKETS;
-use super::links::{Activity, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
+use super::links::{Activity, HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
 use crate::peer::encoding::{Decoder, Received};
 use crate::peer::status::{Path, Problem};
@@ -28,11 +28,19 @@ const MIN_PAYLOAD_BYTES: u16 = 1200;
 /// next message leaves sooner, and carries it.
 const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
 
+/// The round trip that quinn assumes and reports before its first sample, also after an outage. The
+/// odd value distinguishes it from a measurement.
+const UNMEASURED_RTT: Duration = Duration::from_nanos(100_000_001);
+
 /// The silence, in addition to a round trip, from which the response to a heartbeat is overdue.
 const OVERDUE_TICKS: u32 = 3;
 
 /// A time within which QUIC's retransmission timer fires. quinn doubles it at most 16 times.
 const MAX_RETRANSMISSION_DELAY: Duration = Duration::from_secs(10 << 16);
+
+/// The longest time by which overdue messages advance that timer. After a loss, the congestion
+/// window does not grow for this time.
+const MAX_RETRANSMISSION_LEAD: Duration = Duration::from_secs(1);
 
 /// The reason why a server closes a connection. It is sent to the other end.
 #[derive(Serialize, Deserialize)]
@@ -61,7 +69,7 @@ pub(super) fn parameters(remote: SocketAddr, large_packets: bool) -> Arc<Transpo
     let mut config = TransportConfig::default();
     config
         .max_idle_timeout(None) // The failure detector closes silent connections.
-        .initial_rtt(Duration::from_millis(100))
+        .initial_rtt(UNMEASURED_RTT)
         .congestion_controller_factory(Arc::new(super::congestion::Factory))
         .mtu_discovery_config(Some(discovery))
         .ack_frequency_config(Some(acks))
@@ -117,8 +125,9 @@ pub(crate) struct Connection {
     is_recovering: bool,
     /// Whether a datagram has arrived since the last tick.
     has_datagrams: bool,
-    /// The round-trip time at the last tick.
+    /// The smoothed and the shortest round trip, at the last tick that had a measurement.
     pub(super) rtt: Duration,
+    pub(super) min_rtt: Duration,
     stall: Option<Stall>,
     /// Whether a stream may have new data.
     pub(crate) is_readable: bool,
@@ -161,6 +170,7 @@ impl Connection {
             is_recovering: false,
             has_datagrams: false,
             rtt: Duration::ZERO,
+            min_rtt: Duration::ZERO,
             stall: None,
             is_readable: false,
             is_dirty: true,
@@ -187,7 +197,10 @@ impl Connection {
             let received = self.quic.stats().frame_rx;
             frames = received.acks + received.stream + received.datagram + received.ping;
             acks = received.acks;
-            self.rtt = self.quic.rtt();
+            if self.quic.min_rtt() != UNMEASURED_RTT {
+                self.rtt = self.quic.rtt();
+                self.min_rtt = self.quic.min_rtt();
+            }
         }
         let is_quiet = std::mem::replace(&mut self.frames, frames) == frames;
         let has_ack = std::mem::replace(&mut self.acks, acks) != acks;
@@ -198,6 +211,9 @@ impl Connection {
         if self.detect_black_hole(is_quiet) {
             self.quic.path_changed(now);
         }
+        if !is_quiet {
+            self.retransmit_overdue(now);
+        }
         self.awaits_packet &= is_quiet;
         self.activity = match (is_quiet, self.awaits_packet) {
             (false, _) => Activity::Received,
@@ -207,7 +223,21 @@ impl Connection {
         self.quiet = self.activity.count(self.quiet);
         self.age = self.age.saturating_add(1);
         self.since_heartbeat = self.since_heartbeat.saturating_add(1);
-        self.outgoing.repetitions.tick();
+        self.outgoing.tick();
+    }
+
+    /// Repeats lost packets sooner while the connection has little to send.
+    ///
+    /// The tolerance for reordering protects the congestion window, which a few messages do not
+    /// need. It would delay them by a further round trip for each loss. quinn cannot change it for
+    /// an open connection, so this fires the timer early.
+    fn retransmit_overdue(&mut self, now: Instant) {
+        let age = self.outgoing.age();
+        if age >= ticks(self.rtt) + 2 && !self.outgoing.is_congested() {
+            let lead = (HEARTBEAT_INTERVAL * age).min(MAX_RETRANSMISSION_LEAD);
+            self.quic.handle_timeout(now + lead);
+            self.is_dirty = true;
+        }
     }
 
     /// Continues after an outage, now that packets arrive again.

@@ -60,7 +60,9 @@ struct Queue {
     unsent: VecDeque<Bytes>,
     /// A reference to each unacknowledged chunk. quinn does not report acknowledgements, but it
     /// drops its own reference when the peer has acknowledged the whole chunk.
-    unacknowledged: VecDeque<Bytes>,
+    unacknowledged: VecDeque<Chunk>,
+    /// The number of ticks so far.
+    tick: u32,
     /// The size of `open` and `unacknowledged`.
     bytes: usize,
     /// The number of acknowledged bytes so far.
@@ -70,7 +72,26 @@ struct Queue {
     batches: BTreeMap<Zxid, (Zxid, usize)>,
 }
 
+/// A part of a stream, and the tick at which it was queued.
+struct Chunk {
+    bytes: Bytes,
+    queued_at: u32,
+}
+
 impl Outgoing {
+    /// Advances time by one tick.
+    pub(super) fn tick(&mut self) {
+        self.repetitions.tick();
+        for queue in [&mut self.control, &mut self.log] {
+            queue.tick = queue.tick.wrapping_add(1);
+        }
+    }
+
+    /// Returns the age of the oldest unacknowledged message in ticks, apart from a transfer.
+    pub(super) fn age(&self) -> u32 {
+        self.control.age().max(self.log.age())
+    }
+
     /// Returns whether a message has only transactions that are already in transit.
     pub(crate) fn is_in_transit(&self, message: &PeerMsg) -> bool {
         range(message).is_some_and(|(after, last)| self.log.is_in_transit(after, last))
@@ -164,6 +185,10 @@ impl Outgoing {
             queue.release();
         }
         self.source.take_if(|it| it.is_closed() && it.is_empty());
+        self.is_congested()
+    }
+
+    pub(super) fn is_congested(&self) -> bool {
         self.has_transfer() || self.log.bytes > CONGESTED_BYTES
     }
 
@@ -269,12 +294,27 @@ impl Queue {
 
     fn push(&mut self, chunk: Bytes) {
         self.unsent.push_back(chunk.clone());
-        self.unacknowledged.push_back(chunk);
+        self.unacknowledged.push_back(Chunk {
+            bytes: chunk,
+            queued_at: self.tick,
+        });
+    }
+
+    fn age(&self) -> u32 {
+        let oldest = self.unacknowledged.iter().find(|it| !it.bytes.is_unique());
+        oldest.map_or(0, |it| self.tick.wrapping_sub(it.queued_at))
     }
 
     fn release(&mut self) {
-        while self.unacknowledged.front().is_some_and(Bytes::is_unique) {
-            let length = self.unacknowledged.pop_front().map_or(0, |it| it.len());
+        while self
+            .unacknowledged
+            .front()
+            .is_some_and(|it| it.bytes.is_unique())
+        {
+            let length = self
+                .unacknowledged
+                .pop_front()
+                .map_or(0, |it| it.bytes.len());
             (self.bytes, self.released) = (self.bytes - length, self.released + length);
         }
         while let Some(entry) = self

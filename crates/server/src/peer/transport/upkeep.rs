@@ -110,8 +110,7 @@ impl Transport {
             if let (Some(link), Some(rtt)) = (&mut peer.link, rtt) {
                 link.tick(self.own.tick, activity, rtt);
                 if let Some(primary) = peer.primary.and_then(|it| self.connections.get(&it)) {
-                    link.distance
-                        .tick(primary.rtt, primary.quic.min_rtt(), is_loaded);
+                    link.distance.tick(primary.rtt, primary.min_rtt, is_loaded);
                 }
             }
         }
