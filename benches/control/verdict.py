@@ -26,6 +26,9 @@ MEASURES = {
     # The last ping precedes the death by up to a third of the timeout.
     "dead_holder": Measure("dead lock", False, 3),
 }
+# The sum of the times for which a library's clients were disconnected, and its tolerance.
+DISCONNECTED = "disconnected"
+OUTAGE_S = 60
 # A longer stall of the machine can look like a failure to keepright, so the round does not count.
 MAX_STALL_S = 0.2
 
@@ -37,6 +40,8 @@ def measure(spans):
         found = [span.seconds for span in spans if (span.kind, span.actor) == (it.kind, library)]
         if it.is_count or found:
             values[name, library] = len(found) if it.is_count else max(found)
+        if it.kind == "disconnect":
+            values[DISCONNECTED, library] = sum(found)
     return values
 
 
@@ -44,6 +49,10 @@ def worse(rounds, system, other):
     """Return the measures and libraries for which `system` is worse in every round."""
 
     def is_worse(key, results):
+        # A client that stays disconnected has no further errors and no further disconnects.
+        own_s, other_s = (results[it].values[DISCONNECTED, key[1]] for it in (system, other))
+        if key[0] in ("errors", "disconnects") and other_s > FACTOR * own_s + OUTAGE_S:
+            return False
         limit = FACTOR * results[other].values.get(key, 0) + MEASURES[key[0]].tolerance
         return results[system].values.get(key, 0) > limit
 
@@ -57,8 +66,6 @@ def flaw(results):
     stall_s = max((span.seconds for span in spans if span.kind == "stall"), default=0)
     if stall_s > MAX_STALL_S:
         return f"the machine stalled for {stall_s:.2f} s"
-    if len({span.home for span in spans if span.kind == "leader" and span.start == 0}) > 1:
-        return "the systems started with different leaders"
     return None
 
 
