@@ -270,3 +270,26 @@ fn lost_packet_delays_a_light_load_by_about_one_round_trip() {
     let mean_ms = (0..30).map(longest_write_ms).sum::<i32>() / 30;
     assert!(mean_ms < 2900, "{mean_ms} ms");
 }
+
+#[test]
+fn late_or_lost_packets_of_a_light_load_do_not_delay_the_next_burst() {
+    let burst_ms = |(late_percent, loss_percent)| {
+        let mut ensemble = Ensemble::serving(USUAL, 1);
+        ensemble.set_latency_ms(70);
+        ensemble.reorder(late_percent, 80);
+        ensemble.degrade(loss_percent, 0);
+        for _ in 0..750 {
+            ensemble.write(100);
+            ensemble.run_ms(20);
+        }
+        ensemble.reorder(0, 0);
+        ensemble.degrade(0, 0);
+        ensemble.run_ms(2000);
+        ensemble.assert_write_within(1_000_000, 20_000)
+    };
+    let [usual, late, lost] = [(0, 0), (3, 0), (0, 3)].map(burst_ms);
+    assert!(
+        late.max(lost) < 2 * usual,
+        "{late} and {lost} instead of {usual} ms"
+    );
+}

@@ -5,9 +5,12 @@
 //! needs half a minute to fill a long path. So would the loss of its own first packets, if the
 //! outage ends later in their direction.
 //!
+//! A loss under a light load does not reduce the window either. Such a load does not let the window
+//! grow again, so the reductions would accumulate and delay the next burst.
+//!
 //! Spec: `spec/server/server.md`.
 
-use super::outgoing::WINDOW_BYTES;
+use super::outgoing::{CONGESTED_BYTES, WINDOW_BYTES};
 use quinn_proto::RttEstimator;
 use quinn_proto::congestion::{Controller, ControllerFactory, CubicConfig};
 use std::any::Any;
@@ -20,6 +23,8 @@ pub(super) const MAX_UNACKNOWLEDGED_PACKETS: u8 = 4;
 /// ten packets adds almost three round trips to each recovery. A hundred packets delay the recovery
 /// of a link with 1 Mbit/s.
 const INITIAL_WINDOW_BYTES: u64 = 64 * 1200;
+/// The most bytes in flight under a light load, including the overhead of small packets.
+const LIGHT_LOAD_BYTES: u64 = 2 * CONGESTED_BYTES as u64;
 
 /// Builds controllers that ignore the loss of packets which were sent before the path worked.
 pub(super) struct Factory;
@@ -30,6 +35,8 @@ struct Cubic {
     mtu: u16,
     /// The time at which the first of its packets to be acknowledged was sent.
     works_since: Option<Instant>,
+    /// Whether little was in flight at the last acknowledgement, and nothing waited to be sent.
+    has_light_load: bool,
 }
 
 impl ControllerFactory for Factory {
@@ -41,6 +48,7 @@ impl ControllerFactory for Factory {
             created_at: now,
             mtu,
             works_since: None,
+            has_light_load: false,
         })
     }
 }
@@ -53,7 +61,7 @@ impl Controller for Cubic {
         is_persistent: bool,
         bytes: u64,
     ) {
-        if self.works_since.is_some_and(|it| sent >= it) {
+        if !self.has_light_load && self.works_since.is_some_and(|it| sent >= it) {
             (self.inner).on_congestion_event(now, sent, is_persistent, bytes);
         }
     }
@@ -65,6 +73,10 @@ impl Controller for Cubic {
         // quinn leaves slow start only after a loss, by which time the window has doubled twice more.
         let must_not_grow = idle || self.inner.window() >= u64::from(WINDOW_BYTES);
         self.inner.on_ack(now, sent, bytes, must_not_grow, rtt);
+    }
+
+    fn on_end_acks(&mut self, _now: Instant, in_flight: u64, idle: bool, _largest: Option<u64>) {
+        self.has_light_load = idle && in_flight <= LIGHT_LOAD_BYTES;
     }
 
     fn on_mtu_update(&mut self, mtu: u16) {

@@ -3,7 +3,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::congestion::MAX_UNACKNOWLEDGED_PACKETS;
-use super::links::{Activity, HEARTBEAT_INTERVAL, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
+use super::links::{Activity, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
 use crate::peer::encoding::{Decoder, Received};
 use crate::peer::status::{Path, Problem};
@@ -37,10 +37,6 @@ const OVERDUE_TICKS: u32 = 3;
 
 /// A time within which QUIC's retransmission timer fires. quinn doubles it at most 16 times.
 const MAX_RETRANSMISSION_DELAY: Duration = Duration::from_secs(10 << 16);
-
-/// The longest time by which overdue messages advance that timer. After a loss, the congestion
-/// window does not grow for this time.
-const MAX_RETRANSMISSION_LEAD: Duration = Duration::from_secs(1);
 
 /// The reason why a server closes a connection. It is sent to the other end.
 #[derive(Serialize, Deserialize)]
@@ -228,14 +224,15 @@ impl Connection {
 
     /// Repeats lost packets sooner while the connection has little to send.
     ///
-    /// The tolerance for reordering protects the congestion window, which a few messages do not
-    /// need. It would delay them by a further round trip for each loss. quinn cannot change it for
-    /// an open connection, so this fires the timer early.
+    /// The tolerance for reordering protects the congestion window, which a light load does not
+    /// [reduce](super::congestion). It would only add a round trip to each loss. quinn cannot change
+    /// it for an open connection, so this fires the timer early.
     fn retransmit_overdue(&mut self, now: Instant) {
         let age = self.outgoing.age();
         if age >= ticks(self.rtt) + 2 && !self.outgoing.is_congested() {
-            let lead = (HEARTBEAT_INTERVAL * age).min(MAX_RETRANSMISSION_LEAD);
-            self.quic.handle_timeout(now + lead);
+            // The smoothed round trip lags behind a rising delay. With two round trips or more, the
+            // validation of a peer's new address could time out before its response arrives.
+            self.quic.handle_timeout(now + self.rtt * 3 / 2);
             self.is_dirty = true;
         }
     }
