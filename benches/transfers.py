@@ -18,6 +18,8 @@ import time
 from functools import partial
 from pathlib import Path
 
+from kazoo.exceptions import ConnectionLoss
+
 from benches.common import UsageError, add_program, find_program, print_header, print_rows
 from benches.control import build_server_tools
 from benches.control.servers import ZNODE_BYTES, Servers
@@ -81,7 +83,13 @@ def measure(system, tools, result):
         servers.prepare()
         rows = {}
         for case in (interrupted_snapshot, catch_up, catch_up_beside_writes, overload):
-            rows |= case(servers)
+            try:
+                rows |= case(servers)
+            except ConnectionLoss:
+                problem = f"{system} has dropped the writer in the case {case.__name__}"
+                assert system != "keepright", problem
+                print(f"{problem}, so its remaining rows are empty.", flush=True)
+                break
         result.write_text(json.dumps(rows))
     finally:
         servers.kill(*servers.processes)

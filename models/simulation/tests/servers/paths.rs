@@ -243,9 +243,13 @@ fn distant_leader_moves_although_it_pauses_repeatedly() {
     ensemble.start(2);
     ensemble.run_ms(4000);
     assert_eq!(ensemble.leader(), 3);
-    for _ in 0..3 {
-        ensemble.pause_ms(3, 1000);
-        ensemble.run_ms(6300);
+    for round in 0..8 {
+        ensemble.pause_ms(3, 900);
+        ensemble.run_ms(3000 + 13 * round);
+        for sid in [1, 2] {
+            let round_trip = ensemble.links(sid).transport().round_trips()[&ServerId(3)];
+            assert_eq!(round_trip, Some(Duration::from_millis(400)));
+        }
     }
     assert_ne!(ensemble.leader(), 3);
 }
