@@ -3,7 +3,8 @@
 The observer's links have a round trip of 200 ms and 200 Mbit/s. It first restarts with an empty
 disk, while its links fail for 2 s every 9 s. It then misses a burst of writes during an outage, and
 another one while writes continue. Finally, writes exceed its bandwidth for a few seconds. Each server
-has a network namespace, so the benchmark needs root.
+has a network namespace, so the benchmark needs root. The four servers share one disk, which limits
+the last two cases unless TMPDIR is on a tmpfs.
 """
 
 import contextlib
