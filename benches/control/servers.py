@@ -51,8 +51,8 @@ class Servers(Ensemble):
         self.injected = []
         # The last zxid of each server whose latest response has reported it as the leader.
         self.leaders = {}
-        # The server that now takes the place of each server of the plan.
-        self.places = {sid: sid for sid in self.ids}
+        # The server that now has the role of each server of the plan.
+        self.roles = {sid: sid for sid in self.ids}
         self.network = Network(self.ids)
         self.links = shared_file(f"{self.dir}/links", HOSTS * HOSTS * LINK.size)
         self.disks = {sid: shared_file(f"{self.home(sid)}.disk", 8) for sid in self.ids}
@@ -178,7 +178,7 @@ class Servers(Ensemble):
         """Return the server that a fault hits.
 
         The systems replace their leaders at different times. For their faults to remain equal, the
-        current leader and the first one exchange their places in the plan. A server keeps its place
+        current leader and the first one exchange their roles in the plan. A server keeps its role
         during a fault, so the same faults coincide on one server in both systems.
         """
         if fault["target"] == "server":
@@ -186,18 +186,18 @@ class Servers(Ensemble):
         await asyncio.gather(*map(self._poll, self.ids))
         faulty = {it["server"] for it in self.faults if it["kind"] in LASTING_KINDS}
         if not faulty:
-            self.places = {sid: sid for sid in self.ids}
+            self.roles = {sid: sid for sid in self.ids}
         first = self.voters[-1]
-        previous = self.places[first]
+        previous = self.roles[first]
         leader = max(self.leaders, key=self.leaders.get, default=previous)
         if not faulty & {previous, leader}:
             exchange = {previous: leader, leader: previous}
-            self.places = {place: exchange.get(sid, sid) for place, sid in self.places.items()}
+            self.roles = {role: exchange.get(sid, sid) for role, sid in self.roles.items()}
         if fault["target"] == "leader":
-            return self.places[first]
+            return self.roles[first]
         if fault["target"] != "any" and fault["server"] == first:
-            return self.places[first % len(self.ids) + 1]
-        return self.places[fault["server"]]
+            return self.roles[first % len(self.ids) + 1]
+        return self.roles[fault["server"]]
 
     def _active(self, kind, sid=None):
         return [it for it in self.faults if it["kind"] == kind and sid in (None, it["server"])]
