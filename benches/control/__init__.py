@@ -28,7 +28,7 @@ from .timeline import Span
 
 HERE = Path(__file__).resolve().parent
 # The plans whose disadvantages are listed in the known failures.
-SEEDS = "301-340"
+SEEDS = "401-440"
 # The number of rounds of a plan that may be discarded.
 SPARE_ROUNDS = 3
 
