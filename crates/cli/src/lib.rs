@@ -14,6 +14,8 @@ mod serve;
 mod shell;
 mod tenants;
 
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use data::backup;
 use data::backup_series;
@@ -196,7 +198,7 @@ fn parse_and_run() -> ExitCode {
     let command = || docs::with_groups(Arguments::command(), &GROUPS);
     let matches = with_all_positionals(command()).try_get_matches();
     let matches = matches.or_else(|_| command().try_get_matches());
-    let arguments = matches.and_then(|it| Arguments::from_arg_matches(&it));
+    let arguments = matches.and_then(|it| parse(&it));
     let Arguments { command, global } = arguments.unwrap_or_else(|error| {
         // clap also returns the output of --help and --version as an error.
         console::exit_on_write_error(error.print());
@@ -224,6 +226,22 @@ fn parse_and_run() -> ExitCode {
         let is_usage = error.is::<shell::UsageError>();
         ExitCode::from(if is_usage { EXIT_USAGE } else { failure })
     })
+}
+
+/// Converts the arguments, and rejects them if they name the servers twice. HOSTS may still override
+/// the environment, which clap's own conflicts would not allow.
+fn parse(matches: &clap::ArgMatches) -> Result<Arguments, clap::Error> {
+    let arguments = Arguments::from_arg_matches(matches)?;
+    let mut commands = std::iter::successors(Some(matches), |it| Some(it.subcommand()?.1));
+    let has_hosts = match &arguments.command {
+        Command::Shell(options) => options.has_hosts(),
+        _ => commands.any(|it| it.try_contains_id("hosts").unwrap_or(false)),
+    };
+    if has_hosts && matches.value_source("server") == Some(ValueSource::CommandLine) {
+        let problem = "both HOSTS and --server name the servers; remove one of them\n";
+        return Err(clap::Error::raw(ErrorKind::ArgumentConflict, problem));
+    }
+    Ok(arguments)
 }
 
 /// Makes each optional first argument required. Otherwise clap takes it for the second one if an option

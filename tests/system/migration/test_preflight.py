@@ -175,8 +175,8 @@ def test_udp_must_work_in_both_directions(keepright, zookeeper):
 def test_a_heavy_server_cannot_be_spared(keepright, zookeeper, whitelist):
     lines = [KEY, "group.1=1:2:3", "weight.3=3", f"4lw.commands.whitelist={whitelist}"]
     servers = Hosts(keepright, zookeeper, "KZZ", lines).started()
-    expect(status(servers), 1, "no quorum without server 3")
-    expect(status(servers, "--server=2"), 0, "can spare server 2")
+    expect(status(servers), 1, "no quorum without server 3.* with --replace")
+    expect(status(servers, "--replace=2"), 0, "can spare server 2")
 
 
 def test_a_check_or_a_start_beside_zookeeper_changes_nothing(keepright, zookeeper):

@@ -109,7 +109,7 @@ class Migration:
     def next_server(self, order, kind):
         for sid in order:
             is_due = self.servers.kinds[sid] != kind
-            if is_due and self.servers.migration_status(f"--server={sid}")["next_step"]:
+            if is_due and self.servers.migration_status(f"--replace={sid}")["next_step"]:
                 return sid
         return None
 

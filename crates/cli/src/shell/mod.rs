@@ -91,6 +91,15 @@ struct Shell {
     is_interrupted: Cell<bool>,
 }
 
+impl Options {
+    /// Returns whether the arguments begin with the servers.
+    pub fn has_hosts(&self) -> bool {
+        let is_hosts =
+            |word: &str| word == "-server" || !(word.starts_with('-') || is_command(word));
+        self.rest.first().is_some_and(|word| is_hosts(word))
+    }
+}
+
 /// Runs the command from the arguments, the commands from a pipe, or an interactive session.
 pub fn run(options: &Options, global: &Global) -> Result<()> {
     let (hosts, command) = split_hosts(&options.rest, global)?;

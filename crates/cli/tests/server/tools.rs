@@ -44,6 +44,32 @@ fn a_benchmark_counts_its_responses_and_leaves_no_znode() {
 }
 
 #[test]
+fn hosts_override_the_environment_but_not_the_option() {
+    let mut server = Server::start("");
+    drop(server.client());
+    let host = format!("127.0.0.1:{}", server.port);
+    for line in [
+        "ready HOST --server other",
+        "migrate status HOST --server 2",
+        "--server other limit list HOST",
+        "shell --server other HOST create /a",
+        "--server other shell -server HOST create /a",
+    ] {
+        let line = line.replace("HOST", &host);
+        let (_, error, code) = run(&line.split(' ').collect::<Vec<_>>(), "");
+        assert!(error.contains("both HOSTS and --server"), "{line}: {error}");
+        assert_ne!(code, 0, "{line}");
+    }
+    let (children, ..) = run(&["shell", "--server", &host, "ls", "/"], "");
+    assert_eq!(children, "[zookeeper]");
+    let mut ready = keepright();
+    ready
+        .args(["ready", &host])
+        .env("KEEPRIGHT_SERVER", "other");
+    assert!(ready.output().unwrap().status.success());
+}
+
+#[test]
 fn the_tools_use_tls_and_verify_the_server() {
     let port = free_port();
     let keys = format!(

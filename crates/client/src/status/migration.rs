@@ -283,7 +283,7 @@ impl MigrationStatus {
         (!membership.is_quorum(&membership.voters.difference(&own))).then(|| {
             format!(
                 "there is no quorum without {}, so its replacement would interrupt the service; \
-                 add voters, or select another server with --server",
+                 add voters, or select another server with --replace",
                 server.name()
             )
         })
