@@ -128,6 +128,41 @@ fn nat_rebinding_causes_no_election() {
     }
 }
 
+/// The retransmissions after the outage must not abort the validation of the new address. Each
+/// further validation would cost several padded datagrams.
+#[test]
+fn nat_rebinding_hardly_prolongs_a_short_outage() {
+    let delay_and_bytes = |seed, rebinds| {
+        let mut ensemble = Ensemble::serving(BEHIND_NAT, seed);
+        let follower = ensemble.learners()[0];
+        let link = [ensemble.leader(), follower];
+        ensemble.connect(follower);
+        ensemble.set_latency_ms(40);
+        ensemble.run_ms(3000 + 7 * seed);
+        let outage = 25..40 + seed as i32;
+        let pending = (1..=150).map(|sent| {
+            let is_down = outage.contains(&sent);
+            ensemble.cut(|from, to| is_down && link.contains(&from) && link.contains(&to));
+            if rebinds && sent == outage.end {
+                ensemble.rebind(follower, false);
+            }
+            ensemble.write(100);
+            ensemble.run_ms(20);
+            sent - ensemble.writes(follower)
+        });
+        (20 * pending.max().unwrap(), ensemble.take_sent_bytes())
+    };
+    for seed in 0..4 {
+        let (usual_ms, usual_bytes) = delay_and_bytes(seed, false);
+        let (ms, bytes) = delay_and_bytes(seed, true);
+        assert!(ms <= usual_ms + 80, "{ms} instead of {usual_ms} ms");
+        assert!(
+            bytes < usual_bytes + 40_000,
+            "{bytes} instead of {usual_bytes} bytes"
+        );
+    }
+}
+
 /// With NAT, the old flows lead to the old address forever. Without it, DNS never changes here.
 #[test]
 fn server_that_moves_rejoins_despite_stale_translations_or_names() {
