@@ -1,5 +1,6 @@
 //! The faults that need real files, a real transport or a client port.
 
+use super::MAX_UNREAD_BYTES;
 use crate::promises::client::persistent_create;
 use crate::promises::faults::FaultKind;
 use crate::world::procedures::Action;
@@ -161,7 +162,8 @@ fn growing_responses() -> Vec<Request> {
         watch: false,
     };
     let mut requests = vec![persistent_create(path(), 100_000)];
-    requests.extend(vec![Request::MultiRead(vec![read; 10]); 12]);
+    let count = MAX_UNREAD_BYTES / 1_000_000 + 2;
+    requests.extend(vec![Request::MultiRead(vec![read; 10]); count]);
     requests.push(Request::Delete {
         path: path(),
         version: -1,
