@@ -494,3 +494,26 @@ fn peer_does_not_time_out_while_a_transfer_makes_progress() {
     cluster.run_ms(1100);
     assert!(!cluster.state(s(1)).serving());
 }
+
+#[test]
+fn learner_fetches_a_dropped_response_as_soon_as_its_disk_has_caught_up() {
+    let fetches = |it: &Cluster| count(it, s(1), LEADER, |it| matches!(it, Message::Fetch(_)));
+    let mut cluster = ensemble();
+    write(&mut cluster, 1);
+    cluster.run_ms(20);
+    cluster.hang_disk(s(1));
+    cluster.cut_one_way(LEADER, s(1));
+    assert!((2..=12).all(|number| cluster.write(number)));
+    cluster.run_ms(50);
+    cluster.deliver(&commit(s(1), 12));
+    cluster.until("the learner has sent its request", |it| fetches(it) == 1);
+    for after in 1..10 {
+        cluster.deliver(&batch(s(1), after, after + 1));
+    }
+    assert_eq!(cluster.state(s(1)).storage.history.last_zxid(), z(1, 9));
+    cluster.run_ms(10);
+    assert_eq!(fetches(&cluster), 1);
+    cluster.resume_disk(s(1));
+    cluster.fire(s(1), Timer::Fetch);
+    assert_eq!(fetches(&cluster), 2);
+}

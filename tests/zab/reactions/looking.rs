@@ -4,7 +4,7 @@ use super::{Row, Situation, check_all, write_disk};
 use crate::cluster::{Cluster, config, s, set, z};
 use keepright_properties::Writes;
 use keepright_types::{Epoch, Zxid};
-use keepright_zab::{Divergence, Fitness, Message, Msg, PeerRole, Status, lineage};
+use keepright_zab::{Divergence, Fitness, LeaderProcess, Message, Msg, PeerRole, Status, lineage};
 
 /// Starts one server whose history ends at 1.2. Servers 1 to 5 vote, and server 6 is an observer.
 fn started(id: u64) -> Cluster {
@@ -189,4 +189,21 @@ fn status_reactions_match_the_recorded_ones() {
         },
     ];
     check_all("looking.txt", &situations);
+}
+
+#[test]
+fn server_that_lacks_commits_shares_the_penalty_of_a_crashed_leader() {
+    let crashed = LeaderProcess {
+        id: s(3),
+        incarnation: 7,
+        has_restarted: true,
+    };
+    for (committed, has_crashed, penalty) in [(3, true, 1), (2, true, 0), (3, false, 0)] {
+        let cluster = after([status(2, 3, |it| {
+            it.facts.committed = z(1, committed);
+            it.crashed_leaders.extend(has_crashed.then_some(crashed));
+        })]);
+        let own = cluster.zab.status(s(1), cluster.state(s(1)));
+        assert_eq!(own.penalty, penalty, "{committed}, {has_crashed}");
+    }
 }

@@ -184,3 +184,24 @@ fn changes<'a>(tree: &Tree, body: &'a TxnBody) -> Vec<(&'a str, i64)> {
         | TxnBody::FailedMulti(_) => Vec::new(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserve_follows_the_limit_in_both_directions() {
+        let tree = Tree::default();
+        let full = tree.logical_size();
+        let growth = Growth {
+            tree: &tree,
+            body: &TxnBody::Multi(Vec::new()),
+            size: full + full / 32,
+        };
+        let client = (SessionId(1), IpAddr::from([127, 0, 0, 1]));
+        let mut reserve = Reserve::after(&tree);
+        let limits = [full, full + full / 8, full];
+        let admitted = limits.map(|limit| reserve.admits(limit, client, &growth));
+        assert_eq!(admitted, [false, true, false], "{limits:?}");
+    }
+}

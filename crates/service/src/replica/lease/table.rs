@@ -260,3 +260,30 @@ pub(super) fn cost_of(output: &ClientOutput) -> usize {
         _ => cost::ENTRY,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use keepright_types::ServerId;
+
+    /// ZooKeeper can expire a session exactly one timeout after its renewal.
+    #[test]
+    fn read_timeout_ends_before_a_zookeeper_leader_can_expire_the_session() {
+        let mut config = Config::new(ServerId(1), 0, Duration::from_secs(2));
+        config.is_migrating = true;
+        for timeout_ms in [4000, 6500, 40_000] {
+            let lease = Lease {
+                start_ms: 0,
+                late_ms: None,
+                session: SessionId(1),
+                timeout_ms,
+                scope: Scope::Global,
+            };
+            let Msg::Lease(Some(last_write)) = lease.deadline(&config, 0) else {
+                panic!("a global session has a deadline");
+            };
+            let warning = last_write + lease.timeout() * 2 / 3;
+            assert!(warning <= lease.timeout(), "{warning:?}");
+        }
+    }
+}

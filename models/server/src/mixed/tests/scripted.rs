@@ -7,10 +7,11 @@ use crate::mixed::zookeeper::{Disk, ZooKeeper};
 use keepright_service::migration::{Event, Link, Notification, Output, Packet, PeerState, Problem};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::VersionedList;
-use keepright_zab::{Entry, Snapshot, StateSummary, Timer};
+use keepright_zab::{Entry, Facts, Fitness, Message, PeerRole, Snapshot, StateSummary, Timer};
 use std::sync::Arc;
 
 const ID: ServerId = ServerId(1);
+const PEER: ServerId = ServerId(2);
 const LEADER: ServerId = ServerId(3);
 const EPOCH: Epoch = Epoch(2);
 
@@ -114,6 +115,16 @@ impl Script {
         ));
     }
 
+    /// Delivers a status of a LOOKING keepright server. Its facts are this server's after `change`.
+    fn receive_status(&mut self, change: impl FnOnce(&mut Facts)) {
+        let mut status = self.setup.zab.status(ID, &self.server.zab);
+        status.role = PeerRole::Looking(None);
+        status.fitness = Fitness::Unable;
+        status.is_serving = false;
+        change(&mut status.facts);
+        self.handle(Event::Peer(PEER, Message::Status(status.into())));
+    }
+
     fn receive(&mut self, packets: Vec<Packet<Zxids>>) {
         for packet in packets {
             self.handle(Event::Received(Link::Leader(LEADER), packet));
@@ -174,6 +185,41 @@ fn server_that_has_reached_a_winner_does_not_return_to_its_former_leader() {
         script.notify(LEADER, PeerState::Leading);
         let expected = if has_reached { winner } else { LEADER };
         assert_eq!(script.last_dialed(), Some(expected));
+    }
+}
+
+#[test]
+fn learner_reports_the_latest_epoch_of_any_voter() {
+    let mut script = Script::start();
+    script.receive_status(|it| it.accepted_epoch = Epoch(9));
+    script.notify(LEADER, PeerState::Leading);
+    script.handle(Event::Connected(LEADER));
+    let info = Packet::Info {
+        id: ID,
+        accepted_epoch: Epoch(9),
+        is_observer: false,
+    };
+    assert_eq!(script.take_sent(), [info]);
+}
+
+#[test]
+fn learner_sends_its_list_to_a_peer_with_other_voters() {
+    for is_outdated in [false, true] {
+        let mut script = Script::join();
+        script.receive(vec![
+            Packet::Diff,
+            Packet::NewLeader(EPOCH, None),
+            Packet::UpToDate,
+        ]);
+        script.receive_status(|it| {
+            if is_outdated {
+                it.voter_info.now.voters.remove(LEADER);
+            }
+        });
+        script.effects.clear();
+        script.handle(Event::Poll);
+        let notifies = |it: &Effect| matches!(it, Effect::Gateway(Output::Notify(PEER, _)));
+        assert_eq!(script.effects.iter().any(notifies), is_outdated);
     }
 }
 
