@@ -1,6 +1,7 @@
 """Starts Apache ZooKeeper with each configuration in crates/server/src/config/tests/as_zookeeper.txt, and
 compares the result with that file."""
 
+import contextlib
 import json
 import re
 import socket
@@ -73,6 +74,9 @@ def starts(row):
             end = time.monotonic() + LIMIT
             while server.poll() is None and time.monotonic() < end and not responses(ports["2181"]):
                 time.sleep(0.2)
+            # ZooKeeper serves on its plain port before it checks the settings of the secure one.
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                server.wait(3)
             return server.poll() is None
         finally:
             server.kill()
