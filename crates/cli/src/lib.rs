@@ -233,12 +233,15 @@ fn parse_and_run() -> ExitCode {
 fn parse(matches: &clap::ArgMatches) -> Result<Arguments, clap::Error> {
     let arguments = Arguments::from_arg_matches(matches)?;
     let mut commands = std::iter::successors(Some(matches), |it| Some(it.subcommand()?.1));
-    let has_hosts = match &arguments.command {
-        Command::Shell(options) => options.has_hosts(),
-        _ => commands.any(|it| it.try_contains_id("hosts").unwrap_or(false)),
+    let has_hosts = commands.any(|it| it.try_contains_id("hosts").unwrap_or(false));
+    let (name, is_given) = match &arguments.command {
+        Command::Shell(it) => ("HOSTS", it.has_hosts()),
+        Command::MoveLeader(it) => ("HOSTS", has_hosts && it.only_id().is_none()),
+        Command::Backup(it) => ("DIR", it.dir.is_some()),
+        _ => ("HOSTS", has_hosts),
     };
-    if has_hosts && matches.value_source("server") == Some(ValueSource::CommandLine) {
-        let problem = "both HOSTS and --server name the servers; remove one of them\n";
+    if is_given && matches.value_source("server") == Some(ValueSource::CommandLine) {
+        let problem = format!("both {name} and --server select a server; remove one of them\n");
         return Err(clap::Error::raw(ErrorKind::ArgumentConflict, problem));
     }
     Ok(arguments)

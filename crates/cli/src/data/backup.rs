@@ -33,7 +33,7 @@ Examples:
 #[derive(clap::Args)]
 pub struct Options {
     /// The dataDir of a keepright or ZooKeeper server.
-    dir: Option<PathBuf>,
+    pub dir: Option<PathBuf>,
     /// The backup file to create, or - for standard output.
     file: PathBuf,
     /// Treat FILE as a directory, and name the backup by the current time. After a successful

@@ -39,14 +39,20 @@ pub struct Options {
     timeout: u16,
 }
 
+impl Options {
+    /// Returns the only argument if it is a number. That is an id, because it is not a host name.
+    pub fn only_id(&self) -> Option<u64> {
+        let first = self.hosts.hosts.as_ref().filter(|_| self.id.is_none())?;
+        first.servers[0].host.parse().ok()
+    }
+}
+
 /// Requests the transfer, waits for the new leader, and prints the outcome.
 pub fn run(options: &Options, global: &Global) -> Result<()> {
     let login = global.login()?;
-    // A number alone is an id, because it is not a host name.
-    let only_id = || options.hosts.hosts.as_ref()?.servers[0].host.parse().ok();
-    let (hosts, id) = match (options.id, only_id()) {
-        (None, Some(id)) => (global.hosts(), Some(id)),
-        (id, _) => (options.hosts.or(global), id),
+    let (hosts, id) = match options.only_id() {
+        Some(id) => (global.hosts(), Some(id)),
+        None => (options.hosts.or(global), options.id),
     };
     let query = login.query();
     let discover = || status::discover(&hosts.servers, &query);

@@ -51,17 +51,21 @@ fn hosts_override_the_environment_but_not_the_option() {
     for line in [
         "ready HOST --server other",
         "migrate status HOST --server 2",
+        "move-leader HOST 2 --server other",
+        "backup data copy.tar.gz --server HOST",
         "--server other limit list HOST",
         "shell --server other HOST create /a",
         "--server other shell -server HOST create /a",
     ] {
         let line = line.replace("HOST", &host);
         let (_, error, code) = run(&line.split(' ').collect::<Vec<_>>(), "");
-        assert!(error.contains("both HOSTS and --server"), "{line}: {error}");
+        assert!(error.contains("and --server select"), "{line}: {error}");
         assert_ne!(code, 0, "{line}");
     }
     let (children, ..) = run(&["shell", "--server", &host, "ls", "/"], "");
     assert_eq!(children, "[zookeeper]");
+    let (_, error, _) = run(&["move-leader", "--server", &host, "2"], "");
+    assert!(!error.contains("and --server"), "{error}");
     let mut ready = keepright();
     ready
         .args(["ready", &host])
