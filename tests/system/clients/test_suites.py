@@ -108,6 +108,10 @@ def test_go(replace_java, spawn, tmp_path):
         r"/(\d+)/(\d+)`": r"/(\d+)[.\d]*/(\d+)`",
     }
     patch(source / "flw.go", formats)
+    # After this kill, a request fails unless the client has already noticed the closed connection.
+    kill = "ts.Servers[serverIndex].Srv.Stop()"
+    wait = "for zk.Server() == currentServer { time.Sleep(time.Millisecond) }"
+    patch(source / "dnshostprovider_test.go", {kill: f"{kill}; {wait}"})
     # One test expects the old `srvr` format, one reads an ACL without permission, which ZooKeeper
     # no longer allows, and two compare errors of old Go versions.
     skipped = ["FLWSrvr", "Auth", "EncodeShortBuffer", "DecodeShortBuffer"]
@@ -145,7 +149,6 @@ def test_rust_zookeeper_client():
     run(*command, "--", *skipped, cwd=source, env={"CARGO_PROFILE_DEV_LTO": "off"})
 
 
-@pytest.mark.settings(*SUITE_SETTINGS)
 def test_rust_tokio_zookeeper(servers):
     source = crate("tokio-zookeeper", "0.4.0")
     replacements = {
