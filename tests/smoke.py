@@ -84,7 +84,7 @@ def serves(address):
 def search_finds_the_recorded_number_of_states(_):
     bounds = "--servers=3 --timeouts=0 --crashes=1".split()
     (search,) = json.loads(run("check", "run", "election", *bounds, "--json"))["runs"]
-    assert (search["end"], search["distinct"]) == ("complete", 500), search
+    assert (search["end"], search["distinct"]) == ("complete", 1003), search
 
 
 def mutant_is_detected(_):

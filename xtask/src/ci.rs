@@ -16,6 +16,7 @@ const STEPS: &[Step] = &[
     // Installations mostly wait, so they run during the build.
     Step::new("install", install).starts_with("clippy"),
     Step::new("book", |sh, _| tools::book_pages(sh)),
+    Step::new("smoke", smoke),
     Step::new("counts", counts),
     Step::new("instructions", |sh, _| tools::bench(sh, &["instructions"])),
     Step::new("proof", proof),
@@ -95,6 +96,12 @@ fn install(sh: &Shell, _: &Options) -> Result<()> {
         tools::install(sh, "debian", name)?;
     }
     Ok(())
+}
+
+/// Keeps the test of the other platforms up to date.
+fn smoke(sh: &Shell, options: &Options) -> Result<()> {
+    let programs = programs(sh, options);
+    Ok(cmd!(sh, "python3 tests/smoke.py {programs}").run()?)
 }
 
 fn counts(sh: &Shell, options: &Options) -> Result<()> {

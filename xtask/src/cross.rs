@@ -52,13 +52,18 @@ fn arm(sh: &Shell, _: &Options) -> Result<()> {
     const TARGET: &str = "aarch64-unknown-linux-gnu";
     tools::install(sh, "debian", "aarch64")?;
     for package in ["keepright-check", "keepright"] {
-        cargo(sh, "build", TARGET)?.args(["-p", package]).run()?;
+        // The toolchain has only the source of this target's standard library.
+        cargo(sh, "build", TARGET)?
+            .args(["-p", package, "-Zbuild-std"])
+            .env("RUSTC_BOOTSTRAP", "1")
+            .run()?;
     }
     let programs = directory(sh, TARGET).join(TARGET).join("debug");
     let test = cmd!(sh, "python3 tests/smoke.py {programs} qemu-aarch64")
         .env("QEMU_LD_PREFIX", "/usr/aarch64-linux-gnu")
-        // Otherwise `check` would restart itself outside the emulator.
-        .env("GLIBC_TUNABLES", "");
+        // Otherwise the programs would restart themselves outside the emulator.
+        .env("GLIBC_TUNABLES", "")
+        .env("MIMALLOC_PAGE_RECLAIM_ON_FREE", "-1");
     Ok(test.run()?)
 }
 
@@ -67,7 +72,7 @@ fn directory(sh: &Shell, target: &str) -> PathBuf {
     tools::target(sh).join("cross").join(target)
 }
 
-/// Returns an unoptimized, incremental Cargo command, from a toolchain that has all the targets.
+/// Returns an unoptimized, incremental Cargo command, from the toolchain for other targets.
 fn cargo<'a>(sh: &'a Shell, action: &str, target: &str) -> Result<Cmd<'a>> {
     let bin = tools::install(sh, "conda", "cross")?;
     let host = env::consts::ARCH.to_uppercase();

@@ -45,8 +45,9 @@ CONDA = {
     "actionlint": "actionlint",
     "cargo-deny": "cargo-deny=0.19.0",
     "compose": "docker-compose",
-    "cross": "rust=1.96.0 rust-std-x86_64-pc-windows-msvc rust-std-aarch64-apple-darwin "
-    "rust-std-aarch64-unknown-linux-gnu",
+    # Without its own version, a standard library can come from another compiler.
+    "cross": "rust=1.96.0 rust-src=1.96.0 rust-std-x86_64-pc-windows-msvc=1.96.0 "
+    "rust-std-aarch64-apple-darwin=1.96.0",
     "helm": "kubernetes-helm",
     "llvm-tools": "llvm-tools=22.1.2",
     "solr": "apache-solr=10.0.0 openjdk=21",

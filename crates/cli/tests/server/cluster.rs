@@ -2,8 +2,7 @@
 
 use super::*;
 use keepright_client::requests::{create_with_mode, exists};
-use keepright_testing::{Ensemble, Error, Options, Role, ServerOptions, WriteFilter};
-use keepright_wire::jute;
+use keepright_testing::{Ensemble, Error, Options, Role, WriteFilter};
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpListener};
 
@@ -225,6 +224,9 @@ fn a_partitioned_leader_is_replaced_and_stays_out_until_the_partition_heals() {
 #[test]
 #[cfg(target_os = "linux")] // Only Linux keeps the new port reserved.
 fn the_proxy_follows_a_client_port_that_a_reconfig_has_moved() {
+    use keepright_testing::ServerOptions;
+    use keepright_wire::jute;
+
     let reconfigure = |client: &mut Client, line: &str| {
         let request = Request::Reconfig(jute::Reconfiguration {
             joining: line.to_owned(),
