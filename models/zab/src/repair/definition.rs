@@ -54,6 +54,7 @@ impl Definition for RepairModel {
             Bounds { servers: 4, empty_responses: 1, ..new(2, 0, 0, 2) },
             Bounds { swaps: 3, hangs: 1, ..new(3, 0, 0, 0) },
             Bounds { swaps: 2, hangs: 1, ..new(2, 1, 0, 0) },
+            Bounds { swaps: 1, ..new(0, 2, 0, 0) },
             Bounds { swaps: 3, copied_disk: true, ..new(2, 1, 0, 0) },
             Bounds { swaps: 2, copied_disk: true, servers: 5, ..new(1, 0, 0, 0) },
             Bounds { swaps: 1, copied_disk: true, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },

@@ -436,8 +436,11 @@ impl Ensemble {
 
     /// Connects all servers to `leader`, which proposes a write wherever it would propose a no-op.
     pub fn recover(&mut self, code: &Code, leader: ServerId) {
+        let epoch = self.server(leader).state.epoch();
         for id in self.ids() {
-            if self.server(id).state.epoch() != self.server(leader).state.epoch() {
+            // A server with an empty disk can propose the same epoch as another leader.
+            let state = &self.server(id).state;
+            if state.epoch() != epoch || state.leader(id) != Some(leader) {
                 self.restart(code, id);
             }
         }
