@@ -121,6 +121,9 @@ def ensemble_replaces_its_leader(work):
             connection = http.client.HTTPConnection(host)
             connection.request("POST", f"/{token}/{name}", json.dumps(arguments))
             response = json.load(connection.getresponse())
+            # The ensemble's own limit is shorter than LIMIT_S, which ends its process.
+            if "did not elect a leader within" in response.get("error", ""):
+                return control(name, **arguments)
             assert "error" not in response, response
             return response
 
