@@ -3,6 +3,8 @@
 //! They need root, Debian 12, `micromamba` and `npm`, and take about a day on two cores. Each step
 //! writes its output to `target/candidate/STEP.log`. A step that has passed on this commit is not
 //! repeated, so the same command continues after an interruption or a failure.
+//!
+//! Without access to GitHub, set `KEEPER_TESTS` (see `tests/system/clients/test_suites.py`).
 
 use crate::steps::{self, Options, Step};
 use crate::tools;
@@ -13,16 +15,23 @@ use xshell::{Shell, cmd};
 const STEPS: &[Step] = &[
     Step::new("known-failures", known_failures),
     Step::new("fresh-clone", fresh_clone),
+    // This includes the proof, and the searches of `--all`.
     Step::new("ci", |sh, _| xtask(sh, "ci")),
-    Step::new("searches", |sh, _| {
-        xtask(
-            sh,
-            "overnight --only models,large-searches,liveness,bugs,mutants",
-        )
-    }),
+    Step::new("large-searches", |sh, _| overnight(sh, "large-searches")),
+    Step::new("liveness", |sh, _| overnight(sh, "liveness")),
+    Step::new("bugs", |sh, _| overnight(sh, "bugs")),
+    Step::new("mutants", |sh, _| overnight(sh, "mutants")),
     Step::new("corpus", |sh, _| xtask(sh, "corpus")),
-    Step::new("simulations", simulations),
-    Step::new("control", |sh, _| xtask(sh, "bench control")),
+    Step::new("simulations", |sh, _| {
+        simulate(sh, "--runs 20000 --without mixed,servers")
+    }),
+    Step::new("mixed-simulations", |sh, _| {
+        simulate(sh, "--runs 5000 --with mixed")
+    }),
+    Step::new("server-simulations", |sh, _| {
+        simulate(sh, "--runs 2000 --with servers")
+    }),
+    Step::new("control", |sh, _| xtask(sh, "bench control --jobs 4")),
     Step::new("zookeeper", |sh, _| xtask(sh, "system zookeeper")),
     Step::new("servers", |sh, _| {
         xtask(sh, "system servers network security")
@@ -87,18 +96,16 @@ fn fresh_clone(sh: &Shell, _: &Options) -> Result<()> {
 }
 
 /// Simulates plans that no other commit is likely to have run.
-fn simulations(sh: &Shell, _: &Options) -> Result<()> {
+fn simulate(sh: &Shell, options: &str) -> Result<()> {
     let seed = (u64::from_str_radix(&commit(sh)?[..8], 16)? << 20).to_string();
-    for options in [
-        "--runs 20000 --without mixed,servers",
-        "--runs 5000 --with mixed",
-        "--runs 2000 --with servers",
-    ] {
-        let checker = cmd!(sh, "cargo run --locked --release --bin check-server --");
-        let simulate = checker.args(["simulate", "--seed", &seed]);
-        simulate.args(options.split(' ')).run()?;
-    }
-    Ok(())
+    let checker = cmd!(sh, "cargo run --locked --release --bin check-server --");
+    let simulate = checker.args(["simulate", "--seed", &seed]);
+    Ok(simulate.args(options.split(' ')).run()?)
+}
+
+/// Runs one step of `cargo xtask overnight`.
+fn overnight(sh: &Shell, step: &str) -> Result<()> {
+    xtask(sh, &format!("overnight --only {step}"))
 }
 
 fn cluster(sh: &Shell, kind: &str) -> Result<()> {
