@@ -109,7 +109,8 @@ fn overnight(sh: &Shell, step: &str) -> Result<()> {
 }
 
 fn cluster(sh: &Shell, kind: &str) -> Result<()> {
-    cmd!(sh, "cargo build --locked --release -p keepright").run()?;
+    let build = cmd!(sh, "cargo build --locked --release -p keepright");
+    build.arg(tools::PACKAGE_FEATURES).run()?;
     let program = tools::target(sh).join("release/keepright");
     Ok(cmd!(sh, "tests/system/cluster/run.sh {kind} {program}").run()?)
 }

@@ -8,6 +8,9 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use xshell::{Cmd, Shell, cmd};
 
+/// The option that gives the server the features of a release package.
+pub const PACKAGE_FEATURES: &str = "--features=kerberos,opentelemetry";
+
 /// Returns the absolute path of Cargo's build directory.
 pub fn target(sh: &Shell) -> PathBuf {
     sh.current_dir()
@@ -56,8 +59,7 @@ pub fn tee(command: Cmd, output: &mut String) -> Result<()> {
 
 /// Builds `target/debug/keepright` alone, so that it has exactly the features of a release package.
 pub fn build_server(sh: &Shell) -> Result<()> {
-    let features = "--features=kerberos,opentelemetry";
-    Ok(cmd!(sh, "cargo build --locked -p keepright {features}").run()?)
+    Ok(cmd!(sh, "cargo build --locked -p keepright {PACKAGE_FEATURES}").run()?)
 }
 
 pub fn pytest(sh: &Shell, arguments: &[&str]) -> Result<()> {
