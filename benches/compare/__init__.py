@@ -25,13 +25,13 @@ from harness.clients import connected
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
 from harness.process import Program, output, run
 
-from . import chart, paced
+from . import chart, paced, sessions
 from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
 
 ZOOKEEPER = "ZooKeeper"
 FLOOR = "floor"
 RATES = [200, 500, 1000, 2000, 5000]
-PARTS = ["idle", "ordinary", "writes", "applications", "delayed", "pipelined"]
+PARTS = ["idle", "ordinary", "writes", "applications", "delayed", "sessions", "pipelined"]
 PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
 
 
@@ -167,6 +167,19 @@ class Comparison:
         with self.delays.enabled():
             cases = self.write_cases(self.delayed_write) + self.application_cases()
             self.measure(cases, self.options.short_seconds)
+
+    def sessions(self):
+        def median(name, latencies, _system, hosts, seconds):
+            result, _ = paced.percentiles_ms(latencies(hosts["a follower"], seconds))
+            return {f"**{name} at a follower**, ms": result}
+
+        self.print_header("Syncs and resumed sessions in three zones")
+        cases = [
+            partial(median, "Concurrent syncs", sessions.concurrent_syncs),
+            partial(median, "A resumed session", sessions.resumptions),
+        ]
+        with self.delays.enabled():
+            self.measure(cases, self.options.seconds)
 
     def pipelined(self):
         """This part is last, because its large logs and trees cause work in the background."""

@@ -3,14 +3,14 @@
 import contextlib
 import random
 import select
-import socket
 import statistics
 import struct
 import time
 from collections import deque
 
-from harness.network import Writer
 from harness.process import LIMIT
+
+from .sessions import session
 
 CLIENTS_PER_SERVER = 16
 SET_DATA = struct.pack(">iiii1si100si", 121, 1, 5, 1, b"/", 100, b"", -1)
@@ -22,15 +22,7 @@ RESPONSE_BYTES = 4 + 16 + 68
 def sessions(hosts):
     """Yield the connections of new sessions on each server of a connect string."""
     with contextlib.ExitStack() as stack:
-        connections = []
-        for host in hosts.split(",") * CLIENTS_PER_SERVER:
-            connection = stack.enter_context(socket.create_connection(host.split(":"), LIMIT))
-            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            Writer.ask(connection, struct.pack(">iqiqi16s", 0, 0, 40_000, 0, 16, b""))
-            connections.append(connection)
-        yield connections
-        for connection in connections:
-            Writer.ask(connection, struct.pack(">ii", 2, -11))
+        yield [stack.enter_context(session(it)) for it in hosts.split(",") * CLIENTS_PER_SERVER]
 
 
 def write(connections, rate, seconds):
