@@ -1,8 +1,9 @@
 //! The checks that one commit must pass before it is released. They publish nothing.
 //!
 //! They need root, Debian 12, `micromamba` and `npm`, and take about a day on two cores. Each step
-//! writes its output to `target/candidate/STEP.log`. A step that has passed on this commit is not
-//! repeated, so the same command continues after an interruption or a failure.
+//! writes its output to `target/candidate/STEP.log`, or to the log of its `overnight` step. A step
+//! that has passed on this commit is not repeated, so the same command continues after an
+//! interruption or a failure.
 //!
 //! Without access to GitHub, set `KEEPER_TESTS` (see `tests/system/clients/test_suites.py`).
 
@@ -18,6 +19,8 @@ const STEPS: &[Step] = &[
     // This includes the proof, and the searches of `--all`.
     Step::new("ci", |sh, _| xtask(sh, "ci")),
     Step::new("large-searches", |sh, _| overnight(sh, "large-searches")),
+    Step::new("larger-bounds", |sh, _| overnight(sh, "larger-bounds")),
+    Step::new("slow-tests", |sh, _| overnight(sh, "slow-tests")),
     Step::new("liveness", |sh, _| overnight(sh, "liveness")),
     Step::new("bugs", |sh, _| overnight(sh, "bugs")),
     Step::new("mutants", |sh, _| overnight(sh, "mutants")),
