@@ -19,7 +19,8 @@ const STEPS: &[Step] = &[
     Step::new("models", |sh, options| both(sh, options, "--all")),
     Step::new("large-searches", large_searches),
     Step::new("slow-tests", |sh, _| {
-        Ok(cmd!(sh, "cargo test --locked -- --ignored --skip playground").run()?)
+        let tests = cmd!(sh, "cargo test --locked --no-fail-fast --");
+        Ok(tests.args(["--ignored", "--skip", "playground"]).run()?)
     }),
     Step::new("cross", |sh, _| {
         Ok(sh

@@ -92,8 +92,12 @@ fn five_servers_have_a_leader_in_undirected_link_graphs_that_allow_one() {
 #[test]
 #[ignore = "slow; cargo xtask overnight runs it"]
 fn leader_is_established_soon_after_every_link_change() {
+    // Short failures cause wrong suspicions, after which the servers wait this long for a leader.
+    const DETECTION_MS: u64 = 1500;
+
     // Five voters may split between two leaders that have no link, which costs a second election.
-    for (size, seed, limit_ms) in [(3, 1, 1000), (5, 2, 1500)] {
+    for (size, seed, election_ms) in [(3, 1, 500), (5, 2, 1000)] {
+        let limit_ms = DETECTION_MS + election_ms;
         let mut ensemble = Ensemble::of_voters(size, seed);
         let mut rng = Rng::new(seed);
 
