@@ -5,7 +5,7 @@ server pauses, loses its links or its disk, or the network degrades, for about a
 restarts, so a leak would accumulate.
 
 The exit status is 1 if a lock has two holders, if an acknowledged write or a session is lost, or if
-the memory, the descriptors or the files of a server grow during the second half. It needs root.
+the memory, the descriptors or the files of the servers grow in the second half. It needs root.
 """
 
 import asyncio
@@ -35,8 +35,14 @@ FAULTS = [
 # The history reaches its share of 2.5 MB within minutes.
 SETTINGS = ["snapCount=2000", "admission.diskBytes=250000000", "history.diskPercent=1"]
 SAMPLE_S = 10
-# The factor and the amount by which the peak of the last quarter may exceed that of the second.
-GROWTH = {"memory, MiB": (1.1, 2), "descriptors": (1, 5), "files, MiB": (1.1, 1)}
+# For each resource: how the values of the servers are combined, and the factor and the amount by
+# which the peak of the last quarter may exceed that of the second.
+GROWTH = {
+    "anonymous memory of a server, MiB": (max, 1.1, 2),
+    # A client that reconnects moves its descriptor to another server.
+    "descriptors of all servers": (sum, 1, 5),
+    "files of a server, MiB": (max, 1.1, 1),
+}
 
 
 class Soak(Run):
@@ -94,7 +100,8 @@ class Soak(Run):
 def usage(servers, sid):
     """Return the values of one server, in the order of `GROWTH`."""
     process = Path(f"/proc/{servers.processes[sid].pid}")
-    memory = int(re.search(r"VmRSS:\s*(\d+)", (process / "status").read_text())[1]) / 1024
+    # The resident size would hide a leak whenever the kernel evicts pages of the executable.
+    memory = int(re.search(r"RssAnon:\s*(\d+)", (process / "status").read_text())[1]) / 1024
     return memory, len(os.listdir(process / "fd")), servers.stored_bytes(sid) / 2**20
 
 
@@ -122,8 +129,10 @@ def report(directory):
     samples = json.loads((directory / "samples.json").read_text())
     quarters = [samples[len(samples) * it // 4 : len(samples) * (it + 1) // 4] for it in range(4)]
     print_header(["peaks of the four quarters"])
-    for index, (name, (factor, amount)) in enumerate(GROWTH.items()):
-        peaks = [max(it[index] for sample in quarter for it in sample) for quarter in quarters]
+    for index, (name, (combine, factor, amount)) in enumerate(GROWTH.items()):
+        peaks = [
+            max(combine(it[index] for it in sample) for sample in quarter) for quarter in quarters
+        ]
         print(f"| {name} | {', '.join(f'{peak:.3g}' for peak in peaks)} |")
         if peaks[3] > peaks[1] * factor + amount:
             yield f"the row '{name}' grows"
