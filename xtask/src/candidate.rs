@@ -51,15 +51,20 @@ const STEPS: &[Step] = &[
 ];
 
 pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
+    options.keep_going = true;
+    options.passed = Some(records);
+    let logged: Vec<_> = STEPS.iter().map(|step| step.logged()).collect();
+    steps::run(sh, "candidate", &logged, &options)
+}
+
+/// Returns the directory for the results of the current commit. Fails if any file differs from it.
+fn records(sh: &Shell) -> Result<PathBuf> {
     let changes = cmd!(sh, "git status --porcelain").read()?;
     ensure!(
         changes.is_empty(),
         "the results must belong to one commit; commit or remove these changes:\n{changes}"
     );
-    options.keep_going = true;
-    options.passed = Some(directory(sh).join(commit(sh)?));
-    let logged: Vec<_> = STEPS.iter().map(|step| step.logged()).collect();
-    steps::run(sh, "candidate", &logged, &options)
+    Ok(directory(sh).join(commit(sh)?))
 }
 
 fn directory(sh: &Shell) -> PathBuf {

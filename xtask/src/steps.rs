@@ -28,9 +28,10 @@ pub struct Options {
     /// Run this step directly. The runner starts itself in this way to capture a step's output.
     #[arg(long, hide = true)]
     child: Option<String>,
-    /// The directory with an empty file for each step that has passed, and need not run again.
+    /// Returns the directory with an empty file for each step that has passed on the current
+    /// sources, and need not run again.
     #[arg(skip)]
-    pub passed: Option<PathBuf>,
+    pub passed: Option<fn(&Shell) -> Result<PathBuf>>,
 }
 
 impl Options {
@@ -106,6 +107,8 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         return Ok(());
     }
 
+    let find_records = || options.passed.map(|find| find(sh)).transpose();
+    let records = find_records()?;
     let start = Instant::now();
     let mut background = Vec::new();
     let mut failed = Vec::new();
@@ -116,7 +119,7 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         if !options.selects(step.name) {
             continue;
         }
-        let record = options.passed.as_ref().map(|it| it.join(step.name));
+        let record = records.as_ref().map(|it| it.join(step.name));
         if record.as_ref().is_some_and(|it| it.exists()) {
             println!("\n=== {} has passed before", step.name);
             continue;
@@ -138,6 +141,11 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
                 break;
             }
         } else if let Some(record) = record {
+            ensure!(
+                find_records()? == records,
+                "the sources changed during the step {}; run the command again",
+                step.name
+            );
             sh.write_file(record, "")?;
         }
     }
