@@ -61,6 +61,8 @@ def watched(start_servers, spawn):
             file,
         )
     options = [f"--config.file={config}", f"--web.listen-address=127.0.0.1:{port}"]
+    # By default, Debian's build uses one directory for all runs, and would load their samples.
+    options.append(f"--storage.tsdb.path={ensemble.dir}/prometheus")
     spawn(packages.prometheus() / "prometheus", *options, log="prometheus.log")
 
     def is_ready():
