@@ -526,12 +526,12 @@ impl World<'_> {
             let machine = self.index_of(id).map(|it| &self.machines[it]);
             is_due && is_recent && machine.is_some_and(|it| it.runs_zookeeper)
         };
-        let has_recovered = idle.iter().all(is_waiting)
-            && (self.oracle.last_acknowledged > self.faults_end
-                || !self.machines.iter().any(|it| self.accepts_clients(it))
-                || (self.setup.is_mixed()
-                    && !self.checks.quorums.iter().any(|it| self.must_commit(it))))
-            && self.oracle.is_membership_active();
+        let needs_no_write = self.oracle.last_acknowledged > self.faults_end
+            || !self.machines.iter().any(|it| self.accepts_clients(it))
+            || (self.setup.is_mixed()
+                && !self.checks.quorums.iter().any(|it| self.must_commit(it)));
+        let has_recovered =
+            idle.iter().all(is_waiting) && needs_no_write && self.oracle.is_membership_active();
         if !has_recovered {
             if !is_due {
                 return;
@@ -540,8 +540,7 @@ impl World<'_> {
                 "the ensemble has not recovered {limit:?} after the last fault; members that do \
                  not serve: {idle:?}"
             ));
-            let commits = self.oracle.last_acknowledged > self.faults_end;
-            let is_known = (commits || self.has_zookeeper_leader())
+            let is_known = (needs_no_write || self.has_zookeeper_leader())
                 && !idle.is_empty()
                 && idle.iter().all(|it| self.waits_for_proposed_voters(it));
             let known = is_known.then_some(WAITS_FOR_PROPOSED_VOTERS);
