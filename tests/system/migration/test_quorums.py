@@ -43,6 +43,14 @@ def reconfigure(servers, sid, voters, observers=()):
         eventually(lambda: all(stored(it) == expected for it in running), "the list is stored", 60)
 
 
+def unlist(servers, joiners):
+    """Remove these servers from the files of all others."""
+    prefixes = tuple(f"server.{it}=" for it in joiners)
+    for sid in set(servers.ids) - set(joiners):
+        lines = servers.config(sid).read_text().splitlines(keepends=True)
+        servers.config(sid).write_text("".join(it for it in lines if not it.startswith(prefixes)))
+
+
 def write(servers, sid, path):
     with connected(servers.host(sid)) as session:
         session.create(path)
@@ -57,10 +65,7 @@ def check_written(servers, *paths):
 
 def test_two_of_five_voters_do_not_serve_after_a_reconfiguration(keepright, zookeeper):
     servers = Hosts(keepright, zookeeper, "KKZKK", DYNAMIC)
-    for sid in [1, 2, 3]:
-        lines = servers.config(sid).read_text().splitlines(keepends=True)
-        kept = [it for it in lines if not it.startswith(("server.4", "server.5"))]
-        servers.config(sid).write_text("".join(kept))
+    unlist(servers, [4, 5])
     original = {sid: servers.config(sid).read_text() for sid in [1, 2]}
     for sid in [3, 1, 2]:
         servers.start(sid)
@@ -106,6 +111,40 @@ def test_rollback_after_the_leader_was_removed(keepright, zookeeper):
     servers.wait_serving()
     write(servers, 2, "/after")
     check_written(servers, "/before", "/after")
+
+
+@pytest.mark.parametrize(
+    "kinds, observers, proposed",
+    [("KKZZZ", [], [2, 3, 4, 5]), ("ZZZKZ", [4], [1, 2, 3, 4, 5])],
+    ids=["keepright-leads", "keepright-observes"],
+)
+def test_member_with_an_abandoned_list_rejoins(keepright, zookeeper, kinds, observers, proposed):
+    """The member needs the servers that the list would have added, and first misses them."""
+    servers = Hosts(keepright, zookeeper, kinds, DYNAMIC, observers)
+    joiners = {4, 5} - set(observers)
+    unlist(servers, joiners)
+    for sid in [3, 1, 2, *observers]:
+        servers.start(sid)
+    servers.wait_serving()
+    servers.stop(3)
+    servers.wait_serving()
+    write(servers, 1, "/during")
+    drop(f"ip saddr {servers.network.address(3)} ip daddr {servers.network.address(5)}")
+    for sid in joiners:
+        servers.start(sid)
+    # A leader leaves this file if it fails before it has sent its proposal.
+    lines = [*map(servers.member, proposed), "version=100000001"]
+    Path(f"{servers.config(3)}.dynamic.next").write_text("\n".join(lines))
+    seen = servers.log(3).count("LEADING")
+    servers.start(3)
+    eventually(lambda: servers.log(3).count("LEADING") > seen, "it finds the leader", 60)
+    # The attempts of the servers 3 and 5 to connect to each other time out after five seconds.
+    time.sleep(12)
+    drop()
+    servers.wait_serving()
+    check_written(servers, "/during")
+    # A server that a leader rejects holds hundreds of elections in a few seconds.
+    assert all(servers.log(it).count("New election") < 50 for it in joiners)
 
 
 def test_majority_serves_beside_a_zookeeper_that_cannot_lead(keepright, zookeeper):

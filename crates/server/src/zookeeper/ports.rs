@@ -80,7 +80,8 @@ pub(super) struct Context {
     /// The silence after which a connection to a quorum port ends (initLimit).
     pub(super) read_timeout: Duration,
     queue: Controls,
-    /// The last error of each connection. A server that is down fails alike at every poll.
+    /// The last error of each connection since it has delivered a message. A server that is down
+    /// fails alike at every poll, and one that is not a voter times out at every initLimit.
     errors: RefCell<BTreeMap<Key, String>>,
 }
 
@@ -362,7 +363,9 @@ impl Context {
         if id == self.me {
             return Err(io::Error::other("the caller has the id of this server"));
         }
-        caller.verify(&self.address(id, is_election)?.host)?;
+        // Both ports admit the same servers. One that knows this leader but is rejected by its
+        // quorum port would try again without a pause.
+        caller.verify(&self.address(id, true)?.host)?;
         Ok(Report::Accepted(key, Box::new((stream, decoder)), events))
     }
 }
@@ -381,7 +384,6 @@ impl Task {
                 Some(open) => open,
                 None => (self.dial().await?, Decoder::default()),
             };
-            self.context.errors.borrow_mut().remove(&self.key);
             let (reader, writer) = tokio::io::split(stream);
             tokio::select! {
                 ended = self.receive(reader, decoder) => ended,
@@ -458,6 +460,7 @@ impl Task {
             let mut events = Vec::new();
             let decoded = self.decode(&mut decoder, &mut events).await;
             if !events.is_empty() {
+                self.context.errors.borrow_mut().remove(&self.key);
                 self.report(events).await;
             }
             decoded?;

@@ -179,15 +179,35 @@ impl Election {
             self.avoiding_polls = self.avoiding_polls.saturating_sub(1);
         }
         if !self.was_looking {
-            // A list that such a server has not activated yet may make this one a voter.
-            for (id, peer) in &self.peers {
-                if !peer.counts_me && peer.latest.is_some_and(|it| it.state == PeerState::Looking) {
+            // A list that such a server has not activated yet may make this one a voter. Each
+            // notification gets only one response, because that server repeats its vote and dials
+            // its missing peers only after a silence.
+            for (id, peer) in self.peers.iter_mut().filter(|(_, it)| !it.counts_me) {
+                let is_looking = peer.latest.is_some_and(|it| it.state == PeerState::Looking);
+                if is_looking && peer.silent_polls == 0 {
+                    peer.silent_polls = 1;
                     self.sent.remove(id);
                 }
+            }
+            // A voter that has not joined may need the reports of servers that are not voters. Their
+            // own elections can keep it from asking again.
+            if host.state().is_leading() && host.state().serving() {
+                self.end_stalled_round(host);
             }
             return self.query_unreached(host);
         }
         self.sent.clear();
+        self.end_stalled_round(host);
+        for peer in self.peers.values_mut() {
+            peer.silent_polls = (peer.silent_polls + 1).min(UNAVAILABLE_POLLS);
+            peer.latest
+                .take_if(|_| peer.silent_polls > MAX_SILENT_POLLS);
+        }
+    }
+
+    /// Counts a poll, and starts the next round if the current one cannot end or is overdue. Each
+    /// LOOKING ZooKeeper voter then sends its vote to all of its peers.
+    fn end_stalled_round<P: Payload>(&mut self, host: &mut impl Host<P>) {
         let native = native_vote(host);
         let is_futile = |vote: &Notification| {
             !self.peers.contains_key(&vote.leader) && native != Some((vote.leader, vote.summary))
@@ -214,11 +234,6 @@ impl Election {
                 host.emit(Output::Notify(id, next));
             }
             self.sent = self.voters().map(|(id, _)| (id, self.own(host))).collect();
-        }
-        for peer in self.peers.values_mut() {
-            peer.silent_polls = (peer.silent_polls + 1).min(UNAVAILABLE_POLLS);
-            peer.latest
-                .take_if(|_| peer.silent_polls > MAX_SILENT_POLLS);
         }
     }
 
@@ -329,9 +344,7 @@ impl Election {
             recipients.remove(host.id());
         }
         for id in recipients.iter() {
-            // A server that this leader would reject would otherwise connect again and again.
-            let is_rejected = own.state == PeerState::Leading && !self.is_candidate(id);
-            if is_rejected || self.suspended.contains(id) {
+            if self.suspended.contains(id) {
                 self.sent.remove(&id);
             } else if self.sent.insert(id, own) != Some(own) {
                 host.emit(Output::Notify(id, own));

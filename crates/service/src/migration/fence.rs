@@ -13,7 +13,8 @@ impl<P: Replay> Gateway<P> {
     /// Closes the connections to ZooKeeper servers, and forgets their votes.
     pub(crate) fn fence(&mut self, host: &mut impl Host<P>) {
         self.learner.close(host);
-        for follower in self.handover.servers().iter() {
+        let connected = self.handover.servers().union(&self.handover.non_voters);
+        for follower in connected.iter() {
             host.emit(Output::Close(Link::Follower(follower)));
         }
         self.restrict(host, Restriction::None);

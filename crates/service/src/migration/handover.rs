@@ -13,6 +13,10 @@
 //! Zab never receives an acknowledgement from a ZooKeeper server. A keepright leader therefore
 //! commits only with a quorum of keepright servers, and never handles ZooKeeper's requests.
 //!
+//! The leader does not synchronize a ZooKeeper server that is not a voter, but it keeps that
+//! connection open. The server then reports this leader in the election. A voter that holds a
+//! proposed member list may need that report before it joins.
+//!
 //! Spec: `spec/server/migration.md`.
 
 use crate::migration::status::Relation;
@@ -36,6 +40,8 @@ const APPLYING_POLLS: u8 = 2;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Handover {
     followers: VecMap<ServerId, Follower>,
+    /// The connected servers that are not voters. They receive nothing while this server leads.
+    pub(crate) non_voters: ServerSet,
     /// The number of consecutive polls at which this leader has waited for a ZooKeeper server.
     waiting_polls: u8,
     must_resign: bool,
@@ -119,7 +125,7 @@ impl Handover {
             (None, Packet::Info { is_observer, .. })
                 if is_observer || !host.voter_config().votes(id) =>
             {
-                host.emit(Output::Close(Link::Follower(id)));
+                self.non_voters.insert(id);
             }
             (None, Packet::Info { accepted_epoch, .. }) => {
                 let follower = Follower {
@@ -151,6 +157,7 @@ impl Handover {
 
     pub(crate) fn on_closed<P: Payload>(&mut self, host: &mut impl Host<P>, id: ServerId) {
         host.emit(Output::Close(Link::Follower(id)));
+        self.non_voters.remove(id);
         // A ZooKeeper server cannot join again unless a quorum already follows this leader.
         let was_last = self.followers.remove(&id).is_some() && self.followers.is_empty();
         self.must_resign |= was_last && is_prospective(host);
@@ -191,6 +198,11 @@ impl Handover {
         declines: bool,
         list: Option<&VersionedList>,
     ) {
+        for id in self.non_voters.clone().iter() {
+            if !host.state().is_leading() || host.voter_config().votes(id) {
+                self.on_closed(host, id);
+            }
+        }
         for id in self.servers().iter() {
             let synchronized = self.reaching(Stage::Synchronized);
             let Some(follower) = self.followers.get_mut(&id) else {

@@ -316,21 +316,27 @@ impl World<'_> {
     }
 
     /// Returns whether a ZooKeeper server holds a proposed list that has no quorum among the
-    /// servers that serve, apart from observers and from ZooKeeper servers that are not members.
+    /// servers that can report the leader. ZooKeeper ignores the reports of observers.
     pub(super) fn waits_for_proposed_voters(&self, id: ServerId) -> bool {
         // Its own vote does not count for a leader that is already established.
-        let voters = &self.members().membership().voters;
-        let counts = |it: &&Machine| it.serves() && (!it.runs_zookeeper || voters.contains(it.id));
-        let admitted = self.machines.iter().filter(counts);
-        let admitted: ServerSet = admitted.map(|it| it.id).collect();
-        let admitted = admitted.difference(&self.members().membership().observers);
-        let machine = self.index_of(id).map(|it| &self.machines[it]);
-        let lists = machine
-            .filter(|it| it.runs_zookeeper)
-            .and_then(|it| it.file.lists.as_ref());
-        let proposed = lists.and_then(|it| it.next.as_ref());
+        let reporting = self.indices().filter(|index| {
+            let machine = &self.machines[*index];
+            let may_follow = machine.runs_zookeeper
+                && !self.members().servers().contains_key(&machine.id)
+                && self.proposed_list(*index).is_none();
+            machine.serves() || may_follow && self.is_healthy(*index)
+        });
+        let reporting: ServerSet = reporting.map(|it| self.setup.ids[it]).collect();
+        let reporting = reporting.difference(&self.members().membership().observers);
+        let proposed = self.index_of(id).and_then(|it| self.proposed_list(it));
         self.leader().is_some()
-            && proposed.is_some_and(|it| !it.members.membership().is_quorum(&admitted))
+            && proposed.is_some_and(|it| !it.members.membership().is_quorum(&reporting))
+    }
+
+    /// Returns the list that a ZooKeeper server holds, but has not activated.
+    fn proposed_list(&self, index: usize) -> Option<&VersionedList> {
+        let machine = Some(&self.machines[index]).filter(|it| it.runs_zookeeper)?;
+        machine.file.lists.as_ref()?.next.as_ref()
     }
 
     /// Returns the healthy members that need not serve.

@@ -297,6 +297,56 @@ fn leader_resigns_if_a_zookeeper_follower_is_ahead() {
 }
 
 #[test]
+fn learner_responds_once_to_a_server_that_does_not_list_it() {
+    let mut script = Script::join();
+    script.receive(vec![
+        Packet::Diff,
+        Packet::NewLeader(EPOCH, None),
+        Packet::UpToDate,
+    ]);
+    script.setup.list = VersionedList::parse("server.3=host3:1:2").unwrap();
+    // A new connection gets its first response at once.
+    script.notify(PEER, PeerState::Looking);
+    for _ in 0..2 {
+        script.effects.clear();
+        script.notify(PEER, PeerState::Looking);
+        for _ in 0..5 {
+            script.handle(Event::Poll);
+        }
+        let responds = |it: &&Effect| matches!(it, Effect::Gateway(Output::Notify(PEER, _)));
+        assert_eq!(script.effects.iter().filter(responds).count(), 1);
+    }
+}
+
+#[test]
+fn server_that_is_no_voter_stays_connected_until_the_leader_resigns() {
+    let outsider = ServerId(4);
+    let connect = |script: &mut Script, id| {
+        let info = Packet::Info {
+            id,
+            accepted_epoch: Epoch(1),
+            is_observer: false,
+        };
+        script.handle(Event::Received(Link::Follower(id), info));
+    };
+    let is_closed = |script: &Script| {
+        let link = Link::Follower(outsider);
+        let closes = |it: &Effect| matches!(it, Effect::Gateway(Output::Close(it)) if *it == link);
+        script.effects.iter().any(closes)
+    };
+    let mut script = Script::start();
+    connect(&mut script, PEER);
+    script.stimulate(Stimulus::Timeout(Timer::Finalize));
+    script.finish_saves();
+    script.take_sent();
+    connect(&mut script, outsider);
+    assert!(script.server.zab.is_leading() && !is_closed(&script));
+    assert_eq!(script.take_sent(), []);
+    script.handle(Event::Closed(Link::Follower(PEER)));
+    assert!(!script.server.zab.is_leading() && is_closed(&script));
+}
+
+#[test]
 fn server_does_not_lead_after_zookeeper_has_listed_other_voters() {
     for agrees in [true, false] {
         let mut script = Script::start();
