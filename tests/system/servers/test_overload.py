@@ -166,7 +166,9 @@ def test_a_lock_is_created_when_another_program_has_filled_the_volume(keepright)
 def test_a_runaway_client_does_not_fill_the_disks(keepright):
     # Server 2 has a volume for its log, and server 3 would keep far more files than fit.
     lines = {1: [], 3: ["autopurge.purgeInterval=1", "autopurge.snapRetainCount=100"]}
-    servers = Ensemble(keepright, lines=lambda sid: lines[sid])
+    # The scrubber is always reading the files that a purge removes.
+    scrubber = ["scrub.intervalMs=1", f"scrub.bytesPerSecond={MIB}"]
+    servers = Ensemble(keepright, lines=lambda sid: lines[sid] + scrubber)
     lines[2] = [f"dataLogDir={servers.dir}/logs"]
     mount(f"{servers.dir}/logs", 16)
     for sid, mebibytes in {1: 16, 2: 12, 3: 16}.items():

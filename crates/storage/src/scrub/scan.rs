@@ -5,6 +5,7 @@ use crate::directory::layout::{Layout, file_name, zxid_of};
 use crate::disk::files;
 use crate::error::StorageError;
 use crate::log::format::Codec;
+use crate::log::limits::Limits;
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::metadata::epochs::EpochFile;
 use crate::metadata::{Copies, Metadata};
@@ -250,32 +251,33 @@ fn verify_log<P: Payload>(
     on_zxid: &mut dyn FnMut(Zxid) -> bool,
     pace: Pace<'_>,
 ) -> Result<(), StorageError> {
-    files::evict(path);
-    let mut log = LogReader::open(path, codec, bounds)?;
-    while let Some(part) = log.next()? {
-        match part {
-            Part::Record(bytes, entry) => {
-                // ZooKeeper logs a request that it cannot parse without a zxid of its own.
-                let is_request = entry.zxid.counter() == 0 && codec.changes_nothing(&entry.txn);
-                if !is_request && !on_zxid(entry.zxid) {
-                    return Err(StorageError::corrupt(
-                        path,
-                        bytes.start,
-                        "records are missing",
-                    ));
+    read_paced(path, pace, |pace| {
+        let mut log = LogReader::open(path, codec, bounds)?;
+        while let Some(part) = log.next()? {
+            match part {
+                Part::Record(bytes, entry) => {
+                    // ZooKeeper logs a request that it cannot parse without a zxid of its own.
+                    let is_request = entry.zxid.counter() == 0 && codec.changes_nothing(&entry.txn);
+                    if !is_request && !on_zxid(entry.zxid) {
+                        return Err(StorageError::corrupt(
+                            path,
+                            bytes.start,
+                            "records are missing",
+                        ));
+                    }
+                    if !pace(bytes.len()) {
+                        return Err(StorageError::io("read", path)(stopping()));
+                    }
                 }
-                if !pace(bytes.len()) {
-                    return Err(StorageError::io("read", path)(stopping()));
-                }
+                // If this record was durable, a gap follows.
+                Part::Torn { .. } => {}
+                Part::Corrupt {
+                    offset, problem, ..
+                } => return Err(StorageError::corrupt(path, offset, problem)),
             }
-            // If this record was durable, a gap follows.
-            Part::Torn { .. } => {}
-            Part::Corrupt {
-                offset, problem, ..
-            } => return Err(StorageError::corrupt(path, offset, problem)),
         }
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 pub(super) fn verify_snapshot<P: Payload>(
@@ -284,9 +286,34 @@ pub(super) fn verify_snapshot<P: Payload>(
     path: &Path,
     pace: Pace<'_>,
 ) -> Result<(), StorageError> {
+    read_paced(path, pace, |pace| {
+        let file = files::reader(path).map_err(StorageError::io("read", path))?;
+        snapshots::verify_content(codec, zxid, path, &mut Paced(file, pace))
+    })
+}
+
+/// Calls `read`, which opens a file, reads it from the device, and closes it.
+///
+/// A purge truncates a large file, but only unlinks a small one, which keeps its space while it is
+/// open. The pauses for a small file therefore follow the read.
+fn read_paced(
+    path: &Path,
+    pace: Pace<'_>,
+    read: impl FnOnce(Pace<'_>) -> Result<(), StorageError>,
+) -> Result<(), StorageError> {
+    let small_bytes = Limits::default().shrink_step_bytes;
+    let mut total = 0;
+    let mut unpaced = 0;
     files::evict(path);
-    let file = files::reader(path).map_err(StorageError::io("read", path))?;
-    snapshots::verify_content(codec, zxid, path, &mut Paced(file, pace))
+    let result = read(&mut |bytes| {
+        total += bytes as u64;
+        unpaced += bytes;
+        total <= small_bytes || pace(std::mem::take(&mut unpaced))
+    });
+    if !pace(unpaced) {
+        return Err(StorageError::io("read", path)(stopping()));
+    }
+    result
 }
 
 /// A reader with a limited rate.

@@ -124,3 +124,35 @@ fn removing_a_large_file_does_not_truncate_its_links() {
         assert_eq!(kept.metadata().unwrap().len(), LENGTH);
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn file_that_is_purged_while_the_scrubber_pauses_takes_no_space() {
+    let dir = scratch();
+    let layout = layout(&dir);
+    let saves = script(&[Op::Append(3), Op::Compact(3, 0), Op::Append(2)]);
+    assert_eq!(write(&mut open(&layout).unwrap().store, &saves, 1), 3);
+    // The oldest snapshot is large, and all other files are small.
+    let (_, large) = layout.list_snapshots().unwrap().remove(0);
+    fs::write(&large, vec![0; 9 << 20]).unwrap();
+
+    let root = dir.path().canonicalize().unwrap();
+    let mut purged = 0;
+    let mut purge_open_files = |_| {
+        for entry in fs::read_dir("/proc/self/fd").unwrap() {
+            let descriptor = entry.unwrap().path();
+            if let Ok(path) = descriptor.read_link()
+                && path.starts_with(&root)
+                && path.is_file()
+            {
+                Disk::default().remove_large(&path).unwrap();
+                assert_eq!(descriptor.metadata().unwrap().len(), 0, "{path:?}");
+                purged += 1;
+            }
+        }
+        true
+    };
+    let found = scrub::scan(&layout, &Plain, &mut PathBuf::new(), &mut purge_open_files);
+    assert!(found.unwrap().is_empty());
+    assert_eq!((purged, large.exists()), (1, false));
+}

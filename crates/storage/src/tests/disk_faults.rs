@@ -533,6 +533,6 @@ fn large_file_is_removed_in_steps_and_never_recovered_partially() {
         }
         counts.push(faults.calls());
     }
-    // The calls are one rename, two truncations, one removal and two directory flushes.
-    assert_eq!(counts.len(), 6);
+    // The calls are one rename, three truncations, one removal and two directory flushes.
+    assert_eq!(counts.len(), 7);
 }
