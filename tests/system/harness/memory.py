@@ -81,8 +81,13 @@ def pipeline(host, requests, window):
     with socket.create_connection(tuple(host.rsplit(":", 1)), 120) as connection:
         responses = connection.makefile("rb")
 
+        def read(length):
+            if len(data := responses.read(length)) < length:
+                raise ConnectionError(f"{host} has closed the connection")
+            return data
+
         def receive():
-            return responses.read(struct.unpack(">i", responses.read(4))[0])
+            return read(struct.unpack(">i", read(4))[0])
 
         def has_succeeded():
             response = receive()

@@ -100,12 +100,25 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         count = pipeline(servers.host(1), creates, window=4)
         assert 120 < count < 135
 
-        def write(number):
+        lost = []
+
+        def try_to_write(number):
             writes = (set_data(f"/{(6 * number + it) % count}", value) for it in range(6))
-            return pipeline(servers.host(number % 3 + 1), writes, window=1)
+            try:
+                assert pipeline(servers.host(number % 3 + 1), writes, window=1) == 6
+            except ConnectionError as error:
+                servers.check_alive()
+                lost.append(error)
+                return False
+            return True
+
+        def write(number):
+            eventually(lambda: try_to_write(number), "a client completes its writes", limit=120)
 
         with ThreadPoolExecutor(165) as pool:
-            assert set(pool.map(write, range(165))) == {6}
+            list(pool.map(write, range(165)))
+        # This load can stall the leader until it is replaced. Only that may close a connection.
+        assert not lost or any("epoch=2" in servers.log(sid) for sid in servers.ids)
 
 
 @pytest.mark.settings(f"admission.memoryBytes={16 * MIB}", "snapCount=100")
