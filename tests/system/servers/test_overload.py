@@ -3,6 +3,7 @@
 import fcntl
 import itertools
 import os
+import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -43,6 +44,11 @@ def overwrite(client, count):
 
 def has_alarm(servers, kind):
     return f"Alarm {kind}:" in servers.word(1, "quor")
+
+
+def latest_epoch(servers):
+    logs = "".join(servers.log(sid) for sid in servers.ids)
+    return max(map(int, re.findall(r" epoch=(\d+)", logs)))
 
 
 def fill_restart_and_clean_up(servers, alarm, overwrites):
@@ -100,6 +106,7 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         count = pipeline(servers.host(1), creates, window=4)
         assert 120 < count < 135
 
+        epoch = latest_epoch(servers)
         lost = []
 
         def try_to_write(number):
@@ -118,7 +125,7 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         with ThreadPoolExecutor(165) as pool:
             list(pool.map(write, range(165)))
         # This load can stall the leader until it is replaced. Only that may close a connection.
-        assert not lost or any("epoch=2" in servers.log(sid) for sid in servers.ids)
+        assert not lost or latest_epoch(servers) > epoch
 
 
 @pytest.mark.settings(f"admission.memoryBytes={16 * MIB}", "snapCount=100")
