@@ -40,9 +40,6 @@ pub struct Config {
     /// Whether a server with an incarnation id numbers its statuses, so that a delayed one cannot
     /// replace a later one. A model whose links keep statuses in order disables this.
     pub numbers_statuses: bool,
-    /// The incarnation id for the statuses of a process whose storage has none, as during a
-    /// migration. Zero means that there is no such id either.
-    pub status_incarnation: u64,
     /// The time after which a pending save shows that the disk is slow. An established leader waits
     /// for the same time again before it steps down.
     pub disk_timeout: Duration,
@@ -92,9 +89,6 @@ pub struct Config {
     pub strict_reconfig: bool,
     /// Whether the servers elect their leader themselves.
     pub elections: Elections,
-    /// Whether a snapshot may include uncommitted transactions, as one from Apache ZooKeeper can.
-    /// It then does not advance the commit point, and another history may replace it.
-    pub provisional_snapshots: bool,
 }
 
 impl Config {
@@ -123,18 +117,12 @@ impl Config {
             discovery_timeout: Duration::from_secs(2) + 2 * settings.disk_stall_threshold,
             penalty: Duration::from_secs(15),
             numbers_statuses: true,
-            status_incarnation: 0,
             disk_timeout: settings.disk_stall_threshold,
             // With short ticks, syncLimit would turn every brief stall of all disks into an
             // election.
             commit_timeout: (tick * settings.sync_limit).max(10 * settings.disk_stall_threshold),
-            // During a migration, all servers must order the candidates as ZooKeeper does.
-            priority: if settings.is_migrating {
-                Self::DEFAULT_PRIORITY
-            } else {
-                settings.priority
-            },
-            leader_transfer_wait: (!settings.is_migrating).then_some(Duration::from_secs(10)),
+            priority: settings.priority,
+            leader_transfer_wait: Some(Duration::from_secs(10)),
             max_counter: u32::MAX,
             retain: 500,
             bootstrap: settings.search_limits(&membership),
@@ -147,7 +135,6 @@ impl Config {
             flow_control: Some(FlowControl::default()),
             strict_reconfig: true,
             elections: Elections::Held,
-            provisional_snapshots: settings.is_migrating,
             membership,
         }
     }
@@ -211,8 +198,6 @@ pub struct Settings {
     pub bootstrap_wait: Option<Duration>,
     /// Whether the configuration file lists no servers.
     pub is_standalone: bool,
-    /// Whether the ensemble may include Apache ZooKeeper servers.
-    pub is_migrating: bool,
 }
 
 impl Default for Settings {
@@ -226,7 +211,6 @@ impl Default for Settings {
             bootstrap_wait: Some(Duration::from_secs(10)),
             priority: Config::DEFAULT_PRIORITY,
             is_standalone: false,
-            is_migrating: false,
         }
     }
 }
@@ -234,8 +218,8 @@ impl Default for Settings {
 impl Settings {
     /// Returns the time for which a server waits for the statuses of its voters.
     fn consultation_wait(self) -> Duration {
-        if self.is_standalone || self.is_migrating {
-            return Duration::ZERO; // ZooKeeper servers send no statuses.
+        if self.is_standalone {
+            return Duration::ZERO;
         }
         let wait = MIN_CONSULTATION.max(self.tick / 2);
         self.bootstrap_wait.map_or(wait, |limit| limit.min(wait))

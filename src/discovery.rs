@@ -61,12 +61,7 @@ impl<P: Payload> Step<'_, '_, P> {
             .filter_map(|peer| self.state.status_of(peer));
         let highest = statuses.fold(accepted, |max, it| max.max(it.facts.accepted_epoch));
         let voters = voters.intersection(&self.zab.available_peers(self.me, self.state));
-        // The status that stands for a ZooKeeper server has no facts.
-        let reported = self
-            .state
-            .peers_with(|id, it| it.facts.voters().contains(id));
-        let supporters = self.state.supporters(self.me).intersection(&voters);
-        let active = supporters.intersection(&reported);
+        let active = self.state.supporters(self.me).intersection(&voters);
         for peer in active.iter() {
             self.set_timer(Timer::Peer(peer));
         }
@@ -207,12 +202,11 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         // This history continues the initial history of the epoch that proposed `last`. The leader
         // therefore has all of its transactions up to `last`, and truncates any others.
         match history.floor(last) {
-            // A provisional snapshot of the leader may include the transactions to truncate.
-            Some(after) if after == last || !self.zab.config.provisional_snapshots => {
+            Some(after) => {
                 let entries = history.after(after).cloned().collect();
                 Difference::Diff { after, entries }
             }
-            Some(_) | None => history.whole(),
+            None => history.whole(),
         }
     }
 

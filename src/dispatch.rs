@@ -26,9 +26,7 @@ impl<P: Payload> Actor for Zab<P> {
         let me = server_id(id);
         let storage = storage.clone().unwrap_or_default();
         mutant!(self.hooks, storage = restored_storage());
-        let mut state = State::restored(storage, Role::Looking);
-        state.committed = self.committed_by_snapshot(&state.storage.history);
-        let mut state = Cow::Owned(state);
+        let mut state = Cow::Owned(State::restored(storage, Role::Looking));
         let mut step = Step::new(self, me, &mut state, out);
         step.set_timer(Timer::Heartbeat);
         step.identify_disk();

@@ -201,8 +201,8 @@ pub use extensions::readiness::Readiness;
 pub use handler::{BroadcastHandler, Handler, LeaderHandler, Leads, LearnerHandler};
 pub use history::{
     Batch, Change, Corruption, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
-    EnsembleId, Entry, EpochRecord, ExternalConfig, Gap, History, Lineage, Payload, Run,
-    Serializable, Snapshot, StateSummary, Storage, VoterConfig, VoterInfo, lineage, retained,
+    EnsembleId, Entry, EpochRecord, Gap, History, Lineage, Payload, Run, Serializable, Snapshot,
+    StateSummary, Storage, VoterConfig, VoterInfo, lineage, retained,
 };
 pub use inflow::{Early, Inflow};
 pub use keepright_types::mutant;

@@ -106,12 +106,11 @@ impl<P: Payload> Zab<P> {
     }
 
     /// Returns whether the leader may adopt a learner's history. The learner must be a voter, in
-    /// the leader's membership or in its own, and the history must determine its voters.
+    /// the leader's membership or in its own.
     fn may_adopt(&self, state: &State<P>, promise: &Promise) -> bool {
         let peer = promise.disk.server;
         let may_adopt = promise.newer.as_ref().is_some_and(|voter_info| {
-            (self.voter_config(state).votes(peer) || voter_info.voter_config().votes(peer))
-                && !state.forbids_adoption
+            self.voter_config(state).votes(peer) || voter_info.voter_config().votes(peer)
         });
         mutant!(self.hooks, may_adopt = adopts_newer_history());
         may_adopt

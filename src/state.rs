@@ -46,9 +46,6 @@ pub struct State<P: Payload> {
     /// Whether the service forbids this server to lead. See
     /// [`Zab::decline_leadership`](crate::Zab::decline_leadership).
     pub service_declines: bool,
-    /// Whether this server may start an epoch only with its own history. See
-    /// [`Zab::forbid_adoption`](crate::Zab::forbid_adoption).
-    pub forbids_adoption: bool,
     /// The peers with a working link in both directions, or `None` before the first report.
     pub links: Option<ServerSet>,
     /// The latest measurement of this server's disk.
@@ -276,7 +273,6 @@ impl<P: Payload> State<P> {
             election: Election::default(),
             diverged: VecMap::new(),
             service_declines: false,
-            forbids_adoption: false,
             links: None,
             disk_health: DiskHealth::Healthy,
             transferring: ServerSet::EMPTY,

@@ -17,7 +17,7 @@
 //!
 //! Spec: `spec/protocol/synchronization.md`.
 
-use crate::actor::{Timer, Zab};
+use crate::actor::Timer;
 use crate::extensions::recovering::NOT_CAUGHT_UP;
 use crate::handler::{BroadcastHandler, Handler, LeaderHandler, LearnerHandler};
 use crate::history::{Difference, DiskState, EpochRecord, History, Lineage, Payload};
@@ -311,7 +311,8 @@ impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
             "a history that ends at {last} would lose the committed transaction {committed}"
         );
 
-        self.set_committed(committed.max(self.zab.committed_by_snapshot(&history)));
+        // A snapshot contains only committed transactions.
+        self.set_committed(committed.max(history.snapshot().zxid));
         let old = std::mem::replace(&mut self.storage_mut().history, history);
         mutant!(self.hooks, history_replaced(self.for_hook(), old, epoch));
         self.save_synchronized();
@@ -320,18 +321,6 @@ impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
     fn save_synchronized(&mut self) {
         mutant!(self.hooks, return skip_sync_save());
         self.save();
-    }
-}
-
-impl<P: Payload> Zab<P> {
-    /// Returns the commit point that the snapshot of `history` proves. Our own snapshots contain
-    /// only committed transactions.
-    pub(crate) fn committed_by_snapshot(&self, history: &History<P>) -> Zxid {
-        if self.config.provisional_snapshots {
-            Zxid::ZERO
-        } else {
-            history.snapshot().zxid
-        }
     }
 }
 

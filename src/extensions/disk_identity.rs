@@ -90,7 +90,7 @@ impl<P: Payload> Step<'_, '_, P> {
                 .is_some_and(|it| !it.voters.contains(self.me));
         let related = Vec::from_iter(table.iter().filter(|(_, disk)| disk.has_origin_of(id)));
         self.storage_mut().disk_id = match related[..] {
-            // A migration or a forced recovery has discarded the table.
+            // A forced recovery has discarded the table.
             [] if table.iter().next().is_none() => DiskId::new(id.0),
             // The directory is back at its server, and has not joined under another one.
             [(server, recorded)] if server == self.me => recorded,

@@ -137,10 +137,10 @@ impl<P: Payload> Zab<P> {
 
     /// Returns the [incarnation id](Status::incarnation) in the statuses of a server.
     pub(crate) fn incarnation(&self, state: &State<P>) -> u64 {
-        match state.storage.incarnation {
-            _ if !self.config.numbers_statuses => 0,
-            0 => self.config.status_incarnation,
-            incarnation => incarnation,
+        if self.config.numbers_statuses {
+            state.storage.incarnation
+        } else {
+            0
         }
     }
 

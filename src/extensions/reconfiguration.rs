@@ -16,16 +16,14 @@
 //! Spec: `spec/extensions/reconfiguration.md`. Departs from ZooKeeper: D44 in
 //! `spec/deviations.toml`.
 
-use crate::actor::{Out, Zab};
+use crate::actor::Zab;
 use crate::handler::BroadcastHandler;
-use crate::history::{Change, ExternalConfig, History, Payload, VoterConfig};
+use crate::history::{Change, History, Payload, VoterConfig};
 use crate::mutant;
-use crate::outcome::{ElectionReason, Ignored, StepOutcome};
+use crate::outcome::Ignored;
 use crate::state::State;
 use crate::step::Step;
 use keepright_types::{ServerId, Zxid};
-use std::borrow::Cow;
-use std::sync::Arc;
 
 impl<P: Payload> Zab<P> {
     /// Returns the voter configuration that a server uses in this state.
@@ -38,45 +36,6 @@ impl<P: Payload> Zab<P> {
         let voters = history.voter_config(&self.config.membership);
         mutant!(self.hooks, voters = voter_config());
         voters
-    }
-
-    /// Replaces the configured membership. The runtime must repeat this after each start.
-    pub fn configure(
-        &self,
-        me: ServerId,
-        state: &mut Cow<State<P>>,
-        external: ExternalConfig,
-        out: &mut Out<P>,
-    ) -> StepOutcome {
-        let before: Vec<_> = self.voter_config(state).memberships().cloned().collect();
-        let history = &mut state.to_mut().storage.history;
-        history.set_external_config(Some(Arc::new(external)));
-        let after = self.voter_config(state);
-        let is_known = after.memberships().all(|it| before.contains(it));
-        let mut step = Step::new(self, me, state, out);
-        let outcome = if step.state.is_leading() && !step.is_voter(me) {
-            step.step_down(ElectionReason::Removed)
-        } else if step.state.is_leading() && !is_known {
-            // No quorum of the new membership has promised this epoch.
-            step.step_down(ElectionReason::Unsupported)
-        } else {
-            StepOutcome::Handled
-        };
-        step.run_election(outcome)
-    }
-
-    /// Sets whether this server may start an epoch only with its own history. That is necessary if
-    /// another protocol can change the membership, because a leader then does not know whose
-    /// promises a more recent history needs. The runtime must repeat this after each start.
-    pub fn forbid_adoption(
-        &self,
-        me: ServerId,
-        state: &mut Cow<State<P>>,
-        forbids: bool,
-        out: &mut Out<P>,
-    ) -> StepOutcome {
-        state.to_mut().forbids_adoption = forbids;
-        Step::new(self, me, state, out).run_election(StepOutcome::Handled)
     }
 
     /// Returns the last zxid that the service may apply and acknowledge. This is the commit point,

@@ -307,7 +307,7 @@ impl<P: Payload> Step<'_, '_, P> {
 
     fn save_repair(&mut self, storage: Storage<P>) {
         let state = self.state.to_mut();
-        state.committed = self.zab.committed_by_snapshot(&storage.history);
+        state.committed = storage.history.snapshot().zxid;
         state.storage = storage;
         self.save();
     }
@@ -388,10 +388,8 @@ impl<P: Payload> Step<'_, '_, P> {
         request: &RepairRequest,
     ) -> Option<Difference<P>> {
         let history = &storage.history;
-        let committed = self.zab.committed_by_snapshot(history);
-        let is_committed = history.snapshot().zxid <= committed.max(self.state.committed);
         let is_compacted = request.gaps.first()?.after < history.start();
-        (is_committed && is_compacted).then(|| history.up_to_snapshot())
+        is_compacted.then(|| history.up_to_snapshot())
     }
 
     /// Returns a DIFF for each intact run of `storage` that reaches into `gaps`, so that the gaps do

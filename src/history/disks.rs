@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub struct DiskId(pub u64);
 
 impl DiskId {
-    /// The id of a disk that has none, such as that of a ZooKeeper server.
+    /// The id of a disk that has none, such as a directory from ZooKeeper.
     pub const NONE: Self = Self(0);
 
     const ORIGIN: u64 = u32::MAX as u64;

@@ -292,11 +292,9 @@ impl<P: Payload> History<P> {
             self.entries.skip(drop);
         }
         self.snapshot = snapshot.into();
-        let external = self.external_config().cloned();
         self.membership_log =
             MembershipLog::of::<P>(&self.snapshot.state, self.after(self.snapshot.zxid));
         self.index_first_membership();
-        self.set_external_config(external);
     }
 
     /// Returns the index of the entry with this zxid, or as the error the index at which it would
@@ -430,7 +428,6 @@ impl<P: Payload> History<P> {
             }
             Difference::Snap { snapshot, entries } => {
                 result = Self::from_snapshot(snapshot.clone());
-                result.set_external_config(self.external_config().cloned());
                 entries
             }
         };

@@ -30,22 +30,7 @@ pub(crate) struct MembershipLog {
     first: Option<Membership>,
     /// The changes after the snapshot, in order.
     changes: Vec<(Zxid, Change)>,
-    /// The replacement of the configured membership. It is not stored on disk.
-    external: Option<Arc<ExternalConfig>>,
 }
-
-/// The memberships that another protocol has decided, as Apache ZooKeeper does during a migration.
-/// They take the place of the configured membership.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct ExternalConfig {
-    /// The active membership.
-    pub now: Membership,
-    /// A membership that may have become active. Zab needs a quorum of it, but never activates it.
-    pub next: Option<Membership>,
-}
-
-/// The position after all transactions. No commit reaches it.
-const END: Zxid = Zxid(u64::MAX);
 
 /// The memberships whose quorums a decision needs: one normally, and two during a reconfiguration
 /// (a joint configuration).
@@ -120,7 +105,6 @@ impl MembershipLog {
             base: P::membership(snapshot),
             first: None,
             changes: changes.collect(),
-            external: None,
         };
         (log != Self::default()).then(|| Arc::new(log))
     }
@@ -148,14 +132,6 @@ impl MembershipLog {
         let first = self.first.as_ref().filter(|_| has_change);
         let base = self.base.as_ref().or(first);
         let mut voter_config = VoterConfig::single(base.unwrap_or(configured));
-        if let (None, Some(external)) = (&self.base, &self.external) {
-            voter_config.now = &external.now;
-            voter_config.next = external
-                .next
-                .as_ref()
-                .filter(|_| end == END)
-                .map(|it| (END, it));
-        }
         for (zxid, change) in self.changes.iter().filter(|(zxid, _)| *zxid <= end) {
             match change {
                 Change::Propose(membership) => voter_config.next = Some((*zxid, membership)),
@@ -174,7 +150,7 @@ impl<P: Payload> History<P> {
     /// Returns the voter configuration at the end of this history. The `configured` membership
     /// applies until the history contains one.
     pub fn voter_config<'a>(&'a self, configured: &'a Membership) -> VoterConfig<'a> {
-        self.voter_config_at(configured, END)
+        self.voter_config_at(configured, Zxid(u64::MAX))
     }
 
     /// Returns the voter configuration after the transaction `end`, which must not precede the
@@ -198,17 +174,6 @@ impl<P: Payload> History<P> {
         let first = P::leaders_membership(&snapshot.state, earlier.map(|it| &it.txn));
         if let Some(log) = &mut self.membership_log {
             Arc::make_mut(log).first = first;
-        }
-    }
-
-    /// Returns the memberships that replace the configured one.
-    pub fn external_config(&self) -> Option<&Arc<ExternalConfig>> {
-        self.membership_log.as_ref()?.external.as_ref()
-    }
-
-    pub(crate) fn set_external_config(&mut self, external: Option<Arc<ExternalConfig>>) {
-        if self.external_config() != external.as_ref() {
-            Arc::make_mut(self.membership_log.get_or_insert_default()).external = external;
         }
     }
 

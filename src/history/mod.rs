@@ -27,6 +27,6 @@ pub use corruption::{Corruption, Gap, Run};
 pub use disks::{DiskId, DiskTable};
 pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
-pub use membership::{Change, ExternalConfig, VoterConfig};
+pub use membership::{Change, VoterConfig};
 pub use storage::{DiskState, DurableMark, StateSummary, Storage};
 pub use voter_info::VoterInfo;

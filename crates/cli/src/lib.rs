@@ -21,9 +21,7 @@ use data::backup;
 use data::backup_series;
 use data::data_dir;
 use data::restore;
-use ensemble::migrate;
 use ensemble::move_leader;
-use ensemble::preflight;
 use ensemble::ready;
 use ensemble::set_members;
 use ensemble::status;
@@ -57,10 +55,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Read and write znodes", "get ls set shell"),
     ("Watch the ensemble", "status ready top bench"),
     ("Control clients", "limit end-session shed-connections"),
-    (
-        "Change the ensemble",
-        "move-leader set-members migrate upgrade",
-    ),
+    ("Change the ensemble", "move-leader set-members upgrade"),
     (
         "Protect the data",
         "backup backups restore history undo purge-history fsck dump reset-data",
@@ -122,9 +117,6 @@ enum Command {
     /// Add and remove servers, so that the ensemble has the given members.
     #[command(after_help = set_members::HELP)]
     SetMembers(set_members::Options),
-    /// Replace the servers of a running ZooKeeper ensemble, or return to ZooKeeper.
-    #[command(subcommand)]
-    Migrate(migrate::Command),
     /// Show or raise the ensemble version during an upgrade of keepright.
     #[command(subcommand)]
     Upgrade(version::Command),
@@ -211,8 +203,7 @@ fn parse_and_run() -> ExitCode {
     };
     let is_server = matches!(command, Command::Server(_));
     let failure = match command {
-        Command::Migrate(migrate::Command::Finalize(_)) => 1,
-        Command::Status(_) | Command::Migrate(_) => status::EXIT_UNKNOWN,
+        Command::Status(_) => status::EXIT_UNKNOWN,
         Command::Fsck(_) | Command::ResetData(_) | Command::Dump(_) => data_dir::EXIT_UNREADABLE,
         _ => 1,
     };
@@ -248,7 +239,7 @@ fn parse(matches: &clap::ArgMatches) -> Result<Arguments, clap::Error> {
 }
 
 /// Makes each optional first argument required. Otherwise clap takes it for the second one if an option
-/// follows it (`findings/clap-option-between-two-positionals.sh`).
+/// follows it.
 fn with_all_positionals(command: clap::Command) -> clap::Command {
     let command = command.mut_subcommands(with_all_positionals);
     if !command.is_allow_missing_positional_set() {
@@ -265,8 +256,6 @@ fn with_all_positionals(command: clap::Command) -> clap::Command {
 fn run(command: Command, global: &Global, log_filter: &log::Filter) -> anyhow::Result<ExitCode> {
     match command {
         Command::Status(it) => return status::run(&it, global),
-        Command::Migrate(migrate::Command::Status(it)) => return migrate::status(&it, global),
-        Command::Migrate(migrate::Command::Preflight(it)) => return preflight::run(&it, global),
         Command::Bench(it) => return bench::run(&it, global),
         Command::Config(config_check::Command::Check(it)) => {
             return Ok(config_check::run(&it, global));
@@ -280,9 +269,6 @@ fn run(command: Command, global: &Global, log_filter: &log::Filter) -> anyhow::R
         Command::Ls(it) => shell::run_one(shell::Command::Ls(it), global)?,
         Command::Set(it) => shell::run_one(shell::Command::Set(it), global)?,
         Command::MoveLeader(it) => move_leader::run(&it, global)?,
-        Command::Migrate(migrate::Command::Finalize(it)) => {
-            version::finalize_migration(&it, global)?
-        }
         Command::Upgrade(version::Command::Status(it)) => version::status(&it, global)?,
         Command::Upgrade(version::Command::Finalize(it)) => version::finalize_upgrade(&it, global)?,
         Command::Top(it) => tenants::top::run(&it, global)?,

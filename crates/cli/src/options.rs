@@ -78,16 +78,6 @@ pub struct Hosts {
     pub hosts: Option<ConnectString>,
 }
 
-#[derive(clap::Args)]
-pub struct ConfigOptions {
-    /// The server's configuration file (zoo.cfg).
-    #[arg(long = "config", value_name = "FILE")]
-    pub file: PathBuf,
-    /// Override a configuration key, as for `keepright server`.
-    #[arg(short = 'D', value_name = "KEY=VALUE")]
-    pub define: Vec<String>,
-}
-
 impl Hosts {
     /// Returns these servers, or else those of `--server`, or else the local one.
     pub fn or(&self, global: &Global) -> ConnectString {

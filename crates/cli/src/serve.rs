@@ -57,10 +57,7 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }
-    if config.service.is_migrating {
-        crate::ensemble::migrate::check_versions(&config)?;
-    }
-    if let Some(note) = crate::ensemble::migrate::check_logs(&config)? {
+    if let Some(note) = crate::config_check::check_logs(&config)? {
         tracing::warn!(%note, "recovery warning");
     }
     let on_hangup = || match load() {

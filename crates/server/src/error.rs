@@ -5,7 +5,6 @@
 use crate::peer::identity::IdentityError;
 use keepright_security::tls;
 use keepright_storage::StorageError;
-use keepright_wire::members;
 use std::path::PathBuf;
 
 /// The reason why a server failed to start or had to stop.
@@ -14,7 +13,7 @@ pub enum RunError {
     /// The data directory is unusable, or its disk has failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The ensemble version in the data directory rules out this program or configuration.
+    /// The ensemble version in the data directory rules out this program.
     #[error(transparent)]
     Version(#[from] crate::version::VersionError),
     /// The UDP sockets for the other servers could not be opened.
@@ -29,15 +28,6 @@ pub enum RunError {
     /// The key or certificate of the secure client port is unusable.
     #[error(transparent)]
     Tls(#[from] tls::TlsError),
-    /// The election port or the quorum port for ZooKeeper servers could not be opened.
-    #[error("cannot listen for ZooKeeper servers on {0}: {1}; stop the server that uses this port")]
-    ZooKeeperPort(members::Endpoint, std::io::Error),
-    /// `zookeeperPeers` is set, but ZooKeeper would not know the ensemble's members.
-    #[error(
-        "zookeeperPeers is set, but keepright has reconfigured this ensemble, and ZooKeeper would \
-         count other quorums; remove the key"
-    )]
-    Reconfigured,
     /// The only snapshot has data, but its name states that it precedes all transactions.
     #[error(
         "snapshot.0 in {0} has data, but no zxid, so the servers cannot compare it; run `keepright \

@@ -34,10 +34,7 @@ mod state_log;
 mod systemd;
 pub mod traces;
 pub mod version;
-mod zookeeper;
 
 pub use error::RunError;
 pub use process::run;
 pub use recovery::on_corruption;
-pub use zookeeper::Action;
-pub use zookeeper::secure::try_handshake;

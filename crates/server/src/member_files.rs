@@ -15,7 +15,7 @@ use keepright_service::replica::State;
 use keepright_service::{ZooKeeper, reconfig};
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::members::{
-    Address, ClientPorts, Endpoint, Members, Move, Moves, PeerAddress, PortKind, ZooKeeperLists,
+    Address, ClientPorts, Endpoint, Members, Move, Moves, PeerAddress, PortKind,
 };
 use keepright_zab::History;
 use serde::{Deserialize, Serialize};
@@ -122,8 +122,6 @@ pub(crate) struct MemberFiles {
     file: ConfigFile,
     /// Whether the files are rewritten. As in ZooKeeper, that needs `reconfigEnabled`.
     rewrites: bool,
-    /// The lists of ZooKeeper that the files contain, during a migration.
-    lists: Option<ZooKeeperLists>,
     /// The addresses at which this server accepts clients.
     ports: ClientPorts,
     /// The member list that was last handed to a writer.
@@ -182,15 +180,12 @@ impl MemberFiles {
             ports.follow(own);
             listen_at(config, &ports, &listed[&me]);
         }
-        let lists = config.members.as_ref().map(|it| file.zookeeper_lists(it));
-        config.service.lists_in_files.clone_from(&lists);
         Some(Self {
             me: config.my_id,
             record,
             record_path,
             file,
             rewrites: config.service.reconfig,
-            lists,
             ports,
             written: None,
             checked: None,
@@ -221,9 +216,6 @@ impl MemberFiles {
     pub(crate) fn on_iteration(&mut self, state: &State) {
         let zab = state.zab();
         let service = state.service();
-        if let Some(lists) = service.zookeeper_lists() {
-            return self.on_zookeeper_lists(lists);
-        }
         let history = &zab.storage().history;
         let changed = history.changes().last();
         let changed = changed.map_or(history.snapshot().zxid, |(zxid, _)| *zxid);
@@ -252,30 +244,6 @@ impl MemberFiles {
         }
         self.record.moves = service.moves().clone();
         self.store(&members);
-    }
-
-    /// Writes ZooKeeper's lists if they have changed, so that either kind of server can start here.
-    fn on_zookeeper_lists(&mut self, lists: &ZooKeeperLists) {
-        if self.lists.as_ref() == Some(lists) {
-            return;
-        }
-        let before = self.lists.replace(lists.clone());
-        let active = &lists.active;
-        // A reconfiguration shows that the ensemble has `reconfigEnabled`, even if this file lacks
-        // it.
-        self.rewrites = true;
-        self.record.moves = Moves::default();
-        if before.is_none_or(|it| it.active != *active) {
-            self.store(&Members::clone(&active.members).proposed_at(active.version));
-        }
-        // ZooKeeper does not read lists from the log. The files must therefore have a proposed list
-        // before this server acknowledges it, so the event loop waits.
-        drop(self.writer.take().map(JoinHandle::join));
-        let is_stored = self.file.zookeeper_lists(&active.members).active == *active;
-        let next = lists.next.as_ref().or((!is_stored).then_some(active));
-        if let Err(error) = self.file.write_next(next) {
-            tracing::warn!(file = %self.file.path().display(), %error, "cannot write the proposed member list; make the directory writable before a rollback");
-        }
     }
 
     /// Starts writing an active member list.

@@ -27,7 +27,6 @@ use crate::runtime::setup::{self, random};
 use crate::runtime::{Event, EventLoop, Exit};
 use crate::systemd;
 use crate::traces::{Traces, WriteTracer};
-use crate::zookeeper::ports::Ports;
 use keepright_service::capacity::Resources;
 use keepright_service::{Input, Replica, ZooKeeper};
 use keepright_types::Zxid;
@@ -181,7 +180,7 @@ pub(crate) async fn start(
     let controls = queue.clone();
     let on_space = move |space| drop(controls.send(Control::Event(Event::DiskSpace(space))));
     let recovered = examined.recover(&config, Box::new(on_space))?;
-    let storage = setup::initial_storage(&config, recovered.storage, random_u64()?);
+    let storage = recovered.storage.for_process(random_u64()?);
     log_start(&config, &storage, &bound.listeners);
     if let Some(password) = &config.security.owner_password {
         owner::publish(&config.data_dir, password);
@@ -203,7 +202,6 @@ pub(crate) async fn start(
     let client_ports = recovered.files.as_ref().map(MemberFiles::ports);
     let machine = Machine {
         network: bound.network,
-        zookeeper: bound.zookeeper,
         client_ports: client_ports.cloned().unwrap_or_default(),
         files: recovered.files,
         port: Arc::clone(&port),
@@ -253,7 +251,6 @@ pub(crate) async fn start(
 
 /// The ports of a server that serves no client yet.
 struct Bound {
-    zookeeper: Option<Ports>,
     link_layer: LinkLayer,
     network: Arc<Network>,
     port: Arc<ClientPort>,
@@ -276,13 +273,6 @@ async fn bind(
         Some(it) => (Some(it.client), Some(it.on_client_port), it.peer),
         None => (None, None, None),
     };
-    let mut zookeeper = None;
-    if let (true, Some(members)) = (config.service.is_migrating, &config.members) {
-        if examined.history.has_membership() {
-            return Err(RunError::Reconfigured);
-        }
-        zookeeper = Some(Ports::open(config, members, queue.clone()).await?);
-    }
     let mut transport = setup::transport(config, random_u64()?, random()?)?;
     // Only tests bind the sockets in advance, and they need a fast start more than throughput.
     transport.large_loopback_packets = client_socket.is_none();
@@ -302,7 +292,6 @@ async fn bind(
     let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
     let client_socket = client_socket.map(Listener::plaintext).transpose()?;
     Ok(Bound {
-        zookeeper,
         link_layer,
         network,
         admin_tls: admin::Acceptors::load(&config.monitoring)?,

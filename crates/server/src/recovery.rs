@@ -55,7 +55,7 @@ enum Source {
     Memory(Memory),
 }
 
-/// Reads the data directory. Updates the addresses and the state of the migration in `config`.
+/// Reads the data directory. Updates the addresses in `config`.
 pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined, crate::RunError> {
     log_warnings(config);
     let layout = Layout::from(&*config);
@@ -69,10 +69,10 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
     // A log can be corrupt or lost, and the repair then fetches its transactions.
     let is_unnamed = history.last_zxid() == Zxid::ZERO && !dir.has_gaps();
-    if has_data && is_unnamed && !config.is_standalone() && !config.service.is_migrating {
+    if has_data && is_unnamed && !config.is_standalone() {
         return Err(crate::RunError::UnnamedSnapshot(config.data_dir.clone()));
     }
-    crate::version::reconcile(config, dir.history(), dir.is_migrating())?;
+    crate::version::check(config, dir.history())?;
     Ok(Examined {
         history: dir.history().clone(),
         files: MemberFiles::open(config, file, dir.history()),
@@ -81,13 +81,12 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
 }
 
 /// Returns whether a server with this configuration can fetch missing transactions from its peers.
-/// ZooKeeper servers do not respond to such requests.
 pub fn on_corruption(config: &Config) -> OnCorruption {
     let has_peers = config
         .members
         .as_ref()
         .is_some_and(|it| it.servers().len() > 1 || config.service.reconfig);
-    if has_peers && !config.service.is_migrating {
+    if has_peers {
         OnCorruption::Repair
     } else {
         OnCorruption::Fail
@@ -134,10 +133,6 @@ impl Examined {
             tracing::warn!(%note, "recovery warning");
         }
         bootstrap::resolve_disk_state(config, &mut dir)?;
-        dir.set_migrating(config.service.is_migrating)?;
-        if config.service.is_migrating {
-            dir.allow_provisional_snapshots();
-        }
         if config.awaits_snapshot {
             dir.unload(Tree::outline);
         }

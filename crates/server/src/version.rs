@@ -1,4 +1,4 @@
-//! Compares the stored ensemble version with the program and its configuration at startup.
+//! Compares the stored ensemble version with the program at startup.
 //!
 //! Spec: `spec/server/versions.md`.
 
@@ -23,21 +23,10 @@ pub enum VersionError {
          upgrade finalize` with each release in between (nothing was changed)"
     )]
     TooOld(PathBuf, EnsembleVersion, EnsembleVersion),
-    /// The configuration assumes that a migration has ended.
-    #[error(
-        "{0} belongs to a migration that is not final; set zookeeperPeers=true again, and run \
-         `keepright migrate finalize` before you enable features that a migration does not support"
-    )]
-    NotFinal(PathBuf),
 }
 
-/// Checks the version of `history`, and decides whether the server takes part in a migration.
-/// `was_migrating` is whether it did so at its previous start.
-pub(crate) fn reconcile(
-    config: &mut Config,
-    history: &History<ZooKeeper>,
-    was_migrating: bool,
-) -> Result<(), VersionError> {
+/// Checks that this program supports the version of `history`.
+pub(crate) fn check(config: &Config, history: &History<ZooKeeper>) -> Result<(), VersionError> {
     let version = keepright_service::version::of_history(history);
     let dir = config.data_dir.clone();
     let build = Build::CURRENT;
@@ -45,24 +34,6 @@ pub(crate) fn reconcile(
         return Err(VersionError::TooNew(dir, version, build.latest));
     } else if !build.supports(version) {
         return Err(VersionError::TooOld(dir, version, build.oldest));
-    }
-    let service = &mut config.service;
-    if version > EnsembleVersion::ZOOKEEPER {
-        if std::mem::take(&mut service.is_migrating) {
-            tracing::warn!(
-                hint = "remove the key",
-                "ignoring zookeeperPeers, because the migration is final"
-            );
-        }
-    } else if was_migrating && !service.is_migrating && config.members.is_some() {
-        if service.local_sessions || service.keeper_operations || service.reads_through_quorum {
-            return Err(VersionError::NotFinal(dir));
-        }
-        service.is_migrating = true;
-        tracing::warn!(
-            hint = "run `keepright migrate finalize`, or set the key again",
-            "assuming zookeeperPeers=true, because the migration is not final"
-        );
     }
     Ok(())
 }

@@ -13,7 +13,7 @@
 use crate::leader::state::Queued;
 use crate::{Config, Env, PeerMsg, Service, ServingRole, reconfig};
 use keepright_types::ServerId;
-use keepright_wire::members::{Address, Members, Move, Moves, ZooKeeperLists};
+use keepright_wire::members::{Address, Members, Move, Moves};
 use keepright_wire::znode::{CONFIG, TxnBody};
 
 impl Service {
@@ -22,18 +22,10 @@ impl Service {
         &self.moves
     }
 
-    /// Returns ZooKeeper's member lists, if they replace the configured one. They apply until
-    /// keepright has stored a list itself.
-    pub fn zookeeper_lists(&self) -> Option<&ZooKeeperLists> {
-        self.zookeeper_lists.as_deref()
-    }
-
     /// Calls [`Self::review_addresses`] if an applied transaction has changed the member list.
     pub(crate) fn review_addresses_after(&mut self, env: &mut Env, body: &TxnBody) {
         let is_shown = matches!(body, TxnBody::SetData { path, .. } if path == CONFIG);
-        // The end of a migration lets the leader store ZooKeeper's list.
-        let is_final = self.zookeeper_lists.is_some() && crate::version::is_changed_by(body);
-        if is_shown || is_final || matches!(body, TxnBody::Reconfigure { .. }) {
+        if is_shown || matches!(body, TxnBody::Reconfigure { .. }) {
             self.review_addresses(env);
         }
     }
@@ -46,11 +38,10 @@ impl Service {
             return;
         };
         let agreed = reconfig::agreed(&self.tree);
-        self.zookeeper_lists.take_if(|_| agreed.is_some());
         let listed = agreed.as_ref().unwrap_or(configured);
         self.moves.retain_pending(listed);
         if let ServingRole::Leader(leading) = &mut self.role {
-            if !self.moves.as_slice().is_empty() || self.zookeeper_lists.is_some() {
+            if !self.moves.as_slice().is_empty() {
                 leading.waiting.push(Queued::Members);
             }
         } else if let Some(leader) = self.leader(env.config.sid)

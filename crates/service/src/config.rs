@@ -7,7 +7,6 @@ use crate::requests::keeper::features::Features;
 use crate::sessions::secret;
 use keepright_types::ServerId;
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_wire::members;
 use keepright_wire::members::{Members, Moves};
 use keepright_wire::znode::acl::Schemes;
 use serde::{Deserialize, Serialize};
@@ -78,17 +77,12 @@ pub struct Config {
     pub max_acl_entries: usize,
     /// A setWatches with more watches than this is executed in parts. It must be positive.
     pub max_watches_per_part: usize,
-    /// Whether ZooKeeper servers may take part in the ensemble (`zookeeperPeers`). The service then
-    /// does nothing that they could not continue.
-    pub is_migrating: bool,
     /// The ensemble versions that this server supports. Only tests change them.
     pub versions: RangeInclusive<EnsembleVersion>,
     /// The configured members of the ensemble, or `None` for a standalone server.
     pub members: Option<Members>,
     /// The stored addresses that an operator has replaced in the configuration file.
     pub moves: Moves,
-    /// During a migration, the lists in the configuration files with their versions.
-    pub lists_in_files: Option<members::ZooKeeperLists>,
     /// Whether clients may change the membership (`reconfigEnabled`).
     pub reconfig: bool,
     /// Whether a single voter means standalone mode. If so, a reconfiguration must keep at least
@@ -134,7 +128,6 @@ impl Config {
         Build {
             oldest: *self.versions.start(),
             latest: *self.versions.end(),
-            is_migrating: self.is_migrating,
         }
     }
 
@@ -183,11 +176,9 @@ impl Config {
             max_queued_event_bytes: 256 << 20,
             max_acl_entries: 1000,
             max_watches_per_part: 1000,
-            is_migrating: false,
             versions: Build::CURRENT.oldest..=Build::CURRENT.latest,
             members: None,
             moves: Moves::default(),
-            lists_in_files: None,
             reconfig: false,
             standalone: true,
             digests: true,

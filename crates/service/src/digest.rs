@@ -31,19 +31,6 @@ const LOG_INTERVAL_TXNS: u64 = 128;
 /// Maximum number of logged digests, as in ZooKeeper.
 const MAX_LOGGED_DIGESTS: usize = 1024;
 
-/// The state of the comparison with the tree of a ZooKeeper leader, during a migration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Comparison {
-    /// The digests or all znodes are equal.
-    Agrees,
-    /// The leader has sent no digest, and the znodes have not been compared yet.
-    Pending,
-    /// The digest of this transaction differs, and the znodes have not been compared since.
-    DigestDiffers(Zxid),
-    /// A znode differed after this transaction.
-    Differs(Zxid),
-}
-
 impl Digests {
     /// Logs the digest after `zxid` if the zxid is a multiple of the logging interval.
     pub(crate) fn log(&mut self, zxid: Zxid, own: u64) {

@@ -39,7 +39,6 @@ pub mod jobs;
 pub mod journal;
 pub mod leader;
 pub mod message;
-pub mod migration;
 pub mod quorum;
 pub mod reconfig;
 pub mod replica;
@@ -184,9 +183,6 @@ impl Service {
 
     /// Starts a serving period as a learner of `leader`. `epoch` is the current epoch.
     pub fn begin_following(&mut self, env: &mut Env, leader: ServerId, epoch: Epoch) {
-        if self.may_be_zookeeper(env.config, leader) {
-            self.end(env); // ZooKeeper cannot reattach a connection.
-        }
         self.begin_period(env, epoch);
         let forwarder = Forwarder::new(env.config.forwarding, leader, self.period, epoch);
         self.role = ServingRole::Learner(forwarder);
@@ -293,8 +289,7 @@ impl Service {
             }),
             ..ensemble()
         };
-        let lists = self.zookeeper_lists.as_deref();
-        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves, lists)?;
+        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves)?;
         if let Some(capacities) = &mut self.capacities {
             capacities.rejections += std::mem::take(&mut leading.rejections);
             if leading.limit.is_memory_short {

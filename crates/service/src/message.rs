@@ -47,15 +47,9 @@ pub enum Msg {
     Resources(Resources),
     /// From the runtime: the server is about to stop.
     Stopping,
-    /// From the runtime: the limit on this server's leadership during a migration.
-    Restrict(Restriction),
     /// From the runtime: the versions of a server whose process has connected. It precedes all
     /// messages of that process.
     Build(ServerId, Build),
-    /// From the runtime: ZooKeeper's member lists, which replace the configured one.
-    Members(Box<keepright_wire::members::ZooKeeperLists>),
-    /// From the runtime: whether a leader must not adopt the history of a learner.
-    ForbidAdoption(bool),
     /// From a client connection. The sender's actor id is the connection's.
     Client(ClientInput),
     /// From a client connection: inputs that arrived together. Their writes form one batch.
@@ -92,10 +86,7 @@ macro_rules! input_message {
             | $crate::Msg::Stopping
             | $crate::Msg::TakeSnapshot
             | $crate::Msg::Renew(_)
-            | $crate::Msg::Restrict(_)
             | $crate::Msg::Build(..)
-            | $crate::Msg::Members(_)
-            | $crate::Msg::ForbidAdoption(_)
             | $crate::Msg::Client(_)
             | $crate::Msg::Pipeline(_)
     };
@@ -338,18 +329,6 @@ impl Display for RoundStep {
             Self::Index(zxid) => write!(f, "index {zxid}"),
         }
     }
-}
-
-/// The limit that a migration puts on a server's leadership, so that a ZooKeeper server can lead.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Restriction {
-    /// The server may lead.
-    #[default]
-    None,
-    /// The server may lead, but it keeps writes waiting.
-    Pauses,
-    /// The server must not lead.
-    Declines,
 }
 
 #[cfg(test)]

@@ -4,17 +4,13 @@
 
 use crate::Replica;
 use crate::capacity::Capacities;
-use crate::digest::{Comparison, Mismatch};
+use crate::digest::Mismatch;
 use crate::replica::State;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use keepright_types::version::EnsembleVersion;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{DiskHealth, DiskState, Divergence, EnsembleId, Gap, Role, Search};
-
-/// The number of transactions that are searched for a digest. ZooKeeper logs none for a failed
-/// request.
-const RECENT_TXNS: usize = 1000;
 
 /// One server's current view of the membership and of replication progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,31 +57,16 @@ pub struct QuorumStatus {
     pub applied: Zxid,
     /// The digest of the tree.
     pub digest: u64,
-    /// Whether recent transactions have the leader's digest, so that a mismatch would be detected.
-    pub has_digests: bool,
     /// The mismatch, if the tree differs from that of other servers.
     pub mismatch: Option<Mismatch>,
-    /// The comparison with a ZooKeeper leader's tree. The host of the gateway fills it in.
-    pub zookeeper_tree: Option<Comparison>,
     /// The active membership.
     pub membership: Membership,
     /// The proposed membership, during a reconfiguration.
     pub next_membership: Option<Membership>,
-    /// The state of the migration, if this server has `zookeeperPeers` set.
-    pub migration: Option<Migration>,
     /// The ensemble version after the last applied transaction.
     pub version: EnsembleVersion,
     /// The latest version that this server supports.
     pub latest_version: EnsembleVersion,
-}
-
-/// Whether an ensemble can still return to ZooKeeper without a stop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Migration {
-    /// All sessions have ZooKeeper's passwords.
-    Reversible,
-    /// An operator has finalized the migration, so this server ignores ZooKeeper servers.
-    Final,
 }
 
 /// A server's role in the ensemble.
@@ -156,11 +137,6 @@ impl Replica {
             .diverged()
             .iter()
             .map(|(sid, d)| (*sid, d.divergence.clone()));
-        let applied = zab
-            .storage()
-            .history
-            .newest_first(state.service().applied());
-        let mut digests = applied.take(RECENT_TXNS).filter_map(|it| it.txn.digest);
         QuorumStatus {
             sid: self.config().sid,
             ensemble: zab.storage().ensemble(),
@@ -183,16 +159,7 @@ impl Replica {
             search: zab.search(),
             applied: state.service().applied(),
             digest: state.service().tree().digest(),
-            has_digests: digests.next().is_some(),
             mismatch: state.service().mismatch(),
-            zookeeper_tree: None,
-            migration: self.config().is_migrating.then(|| {
-                if state.is_final() {
-                    Migration::Final
-                } else {
-                    Migration::Reversible
-                }
-            }),
             version: state.service().version(),
             latest_version: self.config().build().latest,
             membership: voter_config.now.clone(),

@@ -13,9 +13,9 @@ use crate::{Config, Env};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::jute::Reconfiguration;
-use keepright_wire::members::{Members, MembersError, Moves, PeerAddress, ZooKeeperLists};
+use keepright_wire::members::{Members, MembersError, Moves, PeerAddress};
 use keepright_wire::znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
-use keepright_zab::{Change, ExternalConfig, History, Readiness};
+use keepright_zab::{Change, History, Readiness};
 use std::collections::BTreeMap;
 
 /// The status of the ensemble according to the leader's replication layer.
@@ -176,17 +176,6 @@ pub fn servers(
     let both = [now, next].into_iter().flatten();
     both.flat_map(|members| moves.apply(&members).servers().clone())
         .collect()
-}
-
-/// Returns the memberships that Zab must use while ZooKeeper's `lists` apply.
-pub fn external_config(lists: &ZooKeeperLists) -> ExternalConfig {
-    ExternalConfig {
-        now: lists.active.members.membership().clone(),
-        next: lists
-            .next
-            .as_ref()
-            .map(|it| it.members.membership().clone()),
-    }
 }
 
 fn list(text: &str) -> Vec<&str> {

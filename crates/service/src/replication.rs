@@ -140,9 +140,7 @@ fn catch_up(
 ) {
     let committed = replication.committed();
     let history = replication.history();
-    // The tree may be a snapshot from ZooKeeper with transactions that were never committed.
-    let is_discarded = env.config.is_migrating && !history.contains(service.applied());
-    if history.start() > service.applied() || is_discarded {
+    if history.start() > service.applied() {
         let snapshot = history.snapshot();
         service.restore(env, snapshot.state.clone(), snapshot.zxid);
         *since_snapshot = 0;

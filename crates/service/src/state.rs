@@ -19,7 +19,6 @@ use keepright_types::persistent::{OrdMap, OrdSet, Vector};
 use keepright_types::small::VecMap;
 use keepright_types::version::{Build, EnsembleVersion};
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members;
 use keepright_wire::members::Moves;
 use keepright_wire::znode::{SessionId, Tree};
 use stateright::actor::Id;
@@ -65,8 +64,6 @@ pub struct Service {
     pub(crate) digests: Digests,
     /// The address changes that the member list does not contain yet.
     pub(crate) moves: Moves,
-    /// ZooKeeper's member lists, if they replace the configured one.
-    pub(crate) zookeeper_lists: Option<Box<members::ZooKeeperLists>>,
     /// The global sessions with client activity since the last session tick of a serving period.
     pub(crate) touched: OrdSet<SessionId>,
     /// The number of session ticks outside a serving period, up to the delay of read-only mode. It

@@ -45,9 +45,9 @@ pub enum StorageError {
     /// The history lacks transactions that may have been acknowledged.
     #[error(
         "transactions are missing: zxid {}. {}. A member of an ensemble fetches them from the other \
-         servers when it starts. During a migration, run `keepright reset-data {}` instead. If no \
-         server has a copy, restore the files from a backup, or run `keepright restore --config zoo.cfg` \
-         to discard all transactions from the first missing one on",
+         servers when it starts. If no server has a copy, restore the files of {} from a backup, or \
+         run `keepright restore --config zoo.cfg` to discard all transactions from the first missing \
+         one on",
         Gap::list(gaps),
         Vec::from_iter(causes.iter().take(MAX_CAUSES).map(Flaw::to_string)).join("; "),
         data_dir.display()

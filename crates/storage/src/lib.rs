@@ -43,7 +43,7 @@ mod zookeeper;
 pub use directory::data_dir::DataDir;
 pub use directory::examined_dir::ExaminedDir;
 pub use directory::layout::Layout;
-pub use directory::migration::MissingLogs;
+pub use directory::missing_logs::MissingLogs;
 pub use disk::other_processes::ZooKeeperProcess;
 pub use error::{Flaw, StorageError};
 pub use keepright_types::storage::{Compression, Purge};

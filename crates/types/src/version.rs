@@ -12,9 +12,10 @@ use std::fmt::{self, Display, Formatter};
 pub struct EnsembleVersion(pub u32);
 
 impl EnsembleVersion {
-    /// The version at which Apache ZooKeeper servers can be members.
+    /// The version of an empty tree or of one from Apache ZooKeeper, before the first leader
+    /// initializes it.
     pub const ZOOKEEPER: Self = Self(0);
-    /// The first version that only keepright supports.
+    /// The first version of keepright.
     pub const FIRST: Self = Self(1);
 }
 
@@ -31,8 +32,6 @@ pub struct Build {
     pub oldest: EnsembleVersion,
     /// The latest version that it supports.
     pub latest: EnsembleVersion,
-    /// Whether it was started as a part of a migration.
-    pub is_migrating: bool,
 }
 
 impl Build {
@@ -40,13 +39,6 @@ impl Build {
     pub const CURRENT: Self = Self {
         oldest: EnsembleVersion(1),
         latest: EnsembleVersion(1),
-        is_migrating: false,
-    };
-    /// An Apache ZooKeeper server.
-    pub const ZOOKEEPER: Self = Self {
-        oldest: EnsembleVersion::ZOOKEEPER,
-        latest: EnsembleVersion::ZOOKEEPER,
-        is_migrating: true,
     };
 
     /// Returns whether the process can be a member of an ensemble with this version. Every build

@@ -49,7 +49,6 @@ impl<P: Payload> WithHistory for State<P> {
             election: self.election.clone(),
             diverged: self.diverged.clone(),
             service_declines: self.service_declines,
-            forbids_adoption: self.forbids_adoption,
             links: self.links.clone(),
             disk_health: self.disk_health,
             transferring: self.transferring.clone(),

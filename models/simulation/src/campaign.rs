@@ -29,8 +29,6 @@ pub struct Stats {
     pub behaviours: VecSet<u64>,
     pub faults: VecMap<FaultKind, u64>,
     pub witnesses: VecMap<Witness, u64>,
-    /// For each known failure, the number of runs in which it has occurred.
-    pub known: VecMap<String, u64>,
     /// For each `PROMISE: CHECK`, the time for which it has applied.
     pub checked_ms: VecMap<String, u64>,
     /// The plan of each failed run, as text.
@@ -46,7 +44,6 @@ impl Stats {
         self.behaviours.extend(other.behaviours);
         add_counts(&mut self.faults, other.faults);
         add_counts(&mut self.witnesses, other.witnesses);
-        add_counts(&mut self.known, other.known);
         add_counts(&mut self.checked_ms, other.checked_ms);
         self.failures.extend(other.failures);
     }
@@ -110,7 +107,6 @@ impl Campaign<'_> {
                     behaviours: behaviours.into_iter().collect(),
                     faults: outcome.faults,
                     witnesses: outcome.witnesses,
-                    known: outcome.known.iter().map(|id| (id.to_string(), 1)).collect(),
                     checked_ms: checked_ms.collect(),
                     failures: Vec::from_iter(outcome.violation.map(|_| plan.to_string())),
                 });

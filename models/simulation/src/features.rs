@@ -22,8 +22,6 @@ pub enum Feature {
     Applications,
     /// The ensemble starts with one or two voters, and the operator reconfigures it.
     Growth,
-    /// Some machines run ZooKeeper.
-    Mixed,
     /// The machines have so little memory and disk space that a client fills them.
     Limited,
     /// The operator limits the ephemerals and ends sessions.
@@ -34,8 +32,7 @@ pub type Features = VecSet<Feature>;
 
 impl Feature {
     /// All features. Each is drawn for one plan in the given number.
-    pub const RARITIES: [(Self, u64); 8] = [
-        (Self::Mixed, 12),
+    pub const RARITIES: [(Self, u64); 7] = [
         (Self::Servers, 8),
         (Self::Sites, 3),
         (Self::Drift, 4),
@@ -44,18 +41,6 @@ impl Feature {
         (Self::Tenants, 8),
         (Self::Growth, 10),
     ];
-
-    /// Returns whether a plan cannot have both features. A ZooKeeper leader has no admission rule
-    /// and no tenant limits, the model of ZooKeeper has no files, and a migration needs three voters.
-    pub fn excludes(self, other: Self) -> bool {
-        let is_native = |it| {
-            matches!(
-                it,
-                Self::Limited | Self::Tenants | Self::Servers | Self::Growth
-            )
-        };
-        self == Self::Mixed && is_native(other) || other == Self::Mixed && is_native(self)
-    }
 }
 
 impl Display for Feature {
@@ -87,31 +72,9 @@ pub fn needs_servers(kind: FaultKind) -> bool {
     )
 }
 
-/// Returns whether a fault is impossible with ZooKeeper, or breaks its assumptions.
-fn excludes_zookeeper(kind: FaultKind) -> bool {
-    use FaultKind::*;
-    matches!(
-        kind,
-        Clock
-            | Corruption
-            | EditedFile
-            | EmptyDisk
-            | EmptyQuorum
-            | ForeignData
-            | OldCopy
-            | OldDisk
-            | StaleFile
-            | MoveLeader
-            | FailedSuccessor
-            | FatalReconfiguration
-            | Elections
-    )
-}
-
 /// Returns whether a plan with these features can have a fault.
 pub fn applies(kind: FaultKind, features: &Features) -> bool {
-    (features.contains(&Feature::Servers) || !needs_servers(kind))
-        && !(features.contains(&Feature::Mixed) && excludes_zookeeper(kind))
+    features.contains(&Feature::Servers) || !needs_servers(kind)
 }
 
 /// A feature or a kind of fault.
@@ -139,7 +102,7 @@ impl FromStr for Part {
 /// Restricts the plans that a simulation draws.
 #[derive(Args, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Selection {
-    /// Give every plan these features (servers, sites, drift, applications, mixed, limited,
+    /// Give every plan these features (servers, sites, drift, applications, limited,
     /// tenants, growth), and prefer these kinds of faults (such as HungDisk)
     #[arg(
         long,
@@ -159,25 +122,17 @@ pub struct Selection {
 }
 
 impl Selection {
-    pub fn with(feature: Feature) -> Self {
-        Self {
-            with: vec![Part::Feature(feature)],
-            without: Vec::new(),
-        }
-    }
-
     /// Returns whether any plan satisfies the selection.
     pub fn is_possible(&self) -> bool {
         let required = self.required();
-        required.iter().all(|it| self.allows(*it, &required))
-            && self.preferred().all(|it| self.admits(it))
+        required.iter().all(|it| self.allows(*it)) && self.preferred().all(|it| self.admits(it))
     }
 
-    /// Draws each feature independently, as far as the others allow.
+    /// Draws each feature independently.
     pub fn draw_features(&self, rng: &mut Rng) -> Features {
         let mut features = self.required();
         for (feature, rarity) in Feature::RARITIES {
-            if rng.one_in(rarity) && self.allows(feature, &features) {
+            if rng.one_in(rarity) && self.allows(feature) {
                 features.insert(feature);
             }
         }
@@ -203,10 +158,7 @@ impl Selection {
         required.collect()
     }
 
-    fn allows(&self, feature: Feature, others: &Features) -> bool {
-        let is_excluded = self.without.contains(&Part::Feature(feature))
-            || others.iter().any(|it| it.excludes(feature))
-            || feature == Feature::Mixed && self.preferred().any(excludes_zookeeper);
-        !is_excluded
+    fn allows(&self, feature: Feature) -> bool {
+        !self.without.contains(&Part::Feature(feature))
     }
 }

@@ -101,9 +101,6 @@ pub struct RunOptions {
     /// always fails a run
     #[arg(long, value_name = "CHECK")]
     only: Option<String>,
-    /// Fail at this entry of spec/known-failures.toml, instead of counting it
-    #[arg(long, value_name = "ID")]
-    known: Option<String>,
     /// Show every step of the run, and not only faults and changes of status
     #[arg(long, requires = "plan")]
     all_steps: bool,
@@ -180,7 +177,6 @@ pub fn simulate(
         elapsed: started.elapsed(),
         mutant: options.mutant.clone(),
         only: options.run.only.clone(),
-        known: options.run.known.clone(),
         selection: options.selection.clone(),
         seeds,
         all_seeds,
@@ -225,11 +221,6 @@ impl RunOptions {
             ]);
             let found = ids.clone().find(|id| id == name);
             subject.only = Some(found.ok_or_else(|| Error::Usage(unknown("check", name, ids)))?);
-        }
-        if let Some(name) = &self.known {
-            let ids = promises::known::all().map(|it| it.id.as_str());
-            let found = ids.clone().find(|id| id == name);
-            subject.known = Some(found.ok_or_else(|| Error::Usage(unknown("failure", name, ids)))?);
         }
         Ok(subject)
     }

@@ -8,12 +8,9 @@ use crate::setup::{File, Setup};
 use crate::user::FromClient;
 use keepright_engine::explore::display::svg::{LaneRole, LaneState};
 use keepright_service::clock::Time;
-use keepright_service::migration::Gateway;
-use keepright_service::migration::requests::Translator;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Replica, ZooKeeper};
 use keepright_storage::metrics::DiskMonitor;
-use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -43,13 +40,7 @@ pub struct Machine {
     /// The keys that the server has instead of the ensemble's.
     pub wrong_keys: Option<Vec<u8>>,
     pub process: Option<Process>,
-    /// The process that runs instead, if the machine runs ZooKeeper.
-    pub zookeeper: Option<keepright_server_models::mixed::process::Process>,
-    /// The time at which the current flush of that process began.
-    pub flushes_since: Option<Duration>,
-    /// Whether the last process was ZooKeeper.
-    pub runs_zookeeper: bool,
-    /// Peers cannot connect until this time, because of a firewall or a stale name.
+    /// Peers cannot connect until this time, because of a stale name.
     pub blocked_until: Duration,
     /// Whether the operator has set up a server on this machine.
     pub is_installed: bool,
@@ -93,13 +84,6 @@ pub struct Process {
 
     /// The events that have arrived during a pause.
     pub backlog: Vec<ProcessEvent>,
-
-    /// The gateway in a mixed ensemble. It is absent while it takes a step.
-    pub gateway: Option<Box<Gateway<ZooKeeper>>>,
-    pub translator: Translator,
-    /// The peers that run ZooKeeper, and the service's messages for them.
-    pub zookeeper_servers: ServerSet,
-    pub for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
 }
 
 /// The code around the replica of a process.
@@ -124,8 +108,6 @@ pub enum ProcessEvent {
     Client(u64, FromClient),
     Timer(Timer),
     Flushed,
-    /// The periodic poll of the gateway.
-    Poll,
     Server(ServerEvent),
 }
 
@@ -177,7 +159,6 @@ impl Machine {
             file: File {
                 members: setup.initial.clone(),
                 seed: setup.file_seed,
-                lists: None,
             },
             disk,
             directory,
@@ -185,9 +166,6 @@ impl Machine {
             was_foreign: false,
             wrong_keys: None,
             process: None,
-            zookeeper: None,
-            flushes_since: None,
-            runs_zookeeper: false,
             blocked_until: Duration::ZERO,
             is_installed,
             has_data: false,
@@ -266,9 +244,9 @@ impl Machine {
         self.process.as_ref().filter(|_| self.paused_until <= now)
     }
 
-    /// Returns whether a process of either kind exists.
+    /// Returns whether a process exists.
     pub fn is_up(&self) -> bool {
-        self.process.is_some() || self.zookeeper.is_some()
+        self.process.is_some()
     }
 
     pub fn is_awake(&self, now: Duration) -> bool {
@@ -277,16 +255,12 @@ impl Machine {
 
     /// Returns the leader that the process has chosen.
     pub fn leader(&self) -> Option<ServerId> {
-        match &self.zookeeper {
-            Some(process) => process.leader(),
-            None => self
-                .process
-                .as_ref()?
-                .runtime
-                .started_state()?
-                .zab()
-                .leader(self.id),
-        }
+        self.process
+            .as_ref()?
+            .runtime
+            .started_state()?
+            .zab()
+            .leader(self.id)
     }
 
     pub fn is_healthy(&self, now: Duration) -> bool {
@@ -303,7 +277,6 @@ impl Machine {
 
     pub fn serves(&self) -> bool {
         self.process.as_ref().is_some_and(|it| it.status.serves)
-            || self.zookeeper.as_ref().is_some_and(|it| it.serves())
     }
 
     /// Returns the label of the machine in a diagram, and a line that describes it.
@@ -325,22 +298,6 @@ impl Machine {
             label += ", corrupt";
         } else if self.serves() {
             label += ", serving";
-        }
-        if let Some(process) = &self.zookeeper {
-            label = format!("ZooKeeper {label}");
-            let (current, accepted) = process.epochs();
-            let lists = process
-                .lists()
-                .into_iter()
-                .flat_map(|it| [&it.active].into_iter().chain(&it.next));
-            let voters =
-                Vec::from_iter(lists.map(|it| format!("{:?}", it.members.membership().voters)));
-            let line = format!(
-                "server {id}: {label}; epochs {current}/{accepted}; log to {}; voters {}",
-                process.last_zxid(),
-                voters.join(" and ")
-            );
-            return (LaneState::new(role, label), line);
         }
         let disk = state.map_or(&self.disk, |state| state.zab().storage());
         let config = disk.history.voter_config(self.file.members.membership());

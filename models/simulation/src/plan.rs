@@ -20,7 +20,6 @@ const OUTAGES: [FaultKind; 6] = [
 ];
 /// The duration of the outages at the end of a run. It exceeds the limits on a stall.
 const LAST_OUTAGE_MS: u64 = 18_000;
-const LAST_MIXED_OUTAGE_MS: u64 = 40_000;
 /// The time within which faults begin.
 pub(crate) const DURATION_MS: u64 = 30_000;
 /// The time for which a short disturbance recurs.
@@ -54,11 +53,7 @@ impl Plan {
     }
 
     pub(crate) fn setup(&self) -> Setup {
-        let mut setup = if self.has(Feature::Mixed) {
-            Setup::draw_mixed(self.seed)
-        } else {
-            Setup::draw(self.seed)
-        };
+        let mut setup = Setup::draw(self.seed);
         if self.has(Feature::Growth) {
             setup.start_small(self.seed);
         }
@@ -119,11 +114,7 @@ impl Plan {
         for _ in 0..rng.pick(&[0, 1, 1, 2]) {
             let at_ms = last_ms + rng.below(1500);
             faults.push(Fault {
-                lasts_ms: if features.contains(&Feature::Mixed) {
-                    LAST_MIXED_OUTAGE_MS
-                } else {
-                    LAST_OUTAGE_MS
-                },
+                lasts_ms: LAST_OUTAGE_MS,
                 times: 1,
                 ..outages.draw_one(&mut rng, at_ms)
             });
@@ -197,13 +188,6 @@ impl Plan {
             .find(|it| !applies(it.kind, &self.features))
         {
             return Err(ParsePlanError::Kind(fault.kind));
-        }
-        if self
-            .features
-            .iter()
-            .any(|one| self.features.iter().any(|it| it.excludes(*one)))
-        {
-            return Err(ParsePlanError::Features);
         }
         Ok(())
     }
@@ -287,13 +271,8 @@ pub enum ParsePlanError {
     #[error(transparent)]
     Fault(#[from] ParseFaultError),
     /// The features exclude this kind of fault.
-    #[error(
-        "the fault {0:?} does not apply to this plan; start the plan with servers/, and without mixed/"
-    )]
+    #[error("the fault {0:?} does not apply to this plan; start the plan with servers/")]
     Kind(FaultKind),
-    /// Two features exclude each other.
-    #[error("the feature mixed excludes servers, growth, limited and tenants; remove one of them")]
-    Features,
 }
 
 impl FromStr for Plan {

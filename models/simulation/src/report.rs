@@ -1,9 +1,9 @@
 //! Prints the result of a simulation, and combines the results of its shards.
 
 use crate::campaign::Stats;
-use crate::features::{Feature, Selection};
+use crate::features::Selection;
+use crate::promises::Promise;
 use crate::promises::faults::{CLIENT_KINDS, KINDS};
-use crate::promises::{Promise, known};
 use crate::witness::Witness;
 use crate::world;
 use crate::{Bug, Error, Plan, Recording, RunOptions, Subject};
@@ -31,7 +31,6 @@ const LINE_PREFIX: &str = "simulated: ";
 pub struct Report {
     pub mutant: Option<String>,
     pub only: Option<String>,
-    pub known: Option<String>,
     pub selection: Selection,
     pub seeds: Range<u64>,
     /// The seeds of all shards.
@@ -48,7 +47,7 @@ impl Report {
             let plan: Plan = plan.parse()?;
             let violated = |plan: &Plan| {
                 let violation = world::run(plan, subject, false).violation;
-                violation.map(|it| (it.id, it.circumstance))
+                violation.map(|it| it.id)
             };
             let id = violated(&plan);
             let before = counted(plan.faults.len(), "fault");
@@ -63,7 +62,6 @@ impl Report {
         if stats.failures.is_empty() {
             self.print_coverage(subject);
             self.print_shares(subject);
-            self.print_known_failures(subject);
             files.write(None)?;
         }
         let missing = self.missing_coverage();
@@ -97,22 +95,14 @@ impl Report {
         Ok(conclusion.is_passed())
     }
 
-    /// Returns a fault or a witness that a simulation of this size should have reached. The witnesses
-    /// of a migration are too rare unless all runs are mixed.
+    /// Returns a fault or a witness that a simulation of this size should have reached.
     fn missing_coverage(&self) -> Option<String> {
-        let is_mixed = self.selection == Selection::with(Feature::Mixed);
-        let is_general = self.selection == Selection::default();
-        if self.stats.runs < FULL_SIZE || !(is_mixed || is_general) {
+        if self.stats.runs < FULL_SIZE || self.selection != Selection::default() {
             return None;
         }
-        let witnesses = Witness::ALL
-            .iter()
-            .copied()
-            .filter(|it| it.needs_zookeeper() == is_mixed);
         let mut counts = self
             .faults()
-            .filter(|_| is_general)
-            .chain(self.witnesses(witnesses));
+            .chain(self.witnesses(Witness::ALL.iter().copied()));
         counts.find_map(|(count, name)| (count == 0).then_some(name))
     }
 
@@ -174,17 +164,6 @@ impl Report {
             }
         }
         outln!("{}\n", table.trim_fmt());
-    }
-
-    fn print_known_failures(&self, subject: &Subject) {
-        let mut table = table_of(&["known failure", "promise", "runs"]);
-        for entry in known::all().filter(|it| subject.checks(&it.promise)) {
-            let runs = self.stats.known.get(&entry.id).copied().unwrap_or(0);
-            table.add_row([&entry.id, &entry.promise, &grouped(runs as usize)]);
-        }
-        if !table.is_empty() {
-            outln!("{}\n", table.trim_fmt());
-        }
     }
 
     pub fn append_to(&self, file: &Path) -> Result<(), Error> {
@@ -275,7 +254,6 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
     for shard in shards {
         if (&shard.mutant, &shard.only, &shard.all_seeds)
             != (&total.mutant, &total.only, &total.all_seeds)
-            || shard.known != total.known
             || shard.selection != total.selection
         {
             return Err(usage(
@@ -295,7 +273,6 @@ pub fn merge(files: &[PathBuf], bugs: &[Bug], output: &OutputFiles) -> Result<bo
     total.seeds = total.all_seeds.clone();
     let options = RunOptions {
         only: total.only.clone(),
-        known: total.known.clone(),
         ..RunOptions::default()
     };
     total.print(&options.subject(total.mutant.as_deref(), bugs)?, output)

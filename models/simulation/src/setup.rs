@@ -10,7 +10,7 @@ use keepright_service::Replica;
 use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_types::ServerId;
 use keepright_types::rng::Rng;
-use keepright_wire::members::{Members, ZooKeeperLists};
+use keepright_wire::members::Members;
 use std::time::Duration;
 
 const MAX_MACHINES: usize = 6;
@@ -45,8 +45,6 @@ pub struct Setup {
     pub think_time_ms: u64,
     /// The [`File::seed`] with which all servers start.
     pub file_seed: u64,
-    /// In a mixed ensemble, a member that always runs keepright, so that clients can connect.
-    pub anchor: Option<ServerId>,
     /// Whether the machines run whole servers, or only replicas.
     pub runs_servers: bool,
     pub servers: ServerSetup,
@@ -115,7 +113,6 @@ impl Setup {
             retransmits: rng.one_in(2),
             think_time_ms: rng.pick(&[300, 1000, 4000]),
             file_seed: seed.wrapping_add(1 << 62),
-            anchor: None,
             has_sites: false,
             runs_servers: false,
             servers: ServerSetup::default(),
@@ -124,34 +121,12 @@ impl Setup {
         }
     }
 
-    /// Draws a setup that a migration supports.
-    pub fn draw_mixed(seed: u64) -> Self {
-        let mut setup = Self::draw(seed);
-        let mut rng = Rng::new(seed.rotate_left(32));
-        let voters = rng.pick(&[3, 3, 5]);
-        setup.ids = (1..=if setup.reconfigures { 5 } else { voters })
-            .map(ServerId)
-            .collect();
-        setup.initial = parse((1..=voters).map(|id| line(ServerId(id), false)));
-        setup.anchor = Some(ServerId(1 + rng.below(voters)));
-        setup.settings.is_migrating = true;
-        setup.settings.tick = Duration::from_millis(rng.pick(&[500, 800]));
-        setup.settings.bootstrap_wait = Some(setup.sync_limit());
-        Self {
-            autocreates: true,
-            local_sessions: false,
-            rewrites_files: false,
-            max_counter: u32::MAX,
-            ..setup
-        }
-    }
-
     /// Spreads the machines over several sites, and raises the timeouts to suit their distance.
     pub fn spread(&mut self, seed: u64) {
         let rng = &mut Rng::new(seed.rotate_left(8) ^ 1 << 61);
         self.sites = Sites::draw(rng, self.ids.len(), self.sites.path(0, 0).latency);
-        if self.is_mixed() || self.runs_servers {
-            // The model of TCP has no sizes, and a whole server sends only real data.
+        if self.runs_servers {
+            // A whole server sends only real data.
             self.sites.tree_bytes = 0;
         }
         let round_trip = self.sites.max_round_trip();
@@ -237,10 +212,6 @@ impl Setup {
             .then(|| Directory::new(self.servers.separates_logs))
     }
 
-    pub fn is_mixed(&self) -> bool {
-        self.anchor.is_some()
-    }
-
     /// Returns `syncLimit` as a duration.
     pub fn sync_limit(&self) -> Duration {
         self.settings.tick * self.settings.sync_limit
@@ -310,9 +281,7 @@ impl Setup {
             extended_types: true,
             container_check_ms: 500,
             enforce_quota: true,
-            keeper_operations: !self.is_mixed(),
-            is_migrating: self.is_mixed(),
-            lists_in_files: file.lists.clone(),
+            keeper_operations: true,
             local_sessions: self.local_sessions,
             local_sessions_upgrading: true,
 
@@ -328,7 +297,7 @@ impl Setup {
             return Replica::new(bug.protocol.actor(zab), service);
         }
         service.read_only_mode = rng.one_in(4);
-        service.reads_through_quorum = rng.one_in(4) && !self.is_mixed();
+        service.reads_through_quorum = rng.one_in(4);
         service.hold_connections = !rng.one_in(6);
         vary(rng, &mut service.snap_count, &[5, 30, 100]);
         vary(rng, &mut service.share_interval, &[2]);
@@ -344,7 +313,7 @@ impl Setup {
         if let Some(wait) = &mut zab.leader_transfer_wait {
             vary(rng, wait, &[Duration::from_secs(3)]);
         }
-        if rng.one_in(4) && !self.is_mixed() {
+        if rng.one_in(4) {
             zab.priority = Rng::new(file.seed ^ id.0).pick(&[0, 1, 2]);
         }
         Replica::new(bug.protocol.actor(zab), service)
@@ -355,8 +324,6 @@ impl Setup {
 #[derive(Clone)]
 pub struct File {
     pub members: Members,
-    /// In a mixed ensemble, the same list with its version, and any proposed list.
-    pub lists: Option<ZooKeeperLists>,
     /// Determines the settings in which the servers of an ensemble may differ.
     pub seed: u64,
 }
@@ -388,20 +355,6 @@ pub fn draw_members(rng: &mut Rng, ids: &[ServerId]) -> Members {
     let groups = (1..).zip(groups);
     lines.extend(groups.map(|(number, group)| format!("group.{number}={}", group.join(":"))));
     parse(lines)
-}
-
-/// Draws at least two voters for a mixed ensemble. Only `anchor` may be an observer.
-pub fn draw_mixed_members(rng: &mut Rng, ids: &[ServerId], anchor: ServerId) -> Members {
-    let mut others = Vec::from_iter(ids.iter().copied().filter(|id| *id != anchor));
-    for _ in 0..rng.pick(&[0, 0, 1, 2, 2]) {
-        others.remove(rng.below(others.len() as u64) as usize);
-    }
-    parse(
-        others
-            .into_iter()
-            .map(|id| line(id, false))
-            .chain([line(anchor, rng.one_in(5))]),
-    )
 }
 
 /// Returns the list for the file of a server, which must contain that server.

@@ -73,8 +73,6 @@ impl Bug {
 pub struct Subject {
     pub bug: Bug,
     pub only: Option<&'static str>,
-    /// The known failure that fails a run, instead of being counted.
-    pub known: Option<&'static str>,
     pub records_all_steps: bool,
 }
 

@@ -30,9 +30,6 @@ impl Recording {
         if let Some(id) = subject.only {
             flags += &format!(" --only {id}");
         }
-        if let Some(id) = subject.known {
-            flags += &format!(" --known {id}");
-        }
         if subject.records_all_steps {
             flags += " --all-steps";
         }

@@ -139,18 +139,12 @@ impl User {
         // The servers raise a timeout below two ticks. Most timeouts are not multiples of a tick.
         let most = tick * rng.pick(&[3, 5, 10, 20, 20, 100]);
         client.timeout = most * (50 + rng.below(51) as u32) / 100;
-        if setup.is_mixed() {
-            // A renewal by a ZooKeeper leader takes three round trips, and may wait for another one.
-            client.timeout = client.timeout.max(24 * setup.sites.max_round_trip());
-        }
         // The drift during a timeout and the latency stay within the assumption of the leases.
         let drift = (tick / 16).div_duration_f64(client.timeout).min(0.01);
         client.clock_scale = 1.0 + drift * rng.pick(&[-1.0, 0.0, 1.0]);
         self.path.latency = rng.pick(&[LATENCY, tick / 200, tick / 20]);
         client.is_privileged = rng.one_in(2);
-        client.workload = Workload::Complete {
-            has_extensions: !setup.is_mixed(),
-        };
+        client.workload = Workload::Complete;
     }
 
     /// Adds a client that takes a lock if `has_lock`, a runaway client, and then the client that
@@ -194,8 +188,7 @@ impl User {
             client.workload = match probes {
                 Some(_) => Workload::Writes,
                 None if number == ADMINISTRATOR || rng.one_in(4) => Workload::Pings,
-                None if setup.is_mixed() => Workload::Anything,
-                None => Workload::Extended,
+                None => Workload::Anything,
             };
             Self::new(client, probes, rng)
         };

@@ -46,10 +46,6 @@ witnesses! {
     FatalDiskError: "exits after a disk error",
     UncleanRecovery: "recoveries with a warning",
     Restore: "restored backups",
-    Replacement: "servers replaced during a migration",
-    ZooKeeperList: "member lists of ZooKeeper",
-    Suspension: "suspensions",
-    DroppedProposal: "dropped proposals of ZooKeeper",
 }
 
 impl Witness {
@@ -67,13 +63,6 @@ impl Witness {
             Promise::CatchUp => Self::SlowCatchUp,
             Promise::StableLeader => Self::Election,
         }
-    }
-
-    pub fn needs_zookeeper(self) -> bool {
-        matches!(
-            self,
-            Self::Replacement | Self::ZooKeeperList | Self::Suspension | Self::DroppedProposal
-        )
     }
 
     pub fn of_outcome(outcome: &StepOutcome) -> Option<Self> {

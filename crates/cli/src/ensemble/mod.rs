@@ -1,8 +1,6 @@
 //! The commands that inspect or change a running ensemble.
 
-pub(crate) mod migrate;
 pub(crate) mod move_leader;
-pub(crate) mod preflight;
 pub(crate) mod ready;
 pub(crate) mod set_members;
 pub(crate) mod status;

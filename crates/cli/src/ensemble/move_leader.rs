@@ -153,9 +153,6 @@ fn explain(error: RequestError, target: Option<u64>) -> anyhow::Error {
         (ErrorCode::ReconfigInProgress, _) => {
             anyhow!("a reconfiguration is in progress; try again")
         }
-        (ErrorCode::ReconfigDisabled, _) => anyhow!(
-            "the leader cannot be moved during a migration; run `keepright migrate finalize` first"
-        ),
         (ErrorCode::BadArguments | ErrorCode::Unimplemented, _) => {
             anyhow!("there is no other server that could become the leader")
         }

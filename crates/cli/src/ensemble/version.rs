@@ -1,9 +1,8 @@
-//! `keepright upgrade` and `keepright migrate finalize`: show and raise the ensemble version.
+//! `keepright upgrade`: shows and raises the ensemble version.
 
 use crate::ensemble::status::{self, cell, format_table};
 use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail, ensure};
-use keepright_client::status::migration::Step;
 use keepright_client::status::versions::Versions;
 use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
 use keepright_client::{RequestError, Session};
@@ -13,7 +12,7 @@ use keepright_wire::jute::Request;
 use keepright_wire::znode::ErrorCode;
 use serde_json::json;
 
-pub const FINALIZE_HELP: &str = "\
+const FINALIZE_HELP: &str = "\
 This command cannot be undone, but it is safe to repeat. It raises the ensemble version with one
 transaction, and clients stay connected. The leader rejects it unless all voters and observers are
 up to date and support the new version.
@@ -74,10 +73,6 @@ pub fn status(options: &status::Options, global: &Global) -> Result<()> {
 /// Raises the ensemble version to the latest one that any server supports.
 pub fn finalize_upgrade(options: &Options, global: &Global) -> Result<()> {
     let target = Target::find(options, global)?;
-    ensure!(
-        target.version > EnsembleVersion::ZOOKEEPER,
-        "the ensemble is in a migration; to end it, run `keepright migrate finalize`"
-    );
     target.raise(global)?;
     let version = target.latest;
     global.print(
@@ -87,37 +82,10 @@ pub fn finalize_upgrade(options: &Options, global: &Global) -> Result<()> {
     Ok(())
 }
 
-/// Raises the ensemble version from ZooKeeper's, unless that has already happened.
-pub fn finalize_migration(options: &Options, global: &Global) -> Result<()> {
-    let target = Target::find(options, global)?;
-    if target.version == EnsembleVersion::ZOOKEEPER {
-        let status = crate::ensemble::migrate::evaluate(
-            target.ensemble.clone(),
-            &target.query,
-            Step::Finalize,
-        );
-        let obstacles = status?.obstacles;
-        ensure!(
-            obstacles.is_empty(),
-            "cannot finalize: {}",
-            obstacles.join("; ")
-        );
-        target.raise(global)?;
-    }
-    global.print(
-        "The migration is final. Disable ZooKeeper on all hosts. Then remove zookeeperPeers, and \
-         restart the servers one at a time.",
-        json!({ "is_final": true }),
-    );
-    Ok(())
-}
-
 /// The ensemble whose version is raised.
 struct Target {
     ensemble: EnsembleStatus,
     query: QueryOptions,
-    /// The highest version that a server has applied.
-    version: EnsembleVersion,
     /// The highest version that a server supports.
     latest: EnsembleVersion,
 }
@@ -132,15 +100,13 @@ impl Target {
             ensemble.summary
         );
         let versions = crate::runtime()?.block_on(Versions::query(&ensemble.servers, &query));
-        let version = versions.iter().flatten().map(|it| it.ensemble).max();
         let latest = versions.iter().flatten().map(|it| it.latest).max();
-        let Some((version, latest)) = version.zip(latest) else {
+        let Some(latest) = latest else {
             bail!("no server reported its versions; run keepright, and allow the command quor");
         };
         Ok(Self {
             ensemble,
             query,
-            version,
             latest,
         })
     }
@@ -173,9 +139,7 @@ fn explain(error: RequestError, to: EnsembleVersion) -> anyhow::Error {
         ErrorCode::BadVersion => "a member does not support it; run `keepright upgrade status`",
         ErrorCode::NewConfigNoQuorum => "a member is not up to date; run `keepright status`",
         ErrorCode::DataInconsistency => "the trees of the servers differ; see the leader's log",
-        ErrorCode::QuotaExceeded => "too many sessions are open; see the leader's log",
         ErrorCode::ReconfigInProgress => "a reconfiguration is in progress; try again",
-        ErrorCode::ReconfigDisabled => "ZooKeeper still leads; replace all servers first",
         _ => return error.into(),
     };
     anyhow!("cannot raise the ensemble version to {to}: {problem}")

@@ -72,7 +72,7 @@ pub fn end(own: &Session, session: SessionId) -> Result<bool> {
         match own.call(Request::EndSession { session }) {
             Ok(_) => accepted += 1,
             Err(RequestError::Rejected(ErrorCode::NoNode)) => return Ok(accepted > 0),
-            Err(RequestError::Rejected(ErrorCode::ReconfigDisabled | ErrorCode::Unimplemented)) => {
+            Err(RequestError::Rejected(ErrorCode::Unimplemented)) => {
                 bail!("ZooKeeper cannot end a session; replace all ZooKeeper servers first")
             }
             Err(error @ RequestError::Rejected(_)) => return Err(error.into()),

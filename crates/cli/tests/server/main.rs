@@ -25,7 +25,6 @@ mod identities;
 mod journal;
 mod kerberos;
 mod many_clients;
-mod migration;
 mod move_leader;
 mod operators;
 mod ownership;

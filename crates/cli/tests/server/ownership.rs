@@ -52,14 +52,10 @@ fn a_start_that_cannot_bind_a_port_changes_nothing() {
     };
     // A process that another test is starting can briefly keep a closed listener open, so each
     // port is bound only once.
-    for (port, keys) in [
-        (server.port, &["reconfigEnabled=true", "dataDir=new"][..]),
-        (peer, &["zookeeperPeers=true -DdataDir=new"]),
-        (election, &["zookeeperPeers=true -DdataDir=new"]),
-    ] {
-        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
-        keys.iter().for_each(|key| check(port, key));
-    }
+    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, server.port)).unwrap();
+    check(server.port, "reconfigEnabled=true");
+    check(server.port, "dataDir=new");
+    drop(taken);
     let _taken = UdpSocket::bind((Ipv4Addr::LOCALHOST, peer)).unwrap();
     check(peer, "reconfigEnabled=true");
 }

@@ -50,7 +50,7 @@ fn hosts_override_the_environment_but_not_the_option() {
     let host = format!("127.0.0.1:{}", server.port);
     for line in [
         "ready HOST --server other",
-        "migrate status HOST --server 2",
+        "upgrade status HOST --server 2",
         "move-leader HOST 2 --server other",
         "backup data copy.tar.gz --server HOST",
         "--server other limit list HOST",

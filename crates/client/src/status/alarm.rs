@@ -24,8 +24,6 @@ pub enum AlarmKind {
     Corruption,
     /// The tree differs from that of the other servers.
     DigestMismatch,
-    /// The tree may differ from that of a ZooKeeper leader.
-    ZooKeeperTree,
     /// The history of a peer has diverged from that of this server.
     Diverged,
     /// A write to the disk has not completed in time.
@@ -75,10 +73,9 @@ impl fmt::Display for Alarm {
 
 impl AlarmKind {
     /// The kinds that this release raises.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 11] = [
         Self::Corruption,
         Self::DigestMismatch,
-        Self::ZooKeeperTree,
         Self::Diverged,
         Self::DiskStalled,
         Self::DiskEmpty,
@@ -95,7 +92,6 @@ impl AlarmKind {
         match self {
             Self::Corruption => "corruption",
             Self::DigestMismatch => "digest_mismatch",
-            Self::ZooKeeperTree => "zookeeper_tree",
             Self::Diverged => "diverged",
             Self::DiskStalled => "disk_stalled",
             Self::DiskEmpty => "disk_empty",

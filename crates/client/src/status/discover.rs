@@ -59,12 +59,6 @@ pub fn discover(addresses: &[Endpoint], options: &QueryOptions) -> io::Result<En
     Ok(EnsembleStatus::new(servers))
 }
 
-/// Returns the text in which the server at `address` lists the members. This function blocks.
-pub(super) fn member_list(runtime: &Runtime, address: &Endpoint, options: &QueryOptions) -> String {
-    let seed = query_seeds(runtime, std::slice::from_ref(address), options).pop();
-    seed.and_then(|seed| seed.config).unwrap_or_default()
-}
-
 /// Asks each server for its id and its member list.
 fn query_seeds(runtime: &Runtime, addresses: &[Endpoint], options: &QueryOptions) -> Vec<Seed> {
     let queries = addresses.iter().map(|at| Seed::query(at, options));

@@ -8,10 +8,8 @@
 mod alarm;
 mod discover;
 mod link;
-pub mod migration;
 mod parse;
 mod query;
-mod quorum;
 mod report;
 pub mod top;
 pub mod versions;

@@ -5,10 +5,8 @@ use super::link::Link;
 use super::parse::{Member, parse_epoch, parse_history, parse_server_id, parse_srvr};
 use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
-use crate::wire::{Credentials, read_short_frame, send, with_timeout};
+use crate::wire::{send, with_timeout};
 use futures_util::future::join_all;
-use keepright_types::Zxid;
-use keepright_wire::jute::{Request, encode_request};
 use keepright_wire::members::Endpoint;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -51,26 +49,6 @@ pub(super) async fn four_letter_command(
         Ok(String::from_utf8_lossy(&response).into_owned())
     };
     with_timeout(options.timeout, exchange).await
-}
-
-/// Opens and closes a session. This needs no permission, but the leader must commit a transaction,
-/// and the server at `address` must apply it.
-pub(super) async fn try_write(address: &Endpoint, options: &QueryOptions) -> io::Result<()> {
-    let open = async {
-        let mut stream = options.connector.connect(address).await?;
-        Credentials::default()
-            .handshake(&mut stream, Zxid::ZERO)
-            .await?;
-        Ok(stream)
-    };
-    let mut stream = with_timeout(options.timeout, open).await?;
-    let close = async {
-        send(&mut stream, &encode_request(1, &Request::CloseSession)).await?;
-        read_short_frame(&mut stream).await
-    };
-    // A server that requires authentication may reject this request. The session then expires.
-    let _ = with_timeout(options.timeout, close).await;
-    Ok(())
 }
 
 /// Returns the status of the server at `address`.

@@ -319,15 +319,6 @@ impl EnsembleStatus {
         all.into_iter()
             .map(|(alarm, names)| (alarm, names.join(", ")))
     }
-
-    /// Evaluates the health without early warnings, which are no reason to postpone maintenance.
-    pub(super) fn without_early_warnings(&self) -> Self {
-        let mut servers = self.servers.clone();
-        for server in &mut servers {
-            server.alarms.retain(|it| !it.kind.is_early_warning());
-        }
-        Self::new(servers)
-    }
 }
 
 #[cfg(test)]
@@ -423,7 +414,7 @@ mod tests {
     #[test]
     fn an_alarm_degrades_the_ensemble_and_is_listed_once() {
         use crate::status::AlarmKind::{Counter, Snapshot};
-        for (kind, health) in [(Counter, Health::Healthy), (Snapshot, Health::Degraded)] {
+        for kind in [Counter, Snapshot] {
             let alarm = Alarm::new(kind, "text");
             let mut servers = vec![server(1, Role::Leader, 7), server(2, Role::Follower, 7)];
             servers
@@ -431,7 +422,6 @@ mod tests {
                 .for_each(|it| it.alarms.push(alarm.clone()));
             let ensemble = EnsembleStatus::new(servers);
             assert_eq!(ensemble.health, Health::Degraded);
-            assert_eq!(ensemble.without_early_warnings().health, health);
             assert!(ensemble.alarms().eq([(alarm, "server 1, server 2".into())]));
         }
     }

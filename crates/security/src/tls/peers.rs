@@ -72,15 +72,11 @@ macro_rules! signatures {
     () => {
         fn verify_tls12_signature(
             &self,
-            message: &[u8],
-            presented: &CertificateDer<'_>,
-            signed: &DigitallySignedStruct,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            match self {
-                // Only ZooKeeper servers use this version, during a migration.
-                Self::Certificates(it) => it.verify_tls12_signature(message, presented, signed),
-                _ => Err(Error::General("peers use only TLS 1.3".to_owned())),
-            }
+            Err(Error::General("peers use only TLS 1.3".to_owned()))
         }
 
         fn verify_tls13_signature(

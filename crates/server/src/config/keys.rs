@@ -193,8 +193,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// alarm. Lower it if they are renewed more often.
         "certificateAlarmHours": NOT_NEGATIVE => config.certificate_alarm_hours,
             default "336 hours", zookeeper "no";
-        /// The enabled four-letter commands, separated by commas, or `*`. `srvr` is always enabled,
-        /// and so is `quor` during a migration.
+        /// The enabled four-letter commands, separated by commas, or `*`. `srvr` is always enabled.
         "4lw.commands.whitelist": Other(values::commands) => Parser::enabled_commands,
             default "[see the list](metrics.md)", zookeeper "property (default: `srvr`)";
     }
@@ -252,10 +251,6 @@ pub(crate) const KEYS: &[Row] = rows! {
     }
 
     "The ensemble" {
-        /// Lets ZooKeeper servers take part in the ensemble, for a
-        /// [migration](../operators/migration.md). This is experimental.
-        "zookeeperPeers": Switch => config.service.is_migrating,
-            default "`false`", zookeeper "no";
         /// Listens for peers on all addresses instead of the one in the server's own line.
         "quorumListenOnAllIPs": Text => Parser::peers,
             default "`false`", zookeeper "file";

@@ -214,7 +214,6 @@ impl Parser {
         };
         let tick_time = Duration::from_millis(self.get_or("tickTime", 3000));
         let (my_id, members) = self.ensemble(&data_dir)?;
-        self.check_migration(members.as_ref())?;
         let mut config = Config {
             security: self.security()?,
             peers: self.peers(members.as_ref())?,

@@ -14,7 +14,6 @@ mod four_letter;
 pub mod jaas;
 mod keys;
 mod load;
-mod migration;
 mod monitoring;
 mod parser;
 mod peers;

@@ -64,7 +64,7 @@ impl Credentials {
 
 pub(crate) const KEY_STORE: &str = "ssl.quorum.keyStore.location";
 pub(crate) const TRUST_STORE: &str = "ssl.quorum.trustStore.location";
-pub(crate) const SASL: [&str; 3] = [
+const SASL: [&str; 3] = [
     "quorum.auth.enableSasl",
     "quorum.auth.learnerRequireSasl",
     "quorum.auth.serverRequireSasl",

@@ -9,17 +9,12 @@
 
 use crate::config::keys::{self, DYNAMIC_FILE};
 use crate::config::properties;
-use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::{
-    ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind, VersionedList, ZooKeeperLists,
-};
+use keepright_types::ServerId;
+use keepright_wire::members::{ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind};
 use std::fs::{self, File, Permissions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-
-/// The suffix of the file in which ZooKeeper keeps a list that is proposed but not yet active.
-const NEXT_SUFFIX: &str = ".dynamic.next";
 
 /// The configuration file from which a server was started.
 #[derive(Clone, Debug)]
@@ -65,40 +60,6 @@ impl ConfigFile {
     /// Returns the path of the static file.
     pub fn path(&self) -> &Path {
         &self.path
-    }
-
-    /// Returns the lists with which ZooKeeper would start from these files, which contain
-    /// `members`. Like ZooKeeper, it ignores a proposed list that it cannot read.
-    pub fn zookeeper_lists(&self, members: &Members) -> ZooKeeperLists {
-        let text = fs::read_to_string(&self.path).unwrap_or_default();
-        let dynamic = properties::parse(&text)
-            .into_iter()
-            .rfind(|it| it.key == DYNAMIC_FILE);
-        let version = dynamic
-            .and_then(|it| u64::from_str_radix(it.value.trim().rsplit_once('.')?.1, 16).ok());
-        let active = VersionedList::new(Zxid(version.unwrap_or(0)), members.clone());
-        let next = fs::read_to_string(with_suffix(&self.path, NEXT_SUFFIX)).ok();
-        let next = next.and_then(|text| VersionedList::parse(&text).ok());
-        ZooKeeperLists {
-            next: next.filter(|it| it.version > active.version),
-            active,
-        }
-    }
-
-    /// Writes or removes the file from which ZooKeeper reads a proposed list.
-    ///
-    /// # Errors
-    /// Fails if the directory of the static file cannot be written.
-    pub fn write_next(&self, next: Option<&VersionedList>) -> io::Result<()> {
-        let path = with_suffix(&self.path, NEXT_SUFFIX);
-        match next {
-            Some(list) => {
-                let permissions = fs::metadata(&self.path)?.permissions();
-                replace_file(&path, &list.to_string(), Some(&permissions))
-            }
-            None if path.exists() => fs::remove_file(path),
-            None => Ok(()),
-        }
     }
 
     /// Makes the files name `members`, unless they already do. The list must contain the server
@@ -246,7 +207,9 @@ mod tests {
 
     fn list(own: &str, version: u64) -> Members {
         let text = format!("server.1=a:1:2{own}\nserver.10=b:1:2:observer;3\nserver.2=c:1:2;3");
-        Members::parse(&text).unwrap().proposed_at(Zxid(version))
+        Members::parse(&text)
+            .unwrap()
+            .proposed_at(keepright_types::Zxid(version))
     }
 
     #[test]
@@ -290,18 +253,6 @@ mod tests {
             (Some("a"), Some(6))
         );
         assert_eq!(read("zoo.cfg.bak"), old);
-        let members = config.members.unwrap();
-        for next in [
-            Some(VersionedList::new(Zxid(0x2_0000_0002), members.clone())),
-            None,
-        ] {
-            file.write_next(next.as_ref()).unwrap();
-            let lists = file.zookeeper_lists(&members);
-            assert_eq!(
-                (lists.active.version, lists.next),
-                (Zxid(0x2_0000_0001), next)
-            );
-        }
         for entry in fs::read_dir(dir.path()).unwrap() {
             let mode = entry.unwrap().metadata().unwrap().permissions().mode();
             assert_eq!(mode & 0o777, 0o600);

@@ -275,17 +275,14 @@ impl LinkLayer {
             }
         }
         let missing = || {
-            let reached = transport.links().union(&transport.foreign);
+            let reached = transport.links();
             let reached = reached.union(&ServerSet::of(transport.own.from));
             zab.voter_config(state).voters().difference(&reached)
         };
         if are_known(&transport, state) || missing().is_empty() {
             let lost = std::mem::take(&mut transport.lost);
             self.informed = self.informed.difference(&lost);
-            let up = transport
-                .links()
-                .difference(&lost)
-                .union(&transport.foreign);
+            let up = transport.links().difference(&lost);
             if state.links() != Some(up.clone()) {
                 return Some(Event::Links(up));
             }

@@ -72,10 +72,7 @@ pub enum Problem {
     )]
     NoPackets,
     /// The peer's host has responded with ICMP port unreachable.
-    #[error(
-        "port closed; check that the peer is running, and that no firewall rejects UDP (a \
-         ZooKeeper peer requires zookeeperPeers=true)"
-    )]
+    #[error("port closed; check that the peer runs keepright, and that no firewall rejects UDP")]
     PortClosed,
     /// One end has rejected the other's credentials or version, for this reason.
     #[error("handshake rejected ({0:?}); check the credentials and versions of both servers")]

@@ -7,7 +7,6 @@
 use super::Event;
 use super::machine::{Server, status};
 use crate::port::StatusRequest;
-use crate::zookeeper::ports::{Report, on_report};
 use keepright_service::Input;
 use keepright_service::replica::Timer;
 use keepright_storage::StorageError;
@@ -32,8 +31,6 @@ pub(crate) enum Control {
     Tree(Sender<Tree>),
     /// See [`crate::port::operator::PurgeHistory`].
     PurgeHistory(Zxid, oneshot::Sender<Result<bool, StorageError>>),
-    /// The loop drops the sender when it has handled the report.
-    ZooKeeper(Report, oneshot::Sender<()>),
 
     // Only an `EmbeddedServer` sends the remaining messages. Its methods describe them.
     Inspect(Sender<Status>),
@@ -87,7 +84,6 @@ impl Server {
                 self.update_clock();
                 self.step(Input::TakeSnapshot);
             }
-            Control::ZooKeeper(report, _done) => on_report(self, report),
             Control::Inspect(reply) => drop(reply.send(self.inspect())),
             Control::RepeatVote => {
                 self.step(Input::Timeout(Timer::Zab(keepright_zab::Timer::Heartbeat)));

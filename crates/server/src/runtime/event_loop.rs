@@ -19,10 +19,8 @@ use crate::peer::status::Shutdown;
 use crate::port::ConnectionId;
 use crate::shutdown::{DelayedShutdown, View};
 use crate::state_log::StateLogger;
-use crate::zookeeper::Migration;
 use keepright_service::capacity::Resources;
 use keepright_service::clock::Time;
-use keepright_service::migration;
 use keepright_service::replica::{State, Timer};
 use keepright_service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::{Save, Saves};
@@ -34,7 +32,7 @@ use keepright_wire::members::PeerAddress;
 use keepright_wire::znode::Tree;
 use keepright_zab::{DiskHealth, DiskState, ElectionReason, Snapshot, Storage};
 use stateright::actor::{Command, Id, Out};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tracing::Level;
 
@@ -120,14 +118,9 @@ pub struct EventLoop<S> {
     servers: BTreeMap<ServerId, PeerAddress>,
     /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
     /// which `servers` was computed.
-    pub(crate) members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
+    members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
     /// The ensemble version that the transport reports.
     version: EnsembleVersion,
-    /// The gateway to ZooKeeper servers, during a migration.
-    pub(crate) migration: Option<Box<Migration>>,
-    /// The peers that are ZooKeeper servers, and the service's messages for them.
-    pub(crate) zookeeper_servers: ServerSet,
-    pub(crate) for_zookeeper: VecDeque<(ServerId, PeerMsg)>,
 }
 
 impl<S: Io> EventLoop<S> {
@@ -149,11 +142,8 @@ impl<S: Io> EventLoop<S> {
             saves: Saves::default(),
             disk: DiskMonitor::new(io.now(), replica.zab().config.disk_timeout),
             message_time: Duration::ZERO,
-            migration: Migration::of(replica.config()),
             time_read_at: io.now(),
             round_trips_read_at: io.now(),
-            zookeeper_servers: ServerSet::EMPTY,
-            for_zookeeper: VecDeque::new(),
             io,
             me,
             replica,
@@ -171,8 +161,6 @@ impl<S: Io> EventLoop<S> {
         };
         server.step(Input::Start(Box::new(storage)));
         server.update_clock();
-        // Zab needs the member lists before it counts a quorum.
-        server.review_migration();
         server
     }
 
@@ -312,10 +300,8 @@ impl<S: Io> EventLoop<S> {
         self.review_memory();
         self.review_shutdown();
         self.message_time = Duration::ZERO;
-        self.review_migration();
         while let Some(timer) = self.deferred.pop_first() {
             self.step(Input::Timeout(timer));
-            self.review_migration();
         }
         if let Some(journal) = &mut self.journal {
             journal.flush();
@@ -381,8 +367,7 @@ impl<S: Io> EventLoop<S> {
 
     fn on_stop(&mut self, max_wait: Duration) {
         let now = self.io.now();
-        // ZooKeeper servers send no link heartbeats, so their state is unknown.
-        let may_wait = !max_wait.is_zero() && self.zookeeper_servers.is_empty();
+        let may_wait = !max_wait.is_zero();
         match self.stage {
             Stage::Running if may_wait && self.shutdown_view().can_benefit_from_waiting() => {
                 tracing::info!("shutdown requested; checking whether the quorum needs this server");
@@ -554,9 +539,6 @@ impl<S: Io> EventLoop<S> {
 
     fn on_link_event(&mut self, event: LinkEvent) {
         let input = match event {
-            LinkEvent::Message(peer, PeerMsg::Zab(message)) if self.migration.is_some() => {
-                return self.on_zookeeper(migration::Event::Peer(peer, message));
-            }
             LinkEvent::Message(peer, message) => Input::Peer(peer, message),
             LinkEvent::Contact(contact) => Input::Contact(contact),
             LinkEvent::Build(peer, build) => Input::Build(peer, build),
@@ -615,12 +597,7 @@ impl<S: Io> EventLoop<S> {
             return;
         }
         self.io.on_peer_message_sent(peer, message);
-        if !self.zookeeper_servers.contains(peer) {
-            self.link_layer.send(peer, message);
-        } else if !matches!(message, PeerMsg::Zab(_)) {
-            // The gateway needs no messages from Zab, because it reads Zab's state.
-            self.for_zookeeper.push_back((peer, message.clone()));
-        }
+        self.link_layer.send(peer, message);
     }
 
     /// Returns the servers whose addresses must not change now, because they work.

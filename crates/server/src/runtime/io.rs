@@ -4,7 +4,6 @@
 
 use crate::peer::transport::Datagrams;
 use crate::port::ConnectionId;
-use crate::zookeeper::Action;
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
 use keepright_service::{ClientOutput, Input, PeerMsg, Replica, ZooKeeper};
@@ -60,9 +59,6 @@ pub trait Io {
     ) {
         input.run(replica, state, out);
     }
-    /// Acts on the connections to ZooKeeper servers, during a migration. The implementation must
-    /// pass their events to [`super::EventLoop::on_zookeeper`].
-    fn act_on_zookeeper(&mut self, _: Action) {}
     /// Observes the outcome of a protocol step, for metrics.
     fn on_step_outcome(&mut self, _: StepOutcome) {}
     /// Observes a message that the actor sends to a peer, for metrics.

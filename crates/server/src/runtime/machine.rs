@@ -14,7 +14,6 @@ use crate::port::{
     Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, OutputBuffer, StartupTimes, Status,
 };
 use crate::traces::WriteTracer;
-use crate::zookeeper::{Action, ports::Ports};
 use keepright_security::tls;
 use keepright_service::clock::Time;
 use keepright_service::quorum::QuorumStatus;
@@ -45,8 +44,6 @@ const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
 /// The real implementation of [`Io`].
 pub(crate) struct Machine {
     pub(crate) network: Arc<Network>,
-    /// The connections to ZooKeeper servers, during a migration.
-    pub(crate) zookeeper: Option<Ports>,
     pub(crate) files: Option<MemberFiles>,
     pub(crate) client_ports: ClientPorts,
     pub(crate) port: Arc<ClientPort>,
@@ -117,18 +114,12 @@ impl Io for Machine {
     }
 
     fn can_unload(&self) -> bool {
-        // ZooKeeper's leader waits only for initLimit, and a journal needs the whole tree.
-        cfg!(unix) && self.zookeeper.is_none() && self.has_views
+        // A journal needs the whole tree.
+        cfg!(unix) && self.has_views
     }
 
     fn can_restart(&self) -> bool {
         !self.is_embedded
-    }
-
-    fn act_on_zookeeper(&mut self, action: Action) {
-        if let Some(ports) = &mut self.zookeeper {
-            ports.act(action);
-        }
     }
 
     fn on_step_outcome(&mut self, outcome: StepOutcome) {
@@ -177,9 +168,6 @@ impl Io for Machine {
 
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>) {
         self.network.watch(servers);
-        if let Some(ports) = &mut self.zookeeper {
-            ports.set_members(servers);
-        }
         let Some(own) = servers.get(&me) else { return };
         if own.secure_client.is_some() && self.port.config().security.tls.is_none() {
             tracing::error!(
@@ -314,7 +302,6 @@ fn response_size(state: &State, input: &ClientInput) -> usize {
 
 fn quorum(server: &Server) -> QuorumStatus {
     let mut quorum = server.replica().quorum(server.state());
-    quorum.zookeeper_tree = server.zookeeper_tree();
     quorum.last_election = server.last_election();
     quorum
 }

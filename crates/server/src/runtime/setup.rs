@@ -5,11 +5,8 @@
 use crate::config::Config;
 use crate::peer::identity::{Identity, IdentityError};
 use crate::peer::transport::{Settings, Transport};
-use keepright_service::ZooKeeper;
 use keepright_service::capacity::Resources;
 use keepright_service::sessions::secret::SECRET_BYTES;
-use keepright_types::version::Build;
-use keepright_zab::Storage;
 
 /// Returns random bytes from the operating system.
 ///
@@ -50,21 +47,6 @@ pub fn fit_to_memory(config: &mut Config, memory_bytes: Option<u64>) {
     throttling.response_bytes = throttling.response_bytes.min(buffer);
 }
 
-/// Prepares the recovered `storage` for a new process. `incarnation` must be a fresh random value.
-pub fn initial_storage(
-    config: &Config,
-    mut storage: Storage<ZooKeeper>,
-    incarnation: u64,
-) -> Storage<ZooKeeper> {
-    if !config.service.is_migrating || config.members.is_none() {
-        return storage.for_process(incarnation);
-    }
-    // ZooKeeper does not identify its epochs, and may have written to this directory since the
-    // lineage was recorded. An incarnation of zero disables epoch ids.
-    (storage.incarnation, storage.lineage) = Default::default();
-    storage
-}
-
 /// Derives the configuration of the protocol from the server's configuration.
 pub fn zab_config(config: &Config) -> keepright_zab::Config {
     let settings = keepright_zab::Settings {
@@ -75,7 +57,6 @@ pub fn zab_config(config: &Config) -> keepright_zab::Config {
         priority: config.leader_priority,
         bootstrap_wait: config.bootstrap_wait,
         is_standalone: config.members.is_none(),
-        is_migrating: config.service.is_migrating,
     };
     keepright_zab::Config::with_settings(config.membership(), settings)
 }
@@ -99,11 +80,7 @@ pub fn transport(
         incarnation,
         seed,
     };
-    let build = Build {
-        is_migrating: config.service.is_migrating,
-        ..Build::CURRENT
-    };
-    Ok(Transport::new(settings, Identity::load(config)?).with_build(build))
+    Ok(Transport::new(settings, Identity::load(config)?))
 }
 
 #[cfg(test)]

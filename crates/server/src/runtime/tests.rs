@@ -186,7 +186,7 @@ fn start(id: u8, now: Instant, seed: u8) -> EventLoop<Host> {
     let random = u64::from(seed);
     let (zab, service) = setup::actor_configs(&config, Resources::default(), [seed; _], random);
     let replica = Replica::new(Zab::new(zab), service);
-    let storage = setup::initial_storage(&config, Storage::default(), random);
+    let storage = Storage::default().for_process(random);
     let link_layer = LinkLayer::new(setup::transport(&config, random, [seed; 32]).unwrap());
     let host = Host {
         id,

@@ -13,10 +13,9 @@ use crate::Config;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::Write;
 use crate::requests::prepare::Requester;
-use crate::sessions::secret::Secret;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::{Members, Moves, ZooKeeperLists};
+use keepright_wire::members::Moves;
 use keepright_wire::znode::{CONFIG, Data, TxnBody};
 use keepright_zab::Readiness;
 
@@ -108,30 +107,13 @@ impl LeaderState {
         zxid: Zxid,
         ensemble: &dyn Fn() -> EnsembleStatus,
         moves: &Moves,
-        lists: Option<&ZooKeeperLists>,
     ) -> Option<TxnBody> {
         let members = reconfig::current(config, &self.tree, moves)?;
         if let Some(agreed) = reconfig::agreed(&self.tree) {
             return (members != agreed && !ensemble().is_changing)
                 .then(|| reconfig::proposal(members, zxid));
         }
-        let latest = lists.map(ZooKeeperLists::latest);
-        let is_final = Secret::of(&self.tree).is_some();
-        if let Some(list) = latest.filter(|it| is_final && it.is_reconfigured()) {
-            // Without this, a server with an outdated file would return to that list at its next
-            // start.
-            let members = Members::clone(&list.members);
-            return (!ensemble().is_changing).then(|| reconfig::proposal(members, zxid));
-        }
-        let text = |zxid| {
-            let text = match latest {
-                Some(list) => list.to_string(),
-                // A new version would look like a reconfiguration.
-                None if config.is_migrating => members.shown_at(Zxid::ZERO),
-                None => members.shown_at(zxid),
-            };
-            Data::from(text.into_bytes())
-        };
+        let text = |zxid| Data::from(members.shown_at(zxid).into_bytes());
         let shown = self.tree.node(CONFIG)?;
         (reconfig::published(&self.tree) != Some(&text(shown.mzxid))).then(|| TxnBody::SetData {
             path: CONFIG.to_owned(),

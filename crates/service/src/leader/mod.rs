@@ -44,7 +44,6 @@ use crate::tenants::ephemerals::Ephemerals;
 use crate::{Config, Env, PeerMsg};
 use keepright_types::persistent::OrdMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members;
 use keepright_wire::members::Moves;
 use keepright_wire::znode::quota::Growth;
 use keepright_wire::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
@@ -78,7 +77,7 @@ impl LeaderState {
         let inherited = inherits.then(|| Inherited::new(tree.sessions().clone()));
         Self {
             began,
-            must_initialize: Secret::of(&tree).is_none() && !service.is_migrating(config),
+            must_initialize: Secret::of(&tree).is_none(),
             builds: service.builds.clone(),
             ephemerals: Ephemerals::new(&tree),
             tree,
@@ -226,7 +225,6 @@ impl LeaderState {
         ensemble: &dyn Fn() -> EnsembleStatus,
         clock: &Clock,
         moves: &Moves,
-        lists: Option<&members::ZooKeeperLists>,
     ) -> Option<Txn> {
         if !self.ephemerals.count(&mut env.budget, &self.tree) {
             return None;
@@ -277,7 +275,7 @@ impl LeaderState {
                     .write_checkpoint(config.boot_id, &self.deadlines.ages, &self.tree)
                     .map(internal),
                 Queued::Members => self
-                    .update_members(config, zxid, ensemble, moves, lists)
+                    .update_members(config, zxid, ensemble, moves)
                     .map(internal),
                 Queued::Confirmation { session, cxid } => {
                     Some(new_txn(session, cxid, time, TxnBody::Error(None)))
@@ -408,15 +406,6 @@ impl LeaderState {
                     Ok(()) => return None, // The queue now has its transactions.
                     Err(error) => Err(error),
                 }
-            }
-            // A follower may have accepted the request while ZooKeeper led. ZooKeeper would not
-            // activate this leader's proposal, and would then count other quorums.
-            Write::Reconfigure(_)
-                if env.config.is_migrating || Secret::of(&self.tree).is_none() =>
-            {
-                let hint = "finalize the migration, and restart the servers one at a time";
-                env.warn("rejected a request because of a migration", hint);
-                Err(ErrorCode::ReconfigDisabled)
             }
             Write::Reconfigure(request) => {
                 let mut ensemble = ensemble();

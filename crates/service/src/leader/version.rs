@@ -7,7 +7,7 @@ use super::state::LeaderState;
 use crate::payload::internal_txn;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::prepare::Requester;
-use crate::sessions::secret::{self, MAX_IMPORTED_SESSIONS};
+use crate::sessions::secret::{self};
 use crate::{Config, Env, version};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -70,7 +70,6 @@ impl LeaderState {
         let absent = members.difference(&ensemble.synchronized);
         let outdated = self.members_without(config, members, to);
         let differing = members.intersection(&self.differing.0);
-        let sessions = self.tree.sessions().len();
         Some(if to < from {
             (
                 ErrorCode::BadArguments,
@@ -95,13 +94,6 @@ impl LeaderState {
             (
                 ErrorCode::DataInconsistency,
                 format!("the trees of the servers {differing:?} differ"),
-            )
-        } else if from == EnsembleVersion::ZOOKEEPER && sessions > MAX_IMPORTED_SESSIONS {
-            (
-                ErrorCode::QuotaExceeded,
-                format!(
-                    "only {MAX_IMPORTED_SESSIONS} of {sessions} sessions would keep their passwords"
-                ),
             )
         } else {
             return None;

@@ -6,12 +6,11 @@
 
 use crate::capacity::Resources;
 use crate::clock::Time;
-use crate::replica::{Restriction, State, Timer};
+use crate::replica::{State, Timer};
 use crate::{ClientInput, Msg, PeerMsg, Replica, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::Build;
-use keepright_wire::members;
 use keepright_wire::znode::SessionId;
 use keepright_zab::Timer::{
     Candidate, Commit, Discovery, Establish, Fetch, Finalize, Heartbeat, LeaderTransfer, Peer,
@@ -51,18 +50,12 @@ pub enum Input {
     RoundTrips(keepright_zab::RoundTrips),
     /// The server is about to stop. If it leads, it transfers the leadership.
     Stopping,
-    /// The limit on this server's leadership has changed during a migration.
-    Restrict(Restriction),
     /// Several inputs that arrived together on one client connection.
     Pipeline(u64, Vec<ClientInput>),
     /// The runtime has output for these sessions, but their leases have ended.
     Renew(Vec<SessionId>),
     /// A process of this server has connected, and supports these versions.
     Build(ServerId, Build),
-    /// ZooKeeper's member lists have changed during a migration.
-    Members(Box<members::ZooKeeperLists>),
-    /// Whether a leader must not adopt the history of a learner, which may have other such lists.
-    ForbidAdoption(bool),
     /// A new measurement of the memory and the disk space.
     Resources(Resources),
     /// An operator needs a snapshot of the current tree.
@@ -133,9 +126,6 @@ impl Input {
             Self::Disk(health) => (id, Msg::Disk(health)),
             Self::Transferring(peers) => (id, Msg::Transferring(peers)),
             Self::Congested(peers) => (id, Msg::Congested(peers)),
-            Self::Members(lists) => (id, Msg::Members(lists)),
-            Self::ForbidAdoption(forbids) => (id, Msg::ForbidAdoption(forbids)),
-            Self::Restrict(restriction) => (id, Msg::Restrict(restriction)),
             Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
             Self::Renew(sessions) => (id, Msg::Renew(sessions)),
             Self::Build(peer, build) => (id, Msg::Build(peer, build)),
@@ -177,14 +167,6 @@ impl Input {
             Self::RoundTrips(all) => {
                 format!("server {server} measures its round trips: {all:?}")
             }
-            Self::Members(lists) => format!(
-                "server {server} uses the member lists {} to {}",
-                lists.active.version,
-                lists.latest().version
-            ),
-            Self::Restrict(it) => format!("server {server} restricts its leadership: {it:?}"),
-            Self::ForbidAdoption(true) => format!("server {server} must not adopt a history"),
-            Self::ForbidAdoption(false) => format!("server {server} may adopt a history"),
             Self::Renew(all) => format!("server {server} renews {} sessions", all.len()),
             Self::Build(peer, _) => format!("server {server} learns the versions of server {peer}"),
             Self::Resources(it) => format!(

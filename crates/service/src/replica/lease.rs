@@ -136,7 +136,7 @@ impl ActorStep<'_> {
             && !self.leases.has_withheld_response(id);
         // After a pause of this server, the ping may be waiting in the socket.
         let has_missed_ping = lease.is_ping_overdue(config, self.leases.polled_ms());
-        let close_ms = lease.close_ms(config);
+        let close_ms = lease.close_ms();
         let is_late = is_silent && has_missed_ping && self.service.is_serving();
         if !is_late || now_ms >= close_ms {
             return false;
@@ -167,7 +167,7 @@ impl ActorStep<'_> {
             self.leases.late.remove(&(close_ms, id));
             let lease = self.leases.by_connection.get(&id);
             let lease = lease.filter(|it| it.scope == Scope::Global);
-            if lease.is_some_and(|it| it.close_ms(self.env.config) == close_ms) {
+            if lease.is_some_and(|it| it.close_ms() == close_ms) {
                 self.service.close(&mut self.env, id);
             }
         }

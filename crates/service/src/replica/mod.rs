@@ -15,7 +15,6 @@ mod resend;
 mod silence;
 
 use crate::jobs::{Job, Paused};
-pub use crate::message::Restriction;
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
@@ -26,11 +25,9 @@ use crate::replica::resend::{Resend, Unaccepted};
 use crate::replication::{self, Replication};
 use crate::requests::view::View;
 use crate::stats::{Mode, Stats};
-use crate::version::LoggedVersion;
 use crate::{Config, Effect, Env, Msg, PeerMsg, Service};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
-use keepright_types::version::EnsembleVersion;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::PeerAddress;
 use keepright_wire::znode::{SessionId, Tree, Txn};
@@ -69,9 +66,6 @@ pub struct State {
     reads: ReadIndexes,
     leases: Leases,
     renewals: Renewals,
-    restriction: Restriction,
-    /// The version at the end of the history. Only a server with `zookeeperPeers` updates it.
-    logged: LoggedVersion,
     /// The jobs that wait for [`Timer::Jobs`].
     paused: Paused,
 }
@@ -130,12 +124,6 @@ impl State {
         Some(view)
     }
 
-    /// Returns whether this server must no longer work with ZooKeeper servers. A finalization
-    /// counts as soon as it is logged, because it may be committed without this server's knowledge.
-    pub fn is_final(&self) -> bool {
-        self.logged.version > EnsembleVersion::ZOOKEEPER
-    }
-
     /// Supplies the tree at the end of the history that was passed to [`Replica::on_start`].
     /// Recovery has already computed it, so the replica need not apply those transactions again.
     pub fn set_recovered_state(&mut self, end: Snapshot<Tree>) {
@@ -162,10 +150,7 @@ fn is_ready(zab: &keepright_zab::State<ZooKeeper>, lag: &Lag) -> bool {
 
 impl Replica {
     /// Creates the actor. It must run with the id `config.sid`.
-    pub fn new(mut zab: Zab<ZooKeeper>, config: Config) -> Self {
-        if config.is_migrating {
-            zab.config.status_incarnation = config.incarnation.max(1);
-        }
+    pub fn new(zab: Zab<ZooKeeper>, config: Config) -> Self {
         Self { zab, config }
     }
 
@@ -214,9 +199,6 @@ impl Replica {
     /// for a standalone server.
     pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
         let history = &state.zab().storage().history;
-        if let (Some(lists), []) = (state.service.zookeeper_lists(), history.changes()) {
-            return lists.servers();
-        }
         let configured = self.config.members.as_ref();
         let servers = |history| reconfig::servers(configured, history, state.service.moves());
         let Some(repair) = state.zab().repair() else {
@@ -258,8 +240,6 @@ impl Actor for Replica {
             reads: ReadIndexes::default(),
             leases: Leases::default(),
             renewals: Renewals::default(),
-            restriction: Restriction::None,
-            logged: LoggedVersion::default(),
             paused: Paused::default(),
         };
         ActorStep::new(self, id, &mut state, o).finish();
@@ -319,24 +299,7 @@ impl Replica {
                 step.replication
                     .on_msg(id, keepright_zab::Msg::Congested(peers));
             }
-            Msg::Restrict(restriction) => {
-                *step.replication.restriction = restriction;
-                step.replication
-                    .decline_leadership(step.service.must_not_lead());
-            }
-            Msg::Build(peer, build) => step.service.on_build(&mut step.env, peer, build),
-            Msg::Members(lists) => {
-                let external = reconfig::external_config(&lists);
-                let me = self.config.sid;
-                step.replication
-                    .step(|zab, _, state, out| zab.configure(me, state, external, out));
-                step.service.zookeeper_lists = Some(lists);
-            }
-            Msg::ForbidAdoption(forbids) => {
-                let me = self.config.sid;
-                step.replication
-                    .step(|zab, _, state, out| zab.forbid_adoption(me, state, forbids, out));
-            }
+            Msg::Build(peer, build) => step.service.on_build(peer, build),
             Msg::Resources(resources) => step.on_resources(resources),
             Msg::TakeSnapshot => step.take_snapshot(),
             Msg::Stopping => {
@@ -423,7 +386,6 @@ struct ActorStep<'a> {
     reads: &'a mut ReadIndexes,
     leases: &'a mut Leases,
     renewals: &'a mut Renewals,
-    logged: &'a mut LoggedVersion,
     paused: &'a mut Paused,
     /// Whether the step ends by requesting all renewals for which output waits.
     repeats_renewals: bool,
@@ -438,7 +400,6 @@ struct ZabLayer<'a> {
     me: ServerId,
     state: &'a mut Cow<'static, keepright_zab::State<ZooKeeper>>,
     lag: &'a mut Lag,
-    restriction: &'a mut Restriction,
     out: &'a mut Out<Replica>,
 }
 
@@ -461,7 +422,7 @@ impl Replication for ZabLayer<'_> {
     }
 
     fn next_zxid(&self) -> Option<Zxid> {
-        (self.state.next_zxid()).filter(|_| *self.restriction == Restriction::None)
+        self.state.next_zxid()
     }
 
     fn saved(&self) -> Zxid {
@@ -511,7 +472,6 @@ impl ZabLayer<'_> {
 
     fn decline_leadership(&mut self, declines: bool) {
         let me = self.me;
-        let declines = declines || *self.restriction == Restriction::Declines;
         self.step(|zab, _, state, out| zab.decline_leadership(me, state, declines, out));
     }
 
@@ -548,7 +508,6 @@ impl<'a> ActorStep<'a> {
             me: replica.config.sid,
             state: &mut state.zab,
             lag: &mut state.lag,
-            restriction: &mut state.restriction,
             out,
         };
         Self {
@@ -559,7 +518,6 @@ impl<'a> ActorStep<'a> {
             reads: &mut state.reads,
             leases: &mut state.leases,
             renewals: &mut state.renewals,
-            logged: &mut state.logged,
             repeats_renewals: false,
             env: Env::with_paused(&replica.config, state.paused),
             paused: &mut state.paused,
@@ -675,9 +633,6 @@ impl<'a> ActorStep<'a> {
             );
             // If the leader has stepped down, its serving period must end in the same step.
             replication::settle(service, env, replication, since_snapshot);
-        }
-        if env.config.is_migrating {
-            self.logged.update(replication.history());
         }
         if stream != self.service.stream() {
             self.report_capacity(); // The new leader may have missed the last report.

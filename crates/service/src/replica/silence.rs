@@ -61,12 +61,12 @@ impl ActorStep<'_> {
     /// Reports the sessions of a query that have timed out on this server.
     ///
     /// A server that serves in the leader's epoch has applied the handshakes of all earlier epochs,
-    /// and confirms no further renewal for them. ZooKeeper renews sessions without this server.
+    /// and confirms no further renewal for them.
     pub(super) fn on_silence_query(&mut self, from: ServerId, mut query: SilentSessions) {
         let service = &*self.service;
         let config = self.env.config;
         let is_current = service.is_serving() && service.epoch == query.epoch;
-        if !is_current || config.is_migrating {
+        if !is_current {
             return;
         }
         query.sessions.retain(|&session| {

@@ -97,11 +97,6 @@ impl Write {
 }
 
 impl Operation {
-    /// Returns whether ZooKeeper lacks the operation.
-    pub(crate) fn is_extension(&self) -> bool {
-        matches!(self, Self::Keeper(_) | Self::RaiseCounter { .. })
-    }
-
     fn makes_ephemeral(&self) -> bool {
         use CreateMode::{Ephemeral, EphemeralSequential};
         match self {

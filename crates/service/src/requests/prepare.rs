@@ -69,7 +69,7 @@ pub fn operation(
         } => {
             let node = valid_node(tree, &path)?;
             permit(&node, Perms::WRITE, requester)?;
-            if path == CONFIG && (requester.config.is_migrating || agreed(tree).is_some()) {
+            if path == CONFIG && agreed(tree).is_some() {
                 return Err(ErrorCode::BadArguments); // The znode defines the membership (D65).
             }
             protect_limits(tree, requester, &path, &data)?;

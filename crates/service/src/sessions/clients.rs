@@ -113,7 +113,8 @@ impl Service {
         let send_read_only_flag = request.read_only.is_some();
         if !is_new {
             let is_valid = secret::verify(&self.tree, session, &request.password);
-            if !is_valid && !self.knows_password(config, session) {
+            // The password may come from a secret that this server has not applied yet.
+            if !is_valid && Secret::of(&self.tree).is_none() {
                 return env.send_to_client(id, ClientOutput::Close);
             }
             if !is_valid {
@@ -138,40 +139,6 @@ impl Service {
         };
         self.submit(env, id, cxid, write);
         mutant!(env.config.hooks, handshake_submitted(self, env, id, is_new));
-    }
-
-    /// Returns whether this server can tell that a password for `session` is wrong. It cannot if
-    /// the password may come from a secret that it has not applied yet.
-    fn knows_password(&self, config: &Config, session: SessionId) -> bool {
-        Secret::of(&self.tree).is_some()
-            || self.may_follow_zookeeper(config)
-            || (self.is_migrating(config)
-                && (self.tree.sessions().contains_key(&session) || self.leader_state().is_some()))
-    }
-
-    /// Returns the advice for the operator if a migration rules out `write`.
-    fn conflict_with_migration(&self, config: &Config, write: &Write) -> Option<&'static str> {
-        match write {
-            Write::Reconfigure(_) if self.may_follow_zookeeper(config) => None,
-            Write::Reconfigure(_) | Write::MoveLeader { .. } if self.is_migrating(config) => {
-                Some("run `keepright migrate finalize` first")
-            }
-            // A process that started during a migration has neither epoch ids nor a disk id.
-            Write::Reconfigure(_) if config.is_migrating => {
-                Some("restart the servers one at a time first")
-            }
-            Write::RaiseVersion { .. } | Write::EndSession { .. }
-                if self.may_follow_zookeeper(config) =>
-            {
-                Some("replace all ZooKeeper servers first")
-            }
-            Write::Multi(all)
-                if self.may_follow_zookeeper(config) && all.iter().any(|it| it.is_extension()) =>
-            {
-                Some("replace all ZooKeeper servers first")
-            }
-            _ => None,
-        }
     }
 
     pub(crate) fn next_session(&mut self, config: &Config) -> SessionId {
@@ -217,12 +184,6 @@ impl Service {
         let mut disposition = Disposition::of(request);
         if env.config.reads_through_quorum {
             disposition = disposition.through_quorum();
-        }
-        if let Disposition::Write(write, _) = &disposition
-            && let Some(hint) = self.conflict_with_migration(env.config, write)
-        {
-            env.warn("rejected a request because of a migration", hint);
-            disposition = Disposition::Read(Read::Decided(Err(ErrorCode::ReconfigDisabled)));
         }
         if let Disposition::Write(Write::EndSession { session }, _) = disposition
             && self.local.contains(session)
@@ -458,12 +419,11 @@ impl Service {
     ///
     /// The connection must have lost its session. Only then is it certain that none of its pending
     /// requests will take effect. If a snapshot may include some of them, they get no response.
-    /// The same holds during a migration, because a ZooKeeper leader may still accept them.
     pub fn fail_connection(&mut self, env: &mut Env, id: Id, error: ErrorCode) {
         if self.connections.get(&id).is_some_and(|it| !it.is_idle()) {
             self.catch_up_watcher(env, id);
         }
-        let is_certain = |it: &&Connection| it.gap.is_none() && !env.config.is_migrating;
+        let is_certain = |it: &&Connection| it.gap.is_none();
         if let Some(connection) = self.connections.get(&id).filter(is_certain) {
             for xid in connection.pending.iter().map(|it| it.xid) {
                 let zxid = self.applied;

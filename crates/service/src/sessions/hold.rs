@@ -44,10 +44,6 @@ impl Service {
         };
         let was_serving = self.is_serving();
         let has_clients = was_serving || self.is_holding();
-        // ZooKeeper does not log that a session has moved, so a reattachment could not detect that.
-        if self.may_follow_zookeeper(config) {
-            return self.end(env);
-        }
         if !config.hold_connections || !has_clients || self.mismatch().is_some() || is_removed() {
             return self.end(env);
         }

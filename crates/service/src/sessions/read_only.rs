@@ -8,7 +8,7 @@
 use crate::requests::classify::Write;
 use crate::requests::connection::Handshake;
 use crate::requests::forward::StreamId;
-use crate::sessions::secret::{self, Secret};
+use crate::sessions::secret::Secret;
 use crate::{ClientOutput, Env, Service};
 use keepright_wire::jute::{ConnectResponse, Reply, Response};
 use keepright_wire::znode::{ErrorCode, SessionId};
@@ -43,8 +43,7 @@ impl Service {
         let id = handshake.id;
         let request = &handshake.request;
         let session = self.next_session(env.config);
-        let has_passwords = Secret::of(&self.tree).is_some() || self.is_migrating(env.config);
-        let password = has_passwords.then(|| secret::password_in(&self.tree, session));
+        let password = Secret::of(&self.tree).map(|it| it.password(session));
         let resumes_known = self.tree.sessions().contains_key(&request.session);
         let (Some(password), Some(true), false) = (password, request.read_only, resumes_known)
         else {

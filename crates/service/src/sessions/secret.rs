@@ -2,8 +2,8 @@
 //!
 //! The secret is the data of a znode that is hidden from all clients. It is therefore replicated
 //! and durable without any change to the log or snapshot formats. A leader that finds no secret
-//! creates one from random bytes, before it proposes any other transaction. During a migration, it
-//! waits for the operator instead. The same znode stores the [ensemble version](crate::version).
+//! creates one from random bytes, before it proposes any other transaction. The same znode stores
+//! the [ensemble version](crate::version).
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
 
@@ -169,8 +169,7 @@ pub fn password(key: &[u8], session: SessionId) -> Bytes {
 }
 
 /// Returns the password that keepright accepts for a session imported from a ZooKeeper data
-/// directory, so that its client can resume it. keepright's own sessions use it only during a
-/// migration.
+/// directory, so that its client can resume it. No session that keepright opens has this password.
 fn imported_password(session: SessionId) -> Bytes {
     const FACTOR: u64 = 0x5_DEEC_E66D;
     const MASK: u64 = (1 << 48) - 1;

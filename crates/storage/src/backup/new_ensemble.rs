@@ -180,7 +180,6 @@ pub(crate) fn install(
     storage: Storage<ZooKeeper>,
 ) -> Result<(), StorageError> {
     dir.store.apply(storage)?;
-    dir.set_migrating(false)?; // A migration belongs to the old ensemble.
     dir.store.flush()?;
     dir.store.finish()
 }

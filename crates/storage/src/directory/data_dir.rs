@@ -143,13 +143,6 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         self.store.saved()
     }
 
-    /// Lets a save replace a snapshot that includes transactions which the new history lacks. A
-    /// ZooKeeper leader can send such a snapshot. Otherwise that save fails with
-    /// [`StorageError::BelowSnapshot`].
-    pub fn allow_provisional_snapshots(&mut self) {
-        self.store.provisional_snapshots = true;
-    }
-
     /// Durably records whether this disk is intact, new or wiped. Recovery alone cannot always
     /// determine that.
     ///
@@ -162,15 +155,6 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
     /// Treats this disk as intact without a flush. The first save of an epoch records that.
     pub fn assume_intact(&mut self) {
         self.store.assume_intact();
-    }
-
-    /// Durably records whether this server takes part in a migration from ZooKeeper.
-    ///
-    /// # Errors
-    /// Fails if a file system call fails.
-    pub fn set_migrating(&mut self, is_migrating: bool) -> Result<(), StorageError> {
-        self.store
-            .record(&|metadata| metadata.is_migrating = is_migrating)
     }
 
     /// Returns how long recovery took.

@@ -74,13 +74,6 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
         (self.content.iter()).any(|it| it.storage.corruption.is_some())
     }
 
-    /// Returns the value that [`DataDir::set_migrating`] has stored last.
-    pub fn is_migrating(&self) -> bool {
-        self.content
-            .as_ref()
-            .is_some_and(|it| it.metadata.is_migrating)
-    }
-
     /// Creates the directories if necessary, locks them, and prepares them for new writes.
     ///
     /// # Errors

@@ -4,5 +4,5 @@ pub(crate) mod aside;
 pub(crate) mod data_dir;
 pub(crate) mod examined_dir;
 pub(crate) mod layout;
-pub(crate) mod migration;
+pub(crate) mod missing_logs;
 pub(crate) mod pairing;

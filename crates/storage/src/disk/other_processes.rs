@@ -103,35 +103,12 @@ impl ZooKeeperProcess {
         self.process.user()
     }
 
-    /// Returns a path at which this process can read the server's `zoo.cfg`.
-    pub fn config_file(&self) -> Option<PathBuf> {
-        let file = self.arguments.first()?;
-        if self.shares(file) {
-            Some(file.into())
-        } else {
-            self.process.resolve(file)
-        }
-    }
-
-    /// Returns the current content of the server's `zoo.cfg`.
-    pub fn config_text(&self) -> Option<String> {
-        read_text(&self.config_file()?)
-    }
-
     /// Returns whether `file` is the server's `zoo.cfg`.
     pub fn is_configured_by(&self, file: &Path) -> bool {
-        self.config_file()
+        self.arguments
+            .first()
+            .and_then(|it| self.process.resolve(it))
             .is_some_and(|own| is_same_file(&own, file))
-    }
-
-    /// Reads the small file that the server knows as `path`.
-    pub fn read(&self, path: &str) -> Option<String> {
-        read_text(&self.process.resolve(path)?)
-    }
-
-    /// Returns whether `path` names the same file for the server and for this process.
-    pub fn shares(&self, path: &str) -> bool {
-        (self.process.resolve(path)).is_some_and(|file| is_same_file(&file, Path::new(path)))
     }
 
     /// Returns the options of the Java runtime. A later option overrides an earlier one.

@@ -20,7 +20,6 @@ use crate::recovery::{Recovered, examine_complete, temporary_files};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use keepright_service::ZooKeeper;
-use keepright_service::migration::Replay;
 use keepright_types::Zxid;
 use keepright_types::storage::DiskSpace;
 use keepright_wire::znode::{Tree, acl};
@@ -167,8 +166,10 @@ pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, 
 fn logical_size(found: &Recovered<ZooKeeper>) -> u64 {
     let history = &found.storage.history;
     let mut end = (found.end.as_ref().unwrap_or(history.snapshot())).clone();
-    let entries = history.after(end.zxid);
-    ZooKeeper::roll_forward(&mut end, entries);
+    for entry in history.after(end.zxid) {
+        // A transaction that a fuzzy snapshot already includes may fail, and then changes nothing.
+        let _ = end.state.apply_unwatched(entry.zxid, &entry.txn);
+    }
     end.state.logical_size()
 }
 

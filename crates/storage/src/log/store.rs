@@ -80,8 +80,6 @@ pub(crate) struct Store<P: Payload, C> {
     /// The history before that snapshot. The log writer drops it on another thread, because freeing
     /// 100,000 transactions and the old snapshot would delay writes.
     pub(crate) outdated: Option<History<P>>,
-    /// Whether a snapshot may include transactions that a later history lacks.
-    pub(crate) provisional_snapshots: bool,
     /// The limit of [`DataDir::defer_snapshots`](crate::DataDir::defer_snapshots), in bytes.
     pub(crate) max_deferred_bytes: usize,
     /// The lower limit that applies if the disk is small.
@@ -116,7 +114,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             buffer: Vec::new(),
             snapshot_due: None,
             outdated: None,
-            provisional_snapshots: false,
             max_deferred_bytes: 0,
             affordable_deferred_bytes: usize::MAX,
             logged_bytes: usize::MAX,
@@ -242,14 +239,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         if self.saved.corruption.is_some() {
             return self.repair(next);
         }
-        let change = match diff(&self.saved.history, &next.history) {
-            LogChange::Truncate(to)
-                if self.provisional_snapshots && to < self.saved.history.snapshot().zxid =>
-            {
-                LogChange::Replace(next.history.snapshot().zxid)
-            }
-            change => change,
-        };
+        let change = diff(&self.saved.history, &next.history);
         // The first promise also gives the disk its identity, and one update can record both.
         let is_only_promise = change == LogChange::Append(next.history.last_zxid())
             && next.current_epoch == self.saved.current_epoch;
@@ -536,8 +526,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     /// Returns the zxid up to which the files remain readable after `next` has replaced them.
     fn retained_end(&self, next: &Storage<P>) -> Option<Zxid> {
-        // A provisional snapshot does not prove that the transactions before it are committed.
-        if self.layout.history.hours == 0 || self.provisional_snapshots {
+        if self.layout.history.hours == 0 {
             return None;
         }
         let corruption = self.saved.corruption.as_ref();

@@ -41,7 +41,6 @@ impl Metadata {
             ("snapshot", format!("{:x}", self.snapshot.0)),
             ("replacing", self.is_replacing.to_string()),
             ("open", self.is_open.to_string()),
-            ("migrating", self.is_migrating.to_string()),
             ("pair", format!("{:016x}", self.pair)),
             ("logs", self.logs.clone()),
             ("lineage", lineage),
@@ -115,7 +114,6 @@ fn parse(fields: &str) -> Option<Metadata> {
         corrupt: corrupt.map(str::to_owned).collect(),
         retired: hexadecimal("retired").map(Zxid),
         is_open: field("open")?.parse().ok()?,
-        is_migrating: field("migrating")?.parse().ok()?,
         pair: hexadecimal("pair")?,
         logs: field("logs")?.to_owned(),
     };

@@ -67,8 +67,6 @@ pub(crate) struct Metadata {
     pub(crate) retired: Option<Zxid>,
     /// Whether a server has started and has not shut down cleanly.
     pub(crate) is_open: bool,
-    /// Whether the server takes part in a migration from ZooKeeper.
-    pub(crate) is_migrating: bool,
     /// A random id that [pairs](crate::directory::pairing) the directories of the two copies.
     pub(crate) pair: u64,
     /// The last known path of the logs. It is empty if they are next to the snapshots.

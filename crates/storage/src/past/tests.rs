@@ -480,8 +480,7 @@ fn a_repair_keeps_the_history_until_a_purge_on_demand() {
 
 #[test]
 fn a_history_that_may_differ_is_not_kept() {
-    let doubts: [fn(&mut Server); 3] = [
-        |it| it.store.provisional_snapshots = true,
+    let doubts: [fn(&mut Server); 2] = [
         |it| {
             let newest = Vec::from_iter(it.storage.lineage.last().cloned());
             it.storage.lineage = it.storage.lineage.with_records(newest);

@@ -6,6 +6,7 @@ mod concurrent_reads;
 mod corruption;
 mod digests;
 mod disk_faults;
+mod fuzzy_search;
 mod fuzzy_snapshots;
 mod handmade_directories;
 mod holes;

@@ -109,18 +109,6 @@ fn history_cannot_be_truncated_below_a_stored_snapshot() {
 }
 
 #[test]
-fn provisional_snapshot_is_replaced_by_a_shorter_history() {
-    let saves = script(&[Op::Append(1), Op::Append(2), Op::Compact(3, 3)]);
-    let (_dir, layout, mut opened) = written(&saves[1..]);
-    opened.allow_provisional_snapshots();
-    opened.store.apply(saves[0].clone()).unwrap();
-    opened.store.flush().unwrap();
-    drop(opened);
-    let reopened = open(&layout).unwrap();
-    assert_eq!(reopened.storage().history, saves[0].history);
-}
-
-#[test]
 fn truncation_removes_logs_that_start_above_it() {
     let ops = [
         Op::Append(3),

@@ -26,8 +26,7 @@ pub struct Endpoint {
 pub struct QuorumAddress {
     /// The host and the first port. The server exchanges UDP datagrams with its peers here.
     pub peer: Endpoint,
-    /// The second port, which ZooKeeper uses for elections. keepright uses it only during a
-    /// migration.
+    /// The second port, which ZooKeeper uses for elections. keepright does not open it.
     pub election_port: u16,
 }
 

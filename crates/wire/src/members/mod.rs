@@ -12,13 +12,11 @@ mod address;
 mod groups;
 mod moves;
 mod ports;
-mod zookeeper;
 
 pub use address::{AddressError, Endpoint, PeerAddress, QuorumAddress};
 pub use groups::Groups;
 pub use moves::{Address, Move, Moves};
 pub use ports::{ClientPorts, PortKind};
-pub use zookeeper::{VersionedList, ZooKeeperLists};
 
 use keepright_types::quorum::{Membership, Weight};
 use keepright_types::{ServerId, Zxid};

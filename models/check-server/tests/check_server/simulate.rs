@@ -47,23 +47,6 @@ fn failure_is_shrunk_and_can_be_repeated_and_replayed() {
     assert_eq!(code, Some(1));
 }
 
-#[test]
-fn each_known_failure_still_occurs_and_fails_only_on_request() {
-    for entry in keepright_simulation::promises::known::all() {
-        let id = &entry.id;
-        let plan = entry.plan.as_ref().expect("a plan");
-        let (text, code) = check(&format!("simulate --plan {plan}"));
-        assert!(
-            text.contains(&format!("known failure {id}:")),
-            "{id} no longer occurs in its plan. If it is fixed, remove it from \
-             spec/known-failures.toml. Otherwise, check-server simulate --known {id} finds a plan."
-        );
-        assert_eq!(code, Some(0), "{text}");
-        let (text, code) = check(&format!("simulate --plan {plan} --known {id}"));
-        assert_eq!(code, Some(1), "{text}");
-    }
-}
-
 /// Repeats a run in which the explorer has found a bug.
 fn assert_passes(plan: &str) {
     let (text, code) = check(&format!("simulate --plan {plan}"));

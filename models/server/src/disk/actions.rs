@@ -68,7 +68,6 @@ impl Model {
                 digests: matches!(options.start, Start::Zookeeper | Start::Standalone),
             },
             limits,
-            has_provisional_snapshots: false,
             script: script(options.start),
         }
     }

@@ -26,10 +26,6 @@ pub enum Change {
     /// Replaces the history with a snapshot that ends at a lower zxid. The protocol does not need
     /// this, but the store supports it.
     ReplaceWithOlder,
-    /// Replaces the history with a snapshot that lacks this number of its transactions, as a
-    /// ZooKeeper leader can. Only random walks make this change.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the walks take this step"))]
-    Discard(usize),
     /// Takes a snapshot that omits this number of transactions.
     Compact(usize),
     /// Changes the disk state.
@@ -101,12 +97,6 @@ impl Change {
                 let mut records = before.lineage.records().to_vec();
                 records.retain(|record| record.epoch <= zxid.epoch());
                 storage.lineage = before.lineage.with_records(records);
-            }
-            Self::Discard(count) if may_truncate => {
-                all.truncate(all.len().checked_sub(count)?);
-                let end = Some(end_of(&all)).filter(|end| !(compacted..committed).contains(end))?;
-                storage.history = History::from_snapshot(snapshot(all));
-                storage.lineage = before.lineage.up_to(end);
             }
             Self::Compact(omitted) => {
                 all.truncate(all.len().checked_sub(omitted)?);

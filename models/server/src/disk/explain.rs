@@ -106,7 +106,6 @@ fn describe_change(change: Change) -> String {
         Change::Rewind => "replaces its last transaction with two of an earlier epoch".to_owned(),
         Change::Replace => "receives a snapshot".to_owned(),
         Change::ReplaceWithOlder => "receives a snapshot with a lower zxid".to_owned(),
-        Change::Discard(count) => format!("receives a snapshot without {count} transactions"),
         Change::Compact(0) => "takes a snapshot of its whole history".to_owned(),
         Change::Compact(count) => format!("takes a snapshot of all transactions except {count}"),
         Change::Mark(state) => format!("marks its disk as {state:?}").to_lowercase(),

@@ -43,8 +43,6 @@ pub struct Model {
     pub dirs: Vec<PathBuf>,
     pub format: Format,
     pub limits: Limits,
-    /// Whether a leader can discard transactions that a snapshot contains.
-    pub has_provisional_snapshots: bool,
     /// The steps before the first fault.
     pub(crate) script: Vec<Action>,
 }

@@ -79,9 +79,6 @@ impl Model {
     ) -> Result<Server, StorageError> {
         let Phase::Up(server) = &origin.phase else {
             let mut dir = open_with_limits(self.layout.clone(), self.format, self.limits)?;
-            if self.has_provisional_snapshots {
-                dir.allow_provisional_snapshots();
-            }
             if let Some(end) = dir.take_final_state() {
                 let correct = snapshot(transactions(&dir.storage().history));
                 assert!(end == correct, "recovery computes a wrong final state");

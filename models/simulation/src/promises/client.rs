@@ -68,15 +68,10 @@ const LOCK: &str = "/l/lock";
 /// The requests that a client generates when it has no planned ones.
 #[derive(Clone, Copy, Debug)]
 pub enum Workload {
-    /// A mix of ZooKeeper's reads and writes.
+    /// A mix of reads and writes, with changes of ACLs and with the writes of ClickHouse Keeper.
     Anything,
-    /// The same mix, with changes of ACLs and with the writes of ClickHouse Keeper.
-    Extended,
     /// Every operation, including closeSession, persistent watches and ACLs that deny.
-    Complete {
-        /// Whether it includes the operations that ZooKeeper lacks.
-        has_extensions: bool,
-    },
+    Complete,
     /// Writes of 1,000 bytes.
     Writes,
     /// Writes that grow the data in every way, as from a client with a leak.
@@ -358,16 +353,9 @@ impl Client {
 
     fn next_request(&self, rng: &mut Rng) -> Request {
         match self.workload {
-            Workload::Complete { has_extensions } if rng.one_in(2) => {
-                operations::draw(rng, has_extensions)
-            }
-            Workload::Extended
-            | Workload::Complete {
-                has_extensions: true,
-            } if rng.one_in(10) => rare_write(rng),
-            Workload::Anything | Workload::Extended | Workload::Complete { .. } => {
-                self.random_request(rng)
-            }
+            Workload::Complete if rng.one_in(2) => operations::draw(rng),
+            Workload::Anything | Workload::Complete if rng.one_in(10) => rare_write(rng),
+            Workload::Anything | Workload::Complete => self.random_request(rng),
             Workload::Writes => Request::SetData {
                 path: "/".to_owned(),
                 data: vec![0; 1000].into(),

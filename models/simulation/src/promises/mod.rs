@@ -7,7 +7,6 @@
 pub mod client;
 pub mod event_queue;
 pub mod faults;
-pub mod known;
 pub mod oracle;
 pub mod progress;
 pub mod sessions;
@@ -75,15 +74,6 @@ impl Promise {
         }
     }
 
-    /// Returns whether a violation can lose data or give a lock two holders. Such a promise has no
-    /// [known failures](known).
-    pub fn is_safety(self) -> bool {
-        matches!(
-            self,
-            Self::Consistency | Self::Sessions | Self::OneEnsemble | Self::Durability
-        )
-    }
-
     /// Creates a violation of this promise.
     pub fn violation(self, what: String) -> Violation {
         Violation::new(self.id(), what)
@@ -98,25 +88,11 @@ pub struct Violation {
     pub id: &'static str,
     /// The servers, clients and values that violate it.
     pub what: String,
-    /// The name of the circumstance, if the check has recognized that of a [known failure](known).
-    pub circumstance: Option<&'static str>,
 }
 
 impl Violation {
     /// Creates a violation of the check `id`.
     pub fn new(id: &'static str, what: String) -> Self {
-        Self {
-            id,
-            what,
-            circumstance: None,
-        }
-    }
-
-    /// Sets the circumstance in which the violation has occurred.
-    pub fn during(self, circumstance: Option<&'static str>) -> Self {
-        Self {
-            circumstance,
-            ..self
-        }
+        Self { id, what }
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/promises.md`.
 
-use crate::promises::specification::{Specification, is_denied, is_rejected};
+use crate::promises::specification::{Specification, is_rejected};
 use crate::promises::{Promise, Violation};
 use keepright_server_models::reference::Caller;
 use keepright_service::replica::State;
@@ -61,9 +61,6 @@ pub struct Oracle {
     pub now: Duration,
     /// The largest error in the rate of a server's clock, in parts per million.
     pub max_drift_ppm: u32,
-    /// Whether ZooKeeper servers take part. Their snapshots can contain a change before its commit,
-    /// so a TTL may count from the timestamp of that change, as it does in ZooKeeper.
-    pub is_mixed: bool,
     /// The first violation that was found while appending a transaction.
     wrong: Option<String>,
     /// The latest zxid that any client has seen. A write that is sent later must get a higher zxid.
@@ -206,37 +203,6 @@ impl Oracle {
         let commits = self.check_commits(sid, state);
         commits.map_err(|what| Promise::Consistency.violation(what))?;
         leadership.map_err(|what| Promise::OneEnsemble.violation(what))
-    }
-
-    /// Checks commits of the leader of `epoch` that no log of a replica shows.
-    /// Each has its index in the history.
-    ///
-    /// # Errors
-    ///
-    /// Fails if they contradict the committed history, or if another server has led that epoch.
-    pub fn observe_commits(
-        &mut self,
-        sid: u64,
-        epoch: Epoch,
-        commits: &[(usize, Entry<Arc<Txn>>)],
-    ) -> Result<(), Violation> {
-        for (index, entry) in commits {
-            match self.commits.get(*index).map(|it| &it.entry) {
-                Some(other) if other == entry => {}
-                Some(other) => {
-                    self.wrong = self.wrong.take().or(Some(format!(
-                        "server {sid} commits {} where others have {}",
-                        entry.zxid, other.zxid
-                    )))
-                }
-                None => self.append(entry),
-            }
-        }
-        if let Some(what) = self.wrong.take() {
-            return Err(Promise::Consistency.violation(what));
-        }
-        self.check_leader(sid, epoch)
-            .map_err(|what| Promise::OneEnsemble.violation(what))
     }
 
     fn check_leader(&mut self, sid: u64, epoch: Epoch) -> Result<(), String> {
@@ -397,7 +363,7 @@ impl Oracle {
     fn check_order(&mut self, txn: &Txn) -> Result<(), String> {
         let session = txn.session;
         let xid = txn.cxid;
-        match (xid > 0 && !is_denied(txn)).then(|| self.last_xids.insert(session, xid)) {
+        match (xid > 0).then(|| self.last_xids.insert(session, xid)) {
             Some(Some(last)) if last >= xid => Err(format!(
                 "request {xid} of session {session} is committed after its request {last}"
             )),
@@ -419,10 +385,7 @@ impl Oracle {
         let idle = idle + idle * self.max_drift_ppm / 1_000_000;
         let is_unused = match node.lifetime() {
             // Servers count whole milliseconds.
-            Lifetime::Ttl(ttl) => {
-                idle.as_millis() + 1 >= ttl.ms() as u128
-                    || (self.is_mixed && i128::from(txn.time - node.mtime) >= i128::from(ttl.ms()))
-            }
+            Lifetime::Ttl(ttl) => idle.as_millis() + 1 >= ttl.ms() as u128,
             Lifetime::Container => node.cversion > 0,
             Lifetime::Persistent | Lifetime::Ephemeral => false,
         };
@@ -469,10 +432,8 @@ impl Oracle {
     /// Returns the xid and zxid of each committed request of a session.
     pub fn requests(&self, session: SessionId) -> impl Iterator<Item = (i32, Zxid)> {
         let own = self.commits.iter().map(|commit| &commit.entry);
-        own.filter(move |entry| {
-            entry.txn.session == session && entry.txn.cxid > 0 && !is_denied(&entry.txn)
-        })
-        .map(|entry| (entry.txn.cxid, entry.zxid))
+        own.filter(move |entry| entry.txn.session == session && entry.txn.cxid > 0)
+            .map(|entry| (entry.txn.cxid, entry.zxid))
     }
 
     /// Checks a reply against the committed history. `floor` is the latest zxid that any client had
@@ -503,11 +464,6 @@ impl Oracle {
                 && !tree.sessions().contains_key(&session)
             {
                 return Ok(()); // A local session ends without a transaction.
-            }
-            if matches!(request, Request::Reconfig(_))
-                && reply.result == Err(ErrorCode::ReconfigDisabled)
-            {
-                return Ok(()); // During a migration, a server can reject it without a transaction.
             }
             return wrong(&format!("that transaction is {entry:?}"));
         }

@@ -78,8 +78,6 @@ impl Specification {
     fn execute(&mut self, zxid: Zxid, txn: &Txn, tree: &Tree) -> Result<(), String> {
         self.tree.begin(zxid, txn.time);
         match self.requests.remove(&(txn.session, txn.cxid)) {
-            // The write has no effect if its client has lost its session or has moved meanwhile.
-            Some(_) if is_denied(txn) => {}
             Some((_, request))
                 if self.is_limited && is_rejected(txn) && needs_space(tree, &request) => {}
             Some((_, request))
@@ -118,16 +116,6 @@ pub fn caller(session: SessionId, is_privileged: bool) -> Caller {
             quotas: false,
         },
     }
-}
-
-/// Returns whether a leader has rejected a request because its connection no longer had the
-/// session.
-pub fn is_denied(txn: &Txn) -> bool {
-    use ErrorCode::{SessionExpired, SessionMoved};
-    matches!(
-        txn.body,
-        TxnBody::Error(Some(SessionExpired | SessionMoved))
-    )
 }
 
 /// Returns whether a leader has rejected a request because the ensemble is full.

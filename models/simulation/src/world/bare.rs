@@ -7,7 +7,7 @@ use keepright_service::replica::Timer;
 use keepright_service::{Input, Msg, Replica};
 use keepright_storage::metrics::DiskMonitor;
 use keepright_types::small::VecMap;
-use keepright_zab::{History, Lineage};
+use keepright_zab::History;
 use stateright::actor::{Command, Out};
 use std::ops::Range;
 use std::time::Duration;
@@ -28,11 +28,7 @@ impl World<'_> {
         let history =
             History::from_parts(old.start(), old.entries().clone(), old.snapshot().clone());
         disk.history = history.expect("the saved history is valid");
-        if self.setup.is_mixed() {
-            disk.lineage = Lineage::default();
-        } else {
-            *disk = disk.clone().for_process(incarnation);
-        }
+        *disk = disk.clone().for_process(incarnation);
         Runtime::Bare(Box::new(Bare {
             state: None,
             observer: self.observer(index),
@@ -71,7 +67,6 @@ impl World<'_> {
         if is_health_new {
             self.step_bare(index, Input::Disk(health));
         }
-        self.run_gateway(index, None);
     }
 
     pub(super) fn on_timer(&mut self, index: usize, timer: Timer) {

@@ -34,15 +34,11 @@ impl World<'_> {
         if has_quorum {
             self.on_checked(Promise::CatchUp, "connected learners");
         }
-        let excluded = self.excluded_servers();
         for index in self.indices().filter(|it| *it != leader) {
             let machine = &self.machines[index];
             let lag = self.checks.lags.remove(&index);
             let is_member = self.members().servers().contains_key(&machine.id);
-            let Some(zab) = machine
-                .zab()
-                .filter(|_| is_member && !excluded.contains(machine.id))
-            else {
+            let Some(zab) = machine.zab().filter(|_| is_member) else {
                 continue;
             };
             let mut lag = lag.unwrap_or(Lag {

@@ -4,17 +4,13 @@ use super::catch_up::Lag;
 use super::leadership::Leadership;
 use super::{World, millis};
 use crate::promises::progress::{PROBE_AFTER, Progress, StallLimits, connected_sets};
-use crate::promises::{Promise, Violation, known};
+use crate::promises::{Promise, Violation};
 use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
-use keepright_server_models::mixed::process::MAX_NOTIFICATION_INTERVAL;
 use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use std::time::Duration;
-
-/// The id of a known failure.
-const WAITS_FOR_PROPOSED_VOTERS: &str = "zookeeper-waits-for-proposed-voters";
 
 /// The round trips of an election, discovery, synchronization, a new session and its first write.
 const ROUND_TRIPS: u32 = 12;
@@ -62,29 +58,16 @@ impl World<'_> {
         }
     }
 
-    /// Ends the run, unless the violation is a known failure, or belongs to a check that the user
-    /// has not selected.
+    /// Ends the run, unless the violation belongs to a check that the user has not selected.
     pub(super) fn fail(&mut self, violation: Violation) {
         if self.checks.has_ended || !self.subject.checks(violation.id) {
             return;
         }
-        let known = known::find(&violation).map(|it| it.id.as_str());
-        match known.filter(|id| self.subject.known != Some(*id)) {
-            Some(id) if self.outcome.known.contains(&id) => {}
-            Some(id) => {
-                self.outcome.known.push(id);
-                self.note(None, Mark::Step, |_| {
-                    format!("known failure {id}: {violation}")
-                });
-            }
-            None => {
-                self.note(None, Mark::Step, |_| {
-                    format!("the check {} fails", violation.id)
-                });
-                self.outcome.violation = Some(violation);
-                self.checks.has_ended = true;
-            }
-        }
+        self.note(None, Mark::Step, |_| {
+            format!("the check {} fails", violation.id)
+        });
+        self.outcome.violation = Some(violation);
+        self.checks.has_ended = true;
     }
 
     /// Records that a check applies at this sample. Call it at most once for each sample.
@@ -194,20 +177,12 @@ impl World<'_> {
     pub(super) fn time_to_join(&self, index: usize) -> Duration {
         // An empty server first waits for the voters that do not respond.
         let search = self.setup.sync_limit() * (!self.machines[index].has_data).into();
-        // Any notification restarts the interval after which ZooKeeper dials its missing peers.
-        let redial = MAX_NOTIFICATION_INTERVAL * self.machines[index].runs_zookeeper.into();
-        self.limits().undisturbed + search + redial
+        self.limits().undisturbed + search
     }
 
     pub(super) fn limits(&self) -> StallLimits {
-        let mut undisturbed =
-            millis(2500) + self.setup.link_timeout + ROUND_TRIPS * self.round_trip();
+        let undisturbed = millis(2500) + self.setup.link_timeout + ROUND_TRIPS * self.round_trip();
         let init_limit = self.setup.settings.tick * self.setup.settings.init_limit;
-        if self.setup.is_mixed() {
-            // ZooKeeper detects a failure only after syncLimit, and each failed attempt takes
-            // initLimit.
-            undisturbed += self.setup.sync_limit() + 2 * init_limit + millis(8000);
-        }
         StallLimits {
             undisturbed,
             disturbed: 3 * undisturbed + init_limit,
@@ -218,9 +193,7 @@ impl World<'_> {
         self.on_checked(Promise::Consistency, "all commits and responses");
         self.on_checked(Promise::Sessions, "no connected session expires");
         self.on_checked(Promise::OneEnsemble, "all leaders");
-        if self.knows_disks() {
-            self.on_checked(Promise::Durability, "all flushes and crashes");
-        }
+        self.on_checked(Promise::Durability, "all flushes and crashes");
         self.update_quorums();
         self.update_round_trip();
         self.check_leadership();
@@ -259,13 +232,7 @@ impl World<'_> {
     /// Checks that a healthy, connected quorum commits writes. Returns the length of its stall.
     fn check_commits(&mut self) -> Duration {
         let limits = self.limits();
-        let mut quorums = self.checks.quorums.clone();
-        if self.setup.is_mixed() {
-            // After a counted failure, the time starts again when the election ends.
-            let known = self.stalled_zookeeper_election();
-            let is_counted = known.is_some_and(|it| self.outcome.known.contains(&it));
-            quorums.retain(|it| !is_counted && self.must_commit(it));
-        }
+        let quorums = self.checks.quorums.clone();
         if !quorums.is_empty() {
             self.on_checked(Promise::Availability, "a quorum commits");
         }
@@ -274,7 +241,7 @@ impl World<'_> {
         // Over congested links, an epoch of a few transactions may suffice only for opening sessions.
         let committed = (self.oracle.last_acknowledged).max(checks.leadership.congested_rollover);
         let stall = checks.progress.check(self.now, committed, limits);
-        let stall = stall.map_err(|it| self.fail(it.during(self.stalled_zookeeper_election())));
+        let stall = stall.map_err(|it| self.fail(it));
         stall.unwrap_or_default()
     }
 
@@ -362,7 +329,7 @@ impl World<'_> {
             healthy: healthy.map(|it| ids[it]).collect(),
             lagging: lagging.map(|it| ids[it]).collect(),
             cut: cut.map(|(one, other)| (ids[one], ids[other])).collect(),
-            with_data: self.servers_with_data().difference(&self.proposed_voters()),
+            with_data: self.servers_with_data(),
             memberships: self.deciding_memberships(),
         };
         if conditions != self.checks.conditions {
@@ -399,17 +366,16 @@ impl World<'_> {
             self.checks.unsettled_at = self.now;
             return;
         };
-        // A server that has promised a later epoch can join only after an election. A ZooKeeper
-        // server that returns takes over the leadership.
+        // A server that has promised a later epoch can join only after an election.
         let epoch = |index: usize| {
             self.machines[index]
                 .zab()
                 .map(|it| it.storage().accepted_epoch)
         };
-        for index in self.indices().filter(|it| {
-            epoch(leader).is_some()
-                && (epoch(*it) > epoch(leader) || self.machines[*it].runs_zookeeper)
-        }) {
+        for index in self
+            .indices()
+            .filter(|it| epoch(leader).is_some() && epoch(*it) > epoch(leader))
+        {
             if self.machines[index].is_awake(self.now)
                 && !self.network.is_cut(self.now, leader, index)
             {
@@ -447,12 +413,11 @@ impl World<'_> {
             quorum.contains(machine.id)
                 && !self.drops_reordered_proposals(*index)
                 && self.members().servers().contains_key(&machine.id)
-                && ((machine.has_data && !machine.runs_zookeeper)
+                && (machine.has_data
                     || self.now >= self.checks.changed_at + self.time_to_join(*index))
         };
         let settled =
             ServerSet::from_iter(self.indices().filter(is_due).map(|it| self.setup.ids[it]));
-        let settled = settled.difference(&self.excluded_servers());
         if settled.is_empty() {
             self.checks.settled = settled;
             return;
@@ -473,17 +438,14 @@ impl World<'_> {
         if let Some(idle) = self
             .machines
             .iter()
-            .filter(|it| settled.contains(it.id) && !it.serves())
-            .min_by_key(|it| self.waits_for_proposed_voters(it.id))
+            .find(|it| settled.contains(it.id) && !it.serves())
         {
             let violation = Promise::Availability.violation(format!(
                 "server {} does not serve, although the servers {quorum:?} have been a healthy, \
                  connected quorum for {limit:?}",
                 idle.id
             ));
-            let is_known = self.waits_for_proposed_voters(idle.id);
-            let known = is_known.then_some(WAITS_FOR_PROPOSED_VOTERS);
-            self.fail(violation.during(known.or(self.stalled_zookeeper_election())));
+            self.fail(violation);
         }
     }
 
@@ -515,23 +477,14 @@ impl World<'_> {
             .machines
             .iter()
             .filter(|it| members.contains_key(&it.id) && !it.serves());
-        let idle = ServerSet::from_iter(idle.map(|it| it.id)).difference(&self.excluded_servers());
+        let idle = ServerSet::from_iter(idle.map(|it| it.id));
         let limit = self.limits().disturbed
             + self.setup.sync_limit()
             + 3 * self.setup.sites.max_transfer_time();
         let is_due = self.now >= self.faults_end + limit;
-        // A server that keeps dropping proposals also keeps restarting ZooKeeper's wait to dial.
-        let is_waiting = |id| {
-            let is_recent = self.now < self.checks.changed_at + MAX_NOTIFICATION_INTERVAL;
-            let machine = self.index_of(id).map(|it| &self.machines[it]);
-            is_due && is_recent && machine.is_some_and(|it| it.runs_zookeeper)
-        };
-        let needs_no_write = self.oracle.last_acknowledged > self.faults_end
-            || !self.machines.iter().any(|it| self.accepts_clients(it))
-            || (self.setup.is_mixed()
-                && !self.checks.quorums.iter().any(|it| self.must_commit(it)));
-        let has_recovered =
-            idle.iter().all(is_waiting) && needs_no_write && self.oracle.is_membership_active();
+        let has_recovered = idle.is_empty()
+            && self.oracle.last_acknowledged > self.faults_end
+            && self.oracle.is_membership_active();
         if !has_recovered {
             if !is_due {
                 return;
@@ -540,11 +493,7 @@ impl World<'_> {
                 "the ensemble has not recovered {limit:?} after the last fault; members that do \
                  not serve: {idle:?}"
             ));
-            let is_known = (needs_no_write || self.has_zookeeper_leader())
-                && !idle.is_empty()
-                && idle.iter().all(|it| self.waits_for_proposed_voters(it));
-            let known = is_known.then_some(WAITS_FOR_PROPOSED_VOTERS);
-            self.fail(violation.during(known.or(self.stalled_zookeeper_election())));
+            self.fail(violation);
         } else if !self.clean_up() {
             return;
         }

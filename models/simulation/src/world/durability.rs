@@ -10,11 +10,6 @@ use crate::witness::Witness;
 use keepright_types::quorum::ServerSet;
 
 impl World<'_> {
-    /// Returns whether the simulation knows what each disk would keep after a loss of power.
-    pub(super) fn knows_disks(&self) -> bool {
-        !self.setup.is_mixed()
-    }
-
     /// Checks the disks that a crash could leave during a flush that adopts an epoch. Few crashes
     /// occur in that millisecond.
     pub(super) fn check_partial_flush(&mut self, index: usize) {
@@ -30,7 +25,7 @@ impl World<'_> {
 
     /// Checks that a disk without the last commit is the most recent one of no quorum.
     pub(super) fn check_durability(&mut self) {
-        if !self.knows_disks() || self.oracle.has_ended {
+        if self.oracle.has_ended {
             return;
         }
         let last = self.oracle.last();

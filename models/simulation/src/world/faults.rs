@@ -150,11 +150,6 @@ impl World<'_> {
                 self.on_failure(index);
                 format!("server {id} {text}")
             }
-            FaultKind::Links if self.setup.is_mixed() && rng.one_in(3) => {
-                extend(&mut machine.blocked_until);
-                self.on_failure(index);
-                format!("the quorum port of server {id} accepts no TCP connections")
-            }
             FaultKind::Links => {
                 let sides = rng.next_u64();
                 let links = if rng.one_in(2) {
@@ -177,12 +172,12 @@ impl World<'_> {
                 self.on_failure(index);
                 format!("server {id} pauses")
             }
-            FaultKind::Restart if machine.zookeeper.is_none() => {
+            FaultKind::Restart => {
                 machine.awake(self.now)?;
                 self.stop(index, millis(rng.pick(&[0, 0, 3000])), lasts);
                 format!("the operator stops server {id}")
             }
-            FaultKind::Kill | FaultKind::Restart => {
+            FaultKind::Kill => {
                 self.crash(index, lasts);
                 format!("server {id} is killed, and stays down")
             }

@@ -185,10 +185,7 @@ impl World<'_> {
 
     /// Checks that a znode is deleted once the ensemble has served for its TTL, also across restarts.
     fn check_ttl(&mut self) {
-        let tree = self
-            .oracle
-            .tree(self.oracle.last())
-            .filter(|_| !self.setup.is_mixed());
+        let tree = self.oracle.tree(self.oracle.last());
         let Some(changed) = tree.and_then(|it| Some(it.node(&format!("/t{LEASE_MS}"))?.mzxid))
         else {
             return;

@@ -7,7 +7,6 @@ use super::{ProcessEvent, SAMPLE_INTERVAL, World};
 use crate::network::{Envelope, Link, Transfer};
 use crate::observer::kind_of_state;
 use keepright_engine::explore::display::svg::Mark;
-use keepright_service::migration;
 use keepright_service::{Input, PeerMsg, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -27,12 +26,6 @@ const HEADER_BYTES: usize = 60;
 
 impl World<'_> {
     pub(super) fn send(&mut self, from: usize, to: Id, message: PeerMsg) {
-        if let (Some(process), Some(peer)) =
-            (&mut self.machines[from].process, ServerId::from_actor(to))
-            && process.zookeeper_servers.contains(peer)
-        {
-            return process.for_zookeeper.push_back((peer, message));
-        }
         let to = ServerId::from_actor(to).and_then(|id| self.index_of(id));
         let Some((to, link)) = to.and_then(|to| Some((to, self.link(from, to)?))) else {
             return;
@@ -83,12 +76,7 @@ impl World<'_> {
         } = envelope;
         if self.link(to, from) == Some(link) {
             let peer = self.setup.ids[from];
-            match message {
-                PeerMsg::Zab(message) if self.setup.is_mixed() => {
-                    self.on_gateway_event(to, migration::Event::Peer(peer, message))
-                }
-                message => self.step(to, Input::Peer(peer, message)),
-            }
+            self.step(to, Input::Peer(peer, message));
         }
     }
 
@@ -270,16 +258,6 @@ impl World<'_> {
             }
         }
         for (end, other) in ends {
-            if let Some(process) = self.machines[other]
-                .process
-                .as_ref()
-                .filter(|_| self.setup.is_mixed())
-            {
-                self.step(
-                    end,
-                    Input::Build(self.setup.ids[other], process.replica.config().build()),
-                );
-            }
             self.report_contact(end, other);
             self.report_links(end);
         }
@@ -303,9 +281,7 @@ impl World<'_> {
         };
         let zab = process.state().zab();
         let id = |peer: &usize| self.setup.ids[*peer];
-        let links = process
-            .zookeeper_servers
-            .union(&process.links.keys().map(id).collect());
+        let links = ServerSet::from_iter(process.links.keys().map(id));
         let voters = process.replica.zab().voter_config(zab).voters();
         let are_known = zab.links().is_some()
             || self.now >= process.started_at + FIRST_REPORT

@@ -15,14 +15,12 @@ mod foreign;
 mod leadership;
 mod limits;
 mod links;
-mod migration;
 mod operator;
 mod procedures;
 mod processes;
 mod script;
 mod servers;
 mod sessions;
-mod tcp;
 mod tenants;
 
 use crate::Subject;
@@ -70,8 +68,6 @@ pub struct Outcome {
     /// The number of injected faults of each kind.
     pub faults: VecMap<FaultKind, u64>,
     pub witnesses: VecMap<Witness, u64>,
-    /// The ids of the known failures that have occurred.
-    pub known: Vec<&'static str>,
     /// For each check, the number of samples at which it has applied.
     pub checked: VecMap<(Promise, &'static str), u64>,
     /// The notable steps, if the run was recorded.
@@ -114,10 +110,6 @@ enum Event {
     Process(usize, u64, ProcessEvent),
     /// The pause of a machine may have ended.
     Resume(usize),
-    /// Data may have arrived on the TCP connection with this number.
-    Readable(u64),
-    /// The flush of a ZooKeeper server may have ended.
-    ZooKeeperFlushed(usize),
     /// A client takes its next action.
     Client(usize),
     /// The library of a client runs its timers.
@@ -138,9 +130,7 @@ struct World<'a> {
     sequence: u64,
     machines: Vec<Machine>,
     network: Network,
-    tcp: tcp::Tcp,
     udp: servers::Udp,
-    transactions: keepright_server_models::mixed::process::Transactions,
     users: Vec<User>,
     connections: VecMap<u64, Connection>,
     sessions: sessions::Sessions,
@@ -176,8 +166,6 @@ impl<'a> World<'a> {
             users: User::all(&setup, plan.clients as usize, origin, &mut rng),
             connections: VecMap::new(),
             sessions: Default::default(),
-            tcp: tcp::Tcp::default(),
-            transactions: Default::default(),
             udp: servers::Udp::new(&setup),
             operator: Operator::new(&setup),
             procedure: Default::default(),
@@ -194,12 +182,8 @@ impl<'a> World<'a> {
     }
 
     fn run(&mut self, plan: &Plan) {
-        self.oracle.is_mixed = self.setup.is_mixed();
         self.oracle.max_drift_ppm = self.setup.max_drift_ppm;
         self.note(None, Mark::Step, |world| describe_setup(&world.setup));
-        if self.setup.is_mixed() {
-            self.install_zookeeper();
-        }
         if plan.has(Feature::Applications) {
             self.start_applications();
         }
@@ -282,9 +266,6 @@ impl<'a> World<'a> {
                 if !self.setup.runs_servers {
                     self.update_links();
                 }
-                if self.setup.is_mixed() {
-                    self.sample_migration();
-                }
                 self.operate();
                 self.continue_procedure();
                 self.restrict_tenants();
@@ -308,8 +289,6 @@ impl<'a> World<'a> {
             Event::Start(index) => self.start(index),
             Event::Datagram(route, bytes) => self.on_datagram(route, bytes),
             Event::Process(index, incarnation, event) => self.on_event(index, incarnation, event),
-            Event::Readable(number) => self.read_stream(number),
-            Event::ZooKeeperFlushed(index) => self.flush_zookeeper(index),
             Event::Resume(index) => self.resume(index),
             Event::Client(number) => self.on_client(number),
             Event::ClientTimer(number) => self.on_client_timer(number),

@@ -11,7 +11,7 @@ use crate::server::ServerEvent;
 use crate::server::directory::Directory;
 use crate::server::routes::Route;
 use crate::setup::Setup;
-use crate::setup::{File, describe_members, draw_members, draw_mixed_members, line, with_server};
+use crate::setup::{File, describe_members, draw_members, line, with_server};
 use crate::user::ADMINISTRATOR;
 use keepright_types::Zxid;
 use keepright_types::quorum::{Membership, ServerSet};
@@ -106,9 +106,6 @@ impl World<'_> {
 
     /// Returns the memberships of which a commit may need a quorum.
     pub(super) fn deciding_memberships(&self) -> Vec<Membership> {
-        if self.setup.is_mixed() {
-            return self.listed_memberships();
-        }
         let histories = self.machines.iter().map(|machine| match &machine.process {
             Some(process) => &process.state().zab().storage().history,
             None => &machine.disk.history,
@@ -189,10 +186,7 @@ impl World<'_> {
             2 => current.change(&[&leaving], &[&joining]).ok(),
             _ => None,
         };
-        let next = match self.setup.anchor {
-            Some(anchor) => draw_mixed_members(rng, &self.setup.ids, anchor),
-            None => small_change.unwrap_or_else(|| draw_members(rng, &self.setup.ids)),
-        };
+        let next = small_change.unwrap_or_else(|| draw_members(rng, &self.setup.ids));
         let membership = next.membership();
         // The leader may not know yet that a server has lost its data.
         if !membership.is_quorum(&membership.voters.difference(&self.operator.lost)) {
@@ -205,10 +199,6 @@ impl World<'_> {
                 if self.could_bootstrap(index, &members) {
                     return None;
                 }
-                self.machines[index].file.lists = self
-                    .setup
-                    .is_mixed()
-                    .then(|| super::migration::only(Zxid::ZERO, &members));
                 self.machines[index].file.members = members;
                 self.machines[index].is_installed = true;
                 self.schedule(millis(rng.pick(&[0, 0, 1000])), Event::Start(index));
@@ -325,7 +315,6 @@ impl World<'_> {
         self.machines[index].file = File {
             members,
             seed: rng.next_u64(),
-            lists: None,
         };
         self.crash(index, downtime / 4);
         Some(format!(

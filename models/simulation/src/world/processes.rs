@@ -11,7 +11,7 @@ use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_properties::refinement::{self, Monitor};
 use keepright_server::runtime;
-use keepright_service::{Input, migration};
+use keepright_service::Input;
 use keepright_types::small::VecMap;
 use keepright_zab::StepOutcome;
 use std::collections::VecDeque;
@@ -36,11 +36,6 @@ impl World<'_> {
         let replica = self
             .setup
             .replica(machine.id, &machine.file, incarnation, boot_id, bug);
-        if self.choose_program(index) {
-            self.on_planned_change();
-            return self.start_zookeeper(index, replica.config().clone());
-        }
-        let is_mixed = self.setup.is_mixed();
         let runtime = if self.setup.runs_servers {
             self.boot_server(index, replica.clone(), incarnation)
         } else {
@@ -66,10 +61,6 @@ impl World<'_> {
 
             backlog: Vec::new(),
 
-            gateway: is_mixed.then(|| Box::new(migration::Gateway::new(replica.config()))),
-            translator: Default::default(),
-            zookeeper_servers: Default::default(),
-            for_zookeeper: VecDeque::new(),
             replica,
         });
         self.oracle.on_restart(machine.id.0);
@@ -80,14 +71,11 @@ impl World<'_> {
             self.step(index, Input::Start(disk));
         }
         self.report_resources(index);
-        if is_mixed {
-            self.post(migration::POLL_INTERVAL, index, ProcessEvent::Poll);
-        }
     }
 
     pub(super) fn observer(&self, index: usize) -> Observer {
         let machine = &self.machines[index];
-        let checks_refinement = self.subject.checks(refinement::ID) && !self.setup.is_mixed();
+        let checks_refinement = self.subject.checks(refinement::ID);
         Observer {
             bug: self.subject.bug,
             is_recorded: self.outcome.trace.is_some(),
@@ -153,8 +141,6 @@ impl World<'_> {
         self.on_failure(index);
         self.checks.leadership.on_crash();
         self.break_connections(index);
-        self.close_streams(index);
-        self.stop_zookeeper(index);
         let mutant = self.subject.bug.protocol;
         let machine = &mut self.machines[index];
         let process = machine.process.take();
@@ -208,10 +194,6 @@ impl World<'_> {
             }
             ProcessEvent::Client(id, data) => {
                 self.step(index, Input::from_client(id, data.decode()))
-            }
-            ProcessEvent::Poll => {
-                self.post(migration::POLL_INTERVAL, index, event);
-                self.on_gateway_event(index, migration::Event::Poll);
             }
             ProcessEvent::Timer(timer) => self.on_timer(index, timer),
             ProcessEvent::Flushed if now < machine.hung_until => {
@@ -335,17 +317,6 @@ impl World<'_> {
         let Some(state) = process.map(Process::state) else {
             return Ok(());
         };
-        if self.setup.is_mixed() && state.zab().is_leading() {
-            let disk = state.zab().storage();
-            self.transactions.record(&disk.history);
-            // A snapshot from ZooKeeper can include transactions that only this leader commits.
-            let snapshot = disk.history.snapshot().zxid;
-            if self.oracle.last() < snapshot && state.zab().serving() {
-                let commits = self.transactions.up_to(snapshot);
-                self.oracle
-                    .observe_commits(machine.id.0, disk.current_epoch, &commits)?;
-            }
-        }
         self.oracle.observe(machine.id.0, state)
     }
 

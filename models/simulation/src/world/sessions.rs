@@ -69,22 +69,19 @@ impl World<'_> {
 
     fn check_leases(&mut self) {
         self.on_checked(Promise::Sessions, "a session outlasts each message");
-        // The margin is for the delay of the message and for the drift of the clocks. A ZooKeeper
-        // leader leaves only the time that the client port needs.
-        let margin = self.setup.settings.tick / if self.setup.is_mixed() { 8 } else { 4 };
+        // The margin is for the delay of the message and for the drift of the clocks.
+        let margin = self.setup.settings.tick / 4;
         let required = |timeout: Duration| timeout * 2 / 3 + margin;
         let now = self.instant();
-        // No close is due on a connection that has ended, and a pause or unread output delays it. A
-        // ZooKeeper leader leaves no margin for it.
+        // No close is due on a connection that has ended, and a pause or unread output delays it.
         self.sessions
             .last_messages
             .excuse_late(|session, id, sent| {
                 let has_ended = self.oracle.expiry_of(session).is_none();
-                self.setup.is_mixed()
-                    || self.connections.get(&id).map_or(has_ended, |it| {
-                        self.machines[it.machine].paused_until > sent
-                            || !self.users[it.user].client.is_readable(now)
-                    })
+                self.connections.get(&id).map_or(has_ended, |it| {
+                    self.machines[it.machine].paused_until > sent
+                        || !self.users[it.user].client.is_readable(now)
+                })
             });
         let result = self.sessions.last_messages.check(&self.oracle, required);
         self.check(result);
@@ -107,8 +104,7 @@ impl World<'_> {
         let interval = Interval {
             length: SAMPLE_INTERVAL,
             serving,
-            // A ZooKeeper leader renews sessions without a quorum.
-            is_quorum: &|it| !self.setup.is_mixed() && self.members().membership().is_quorum(it),
+            is_quorum: &|it| self.members().membership().is_quorum(it),
             query_limit: tick + self.prompt_limit(),
             paused_until: &paused_until,
             servers: &self.setup.ids,

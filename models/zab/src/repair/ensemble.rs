@@ -5,8 +5,8 @@ use keepright_properties::{Writes, corruption};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{
-    Config, Difference, DiskId, DiskState, Elections, Entry, Gap, History, Lineage, Message, Msg,
-    Out, RepairResponse, Snapshot, State, Status, Storage, Timer, Zab,
+    Config, Difference, DiskId, DiskState, Elections, Entry, Gap, Lineage, Message, Msg, Out,
+    RepairResponse, Snapshot, State, Status, Storage, Timer, Zab,
 };
 use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
@@ -47,8 +47,6 @@ pub enum Setting {
     OneVoter,
     /// The requester's configuration file lists only itself and the peer.
     TwoVoters,
-    /// The peer is migrating, and has a snapshot of its whole log, as ZooKeeper can write one.
-    Migration,
     /// The peer has lost its metadata and its log, but not the epoch files of ZooKeeper.
     OnlyEpochs,
 }
@@ -537,19 +535,6 @@ impl Ensemble {
                 copy.restart(code, peer);
                 self.respond(code, id, peer, copy.ask(code, id, peer)?);
                 self.restart(code, id);
-            }
-            Setting::Migration if self.server(peer).is_corrupt() => return None,
-            Setting::Migration => {
-                let changed = code.with_config(|it| it.provisional_snapshots = true);
-                self.restart(code, peer);
-                let mut copy = self.clone();
-                let disk = &mut copy.server_mut(peer).disk;
-                disk.history = History::from_snapshot(Snapshot {
-                    zxid: disk.end(),
-                    state: readable(disk).into(),
-                });
-                copy.restart(&changed, peer);
-                self.respond(code, id, peer, copy.ask(&changed, id, peer)?);
             }
         }
         Some(())

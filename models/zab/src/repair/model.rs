@@ -96,12 +96,7 @@ impl State {
                 steps.push(ask(false));
                 steps.extend((left.late_responses > 0).then(|| ask(true)));
                 if left.misconfigurations > 0 {
-                    let settings = [
-                        Setting::OneVoter,
-                        Setting::TwoVoters,
-                        Setting::Migration,
-                        Setting::OnlyEpochs,
-                    ];
+                    let settings = [Setting::OneVoter, Setting::TwoVoters, Setting::OnlyEpochs];
                     steps.extend(settings.map(|it| Step::AskMisconfigured(peer, it)));
                 }
                 let foreign = (0..code.foreign_disks.len()).filter(|_| left.foreign_responses > 0);
@@ -361,9 +356,6 @@ impl stateright::Model for Model {
             Step::AskMisconfigured(_, Setting::OneVoter) => "runs as the only voter".to_owned(),
             Step::AskMisconfigured(peer, Setting::TwoVoters) => {
                 format!("requests a repair from server {peer}, its only configured peer")
-            }
-            Step::AskMisconfigured(peer, Setting::Migration) => {
-                format!("requests a repair from server {peer}, whose snapshot is provisional")
             }
             Step::AskForeign(peer, index) => {
                 format!("requests a repair from server {peer}, which has foreign disk {index}")

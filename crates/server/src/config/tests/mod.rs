@@ -38,26 +38,6 @@ fn a_file_without_server_lines_is_a_standalone_server() {
 }
 
 #[test]
-fn migration_rejects_the_settings_that_zookeeper_cannot_continue() {
-    let migrating = |more: &str| load(&format!("{THREE}zookeeperPeers=true\n{more}"), Some("1"));
-    assert!(migrating("").unwrap().service.is_migrating);
-    for (line, expected) in [
-        ("keeper.operations=true", "ClickHouse"),
-        ("localSessionsEnabled=true", "local sessions"),
-        ("readsThroughQuorum=true", "confirm reads"),
-        ("quorum.auth.enableSasl=true", "sslQuorum"),
-        ("server.300=d:7:8", "up to 255"),
-        ("server.4=d:7:8:observer\nobserverMasterPort=9", "observers"),
-        ("server.4=d:7:8|e:7:8", "several addresses"),
-    ] {
-        let error = migrating(line).unwrap_err().to_string();
-        assert!(error.contains(expected), "{error}");
-    }
-    let alone = load("dataDir=DIR\nclientPort=2181\nzookeeperPeers=true\n", None);
-    assert!(alone.unwrap_err().to_string().contains("standalone"));
-}
-
-#[test]
 fn byte_order_mark_is_ignored() {
     let config = load(
         "\u{feff}tickTime=2500\ndataDir=DIR\nclientPort=2181\n",

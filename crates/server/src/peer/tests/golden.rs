@@ -468,7 +468,6 @@ fn envelopes() -> [String; 2] {
         build: Build {
             oldest: EnsembleVersion(2),
             latest: EnsembleVersion(3),
-            is_migrating: true,
         },
         version: EnsembleVersion(2),
         pace: crate::peer::transport::links::Pace::Slow,

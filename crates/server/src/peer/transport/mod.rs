@@ -139,9 +139,6 @@ pub struct Transport {
     pub(crate) lost: ServerSet,
     /// The peers with which the actor exchanges transactions. Only they can be suspected.
     pub(crate) partners: ServerSet,
-    /// The members that are ZooKeeper servers, during a migration. The actor reaches them in
-    /// another way, so they count as links, and their silence here is no problem.
-    pub foreign: ServerSet,
     /// The unprocessed reports of whether other servers have data.
     pub(crate) contacts: BTreeMap<ServerId, bool>,
     /// The unprocessed versions of the processes that have been admitted.
@@ -202,19 +199,12 @@ impl Transport {
             up: ServerSet::EMPTY,
             lost: ServerSet::EMPTY,
             partners: ServerSet::EMPTY,
-            foreign: ServerSet::EMPTY,
             contacts: BTreeMap::new(),
             builds: BTreeMap::new(),
             logged: BTreeSet::new(),
             responses: Vec::new(),
             buffer: Vec::new(),
         }
-    }
-
-    /// Sets the versions that this process reports. Peers read them only when they admit it.
-    pub fn with_build(mut self, build: Build) -> Self {
-        self.own.build = build;
-        self
     }
 
     /// Sets the ensemble version. A peer that does not support it is disconnected.
@@ -367,10 +357,9 @@ impl Transport {
                     .clone()
                     .or((!is_up).then_some(Problem::NoPackets)),
             };
-            let is_expected = peer.host.is_some() && !self.foreign.contains(*id);
             let is_rejected = matches!(peer.problem, Some(Problem::NotAMember(it)) if it == *id)
                 && peer.problem_age <= 2 * upkeep::ATTEMPT_TICKS;
-            (is_expected || is_rejected || link.is_some()).then_some((*id, status))
+            (peer.host.is_some() || is_rejected || link.is_some()).then_some((*id, status))
         };
         self.peers.iter().filter_map(describe).collect()
     }

@@ -156,7 +156,7 @@ impl Transport {
             .take_if(|_| is_up && peer.problem_age > ATTEMPT_TICKS);
         let is_duplicate = matches!(peer.problem, Some(Problem::Duplicate(_)));
         peer.duplicated = u32::from(is_duplicate) * peer.duplicated.saturating_add(1);
-        peer.down = u32::from(!is_up && !self.foreign.contains(id)) * peer.down.saturating_add(1);
+        peer.down = u32::from(!is_up) * peer.down.saturating_add(1);
         self.dial_if_due(now, id);
     }
 

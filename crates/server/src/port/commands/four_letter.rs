@@ -34,9 +34,7 @@ pub(crate) fn word(first: [u8; 4]) -> Option<&'static str> {
 /// Returns whether `4lw.commands.whitelist` allows a command.
 pub(crate) fn is_allowed(port: &ClientPort, word: &str) -> bool {
     let allowed = &port.config.four_letter_commands;
-    // Without `quor`, `keepright migrate status` could not tell whether a step is safe.
-    let is_needed = word == "quor" && port.config.service.is_migrating;
-    is_needed || allowed.contains("*") || allowed.contains(word)
+    allowed.contains("*") || allowed.contains(word)
 }
 
 /// Runs a command for the connection `requester` and returns its output.

@@ -7,8 +7,7 @@
 
 use crate::peer::status::PeerStatus;
 use crate::port::monitoring::status::links;
-use keepright_service::digest::Comparison;
-use keepright_service::quorum::{Migration, QuorumStatus, ServerRole};
+use keepright_service::quorum::{QuorumStatus, ServerRole};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use keepright_zab::Search;
@@ -36,8 +35,6 @@ pub(crate) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
     let mut digest = format!("{:#x} at {:#x}", quorum.digest, quorum.applied.0);
     if let Some(mismatch) = quorum.mismatch {
         digest += &format!(", DIFFERS since {:#x}", mismatch.zxid.0);
-    } else if quorum.migration.is_some() && quorum.has_digests && quorum.zookeeper_tree.is_none() {
-        digest += ", agrees";
     }
     line("Digest", &digest);
     let version = format!(
@@ -45,20 +42,6 @@ pub(crate) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         quorum.version, quorum.latest_version
     );
     line("Ensemble version", &version);
-    if let Some(comparison) = quorum.zookeeper_tree {
-        let state = match comparison {
-            Comparison::Agrees => "agrees".to_owned(),
-            Comparison::Pending => "not compared yet".to_owned(),
-            Comparison::DigestDiffers(zxid) => format!("digest differs at {:#x}", zxid.0),
-            Comparison::Differs(zxid) => format!("differs at {:#x}", zxid.0),
-        };
-        line("ZooKeeper's tree", &state);
-    }
-    match quorum.migration {
-        Some(Migration::Reversible) => line("Migration", "reversible"),
-        Some(Migration::Final) => line("Migration", "final"),
-        None => {}
-    }
     let now = Some((["Voters", "Group", "Observers"], &quorum.membership));
     let next = quorum.next_membership.as_ref();
     let next = next.map(|next| (["Next voters", "Next group", "Next observers"], next));
@@ -149,7 +132,6 @@ mod tests {
             logical_size: 0,
             watch_bytes: 0,
             sessions: 0,
-            migration: None,
             version: keepright_types::version::EnsembleVersion(1),
             latest_version: keepright_types::version::EnsembleVersion(2),
             sid: one,
@@ -175,8 +157,6 @@ mod tests {
             search: None,
             applied: Zxid(7),
             digest: 0xabc,
-            has_digests: true,
-            zookeeper_tree: None,
             mismatch: Some(Mismatch {
                 zxid: Zxid(5),
                 own: 1,
@@ -230,19 +210,10 @@ Link to server 3: down; ";
             format!("{expected}{}\n", Problem::NoPackets)
         );
         let alarms = crate::port::monitoring::alarms::of_replica(&QuorumStatus {
-            zookeeper_tree: Some(Comparison::DigestDiffers(Zxid(5))),
             accepted_epoch: Epoch(2_000_000_000),
             ..quorum
         });
         let kinds = Vec::from_iter(alarms.iter().map(|alarm| alarm.kind.name()));
-        assert_eq!(
-            kinds,
-            [
-                "digest_mismatch",
-                "zookeeper_tree",
-                "disk_stalled",
-                "counter"
-            ]
-        );
+        assert_eq!(kinds, ["digest_mismatch", "disk_stalled", "counter"]);
     }
 }

@@ -9,7 +9,6 @@ use crate::config::Config;
 use keepright_client::status::{Alarm, AlarmKind};
 use keepright_security::tls::Expiry;
 use keepright_service::capacity::{ALARM_PERCENT, Resources};
-use keepright_service::digest::Comparison;
 use keepright_service::quorum::QuorumStatus;
 use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_zab::{DiskHealth, DiskState, Gap};
@@ -110,14 +109,6 @@ pub(crate) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
             mismatch.zxid.0
         );
         raise(AlarmKind::DigestMismatch, &text);
-    }
-    if let Some(Comparison::DigestDiffers(zxid) | Comparison::Differs(zxid)) = quorum.zookeeper_tree
-    {
-        let text = format!(
-            "the tree may differ from ZooKeeper's at zxid {:#x}; pause the migration, and see the log",
-            zxid.0
-        );
-        raise(AlarmKind::ZooKeeperTree, &text);
     }
     for (peer, reason) in &quorum.diverged {
         let text = format!("the history has diverged from server {peer}: {reason}");

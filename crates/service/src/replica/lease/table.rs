@@ -72,8 +72,8 @@ enum Output {
 
 impl Lease {
     /// Returns the time until a third of the timeout and `grace` have passed since the start.
-    fn remaining(&self, config: &Config, now_ms: i64, grace: Duration) -> Duration {
-        let age = Duration::from_millis(now_ms.abs_diff(self.start_ms)) + missing_margin(config);
+    fn remaining(&self, now_ms: i64, grace: Duration) -> Duration {
+        let age = Duration::from_millis(now_ms.abs_diff(self.start_ms));
         (self.timeout() / 3 + grace).saturating_sub(age)
     }
 
@@ -95,9 +95,8 @@ impl Lease {
 
     /// Returns the time from which a late client must be disconnected. The leader's additional tick
     /// is left for the next heartbeat and for the network.
-    pub(super) fn close_ms(&self, config: &Config) -> i64 {
-        let timeout = self.timeout().saturating_sub(missing_margin(config));
-        self.start_ms + timeout.as_millis() as i64
+    pub(super) fn close_ms(&self) -> i64 {
+        self.start_ms + self.timeout().as_millis() as i64
     }
 
     /// Returns whether the connection may get a response, or a watch event.
@@ -107,23 +106,17 @@ impl Lease {
     pub(super) fn is_valid(&self, config: &Config, now_ms: i64, is_event: bool) -> bool {
         let grace = config.session_tick / 4;
         self.scope != Scope::Global
-            || !self.remaining(config, now_ms, grace).is_zero()
+            || !self.remaining(now_ms, grace).is_zero()
             || is_event && !self.remaining_if_late(now_ms, grace).is_zero()
     }
 
     /// Returns the runtime's deadline for writing to the socket.
     pub(super) fn deadline(&self, config: &Config, now_ms: i64) -> Msg {
         let grace = config.session_tick / 2;
-        let remaining = self.remaining(config, now_ms, grace);
+        let remaining = self.remaining(now_ms, grace);
         let remaining = remaining.max(self.remaining_if_late(now_ms, grace));
         Msg::Lease((self.scope == Scope::Global).then_some(remaining))
     }
-}
-
-/// Returns the time by which a session can end earlier during a migration. A ZooKeeper leader adds
-/// no tick to the timeout, so the longest grace is not covered.
-fn missing_margin(config: &Config) -> Duration {
-    config.session_tick / 2 * u32::from(config.is_migrating)
 }
 
 impl Leases {
@@ -258,32 +251,5 @@ pub(super) fn cost_of(output: &ClientOutput) -> usize {
     match output {
         ClientOutput::Events(events) => cost::ENTRY + events.as_slice().len() / EVENTS_PER_UNIT,
         _ => cost::ENTRY,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use keepright_types::ServerId;
-
-    /// ZooKeeper can expire a session exactly one timeout after its renewal.
-    #[test]
-    fn read_timeout_ends_before_a_zookeeper_leader_can_expire_the_session() {
-        let mut config = Config::new(ServerId(1), 0, Duration::from_secs(2));
-        config.is_migrating = true;
-        for timeout_ms in [4000, 6500, 40_000] {
-            let lease = Lease {
-                start_ms: 0,
-                late_ms: None,
-                session: SessionId(1),
-                timeout_ms,
-                scope: Scope::Global,
-            };
-            let Msg::Lease(Some(last_write)) = lease.deadline(&config, 0) else {
-                panic!("a global session has a deadline");
-            };
-            let warning = last_write + lease.timeout() * 2 / 3;
-            assert!(warning <= lease.timeout(), "{warning:?}");
-        }
     }
 }

@@ -1,17 +1,15 @@
-//! Checks of the ensemble version, and of sessions during a migration.
+//! Checks of the ensemble version.
 
 use super::*;
-use keepright_types::version::{Build, EnsembleVersion};
-use keepright_wire::members;
+use keepright_types::version::EnsembleVersion;
 
-/// The program of a server, and whether it has `zookeeperPeers`.
+/// The program of a server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Program {
     Old,
     New,
-    Migrating,
 }
-use Program::{Migrating, New, Old};
+use Program::{New, Old};
 
 impl Ensemble {
     /// Starts three voters and an observer.
@@ -29,10 +27,6 @@ impl Ensemble {
         self.configure = Some(match program {
             Old => |config, _| config.versions = EnsembleVersion(1)..=EnsembleVersion(1),
             New => |config, _| config.versions = EnsembleVersion(1)..=EnsembleVersion(2),
-            Migrating => |config, _| {
-                config.versions = EnsembleVersion(1)..=EnsembleVersion(1);
-                config.is_migrating = true;
-            },
         });
         self.isolated = vec![sid];
         self.start(sid, &format!("{THREE}\n{OBSERVER}"), disk);
@@ -148,20 +142,8 @@ fn version_is_raised_exactly_if_all_members_are_running_and_support_it() {
 }
 
 #[test]
-fn missing_key_never_finalizes() {
-    for programs in mixtures([Old, Migrating]).skip(1) {
-        let mut ensemble = Ensemble::running(programs);
-        assert_eq!(ensemble.version(), 0, "{programs:?}");
-        assert_eq!(ensemble.raise(1, 1), Ok(()));
-        assert_eq!(ensemble.version(), 1);
-    }
-}
-
-#[test]
 fn sessions_survive_each_raise_and_the_version_never_decreases() {
-    let mut ensemble = Ensemble::running([Migrating; 4]);
-    let imported = ensemble.resumption(1, 1);
-    assert_eq!(ensemble.raise(2, 1), Ok(()));
+    let mut ensemble = Ensemble::running([Old; 4]);
     let native = ensemble.resumption(1, 2);
     for sid in 1..=4 {
         let disk = ensemble.stop(sid);
@@ -175,84 +157,35 @@ fn sessions_survive_each_raise_and_the_version_never_decreases() {
     );
     assert!(!ensemble.has_closed_a_connection());
     assert!(!secret::was_replaced(ensemble.service(1).tree()));
-    assert_eq!(ensemble.resumes(2, 3, &imported), Some(true));
     assert_eq!(ensemble.resumes(2, 4, &native), Some(true));
 }
 
 #[test]
 fn finalization_needs_permission_and_equal_trees() {
-    let mut ensemble = Ensemble::running([Migrating; 4]);
+    let mut ensemble = Ensemble::running([Old; 4]);
+    for sid in 1..=4 {
+        let disk = ensemble.stop(sid);
+        ensemble.install(sid, New, disk);
+    }
+    ensemble.advance(200);
     ensemble.resumes(1, 1, &connect_request());
     ensemble.send(
         1,
         (1 << 32) + 1,
         Request::RaiseVersion {
-            to: EnsembleVersion(1),
+            to: EnsembleVersion(2),
         },
     );
-    assert_eq!(ensemble.version(), 0);
+    assert_eq!(ensemble.version(), 1);
     let zxid = ensemble.service(4).applied();
     let mismatch = Input::Peer(ServerId(4), PeerMsg::DigestMismatch { zxid });
     ensemble.run(ensemble.leader(), mismatch);
-    assert_eq!(ensemble.raise(1, 1), Err(ErrorCode::DataInconsistency));
-}
-
-#[test]
-fn finalization_needs_exactly_the_members_that_zookeeper_has_listed() {
-    let five = format!("{THREE}\n{OBSERVER}\nserver.5=e:1:2:observer;9");
-    for (list, expected) in [(THREE, Ok(())), (&five, Err(ErrorCode::NewConfigNoQuorum))] {
-        let mut ensemble = Ensemble::running([Migrating; 4]);
-        let members = Members::parse(list).unwrap();
-        ensemble
-            .servers
-            .retain(|sid, _| members.servers().contains_key(&ServerId(*sid)));
-        let active = members::VersionedList::new(Zxid::new(Epoch(1), 1), members);
-        let lists = Box::new(members::ZooKeeperLists { active, next: None });
-        (1..=4).for_each(|sid| ensemble.run(sid, Input::Members(lists.clone())));
-        ensemble.advance(700);
-        assert_eq!(ensemble.raise(1, 1), expected);
-        assert_eq!(
-            crate::reconfig::agreed(ensemble.service(1).tree()).is_some(),
-            expected.is_ok()
-        );
-    }
-}
-
-#[test]
-fn fence_holds_exactly_while_the_finalization_is_in_the_log() {
-    let mut ensemble = Ensemble::running([Migrating; 4]);
-    let leader = ensemble.leader();
-    let client = ensemble.connect(leader, 1);
-    ensemble.isolated = vec![leader];
-    ensemble.send(
-        leader,
-        client,
-        Request::RaiseVersion {
-            to: EnsembleVersion(1),
-        },
-    );
-    assert!(ensemble.server(leader).1.is_final());
-    let disk = ensemble.stop(leader);
-    ensemble.advance(700);
-    ensemble.install(leader, Migrating, disk);
-    assert!(ensemble.server(leader).1.is_final());
-    ensemble.advance(700);
-    assert!(!ensemble.server(leader).1.is_final());
-    assert_eq!(ensemble.version(), 0);
-}
-
-#[test]
-fn server_that_has_missed_the_finalization_does_not_report_a_new_session_as_expired() {
-    let mut ensemble = Ensemble::running([Migrating; 4]);
-    ensemble.isolated = vec![4];
-    assert_eq!(ensemble.raise(1, 1), Ok(()));
-    let request = ensemble.resumption(1, 1);
-    assert_eq!(ensemble.resumes(4, 2, &request), None);
+    assert_eq!(ensemble.raise(1, 2), Err(ErrorCode::DataInconsistency));
 }
 
 #[test]
 fn client_that_has_seen_the_start_of_an_epoch_is_not_ahead() {
-    let mut ensemble = Ensemble::running([Migrating; 4]);
+    let mut ensemble = Ensemble::running([Old; 4]);
     let mut request = ensemble.resumption(4, 1);
     ensemble.stop(ensemble.leader());
     ensemble.advance(700);
@@ -263,33 +196,4 @@ fn client_that_has_seen_the_start_of_an_epoch_is_not_ahead() {
     }
     request.last_zxid_seen = Zxid::new(epoch, 0);
     assert_eq!(ensemble.resumes(4, 2, &request), Some(true));
-}
-
-#[test]
-fn connections_are_held_only_between_two_keepright_leaders() {
-    for zookeeper in [None, Some(3), Some(2)] {
-        let mut ensemble = Ensemble::running([Migrating; 4]);
-        ensemble.connect(1, 1);
-        if let Some(id) = zookeeper {
-            ensemble.run(1, Input::Build(ServerId(id), Build::ZOOKEEPER));
-        }
-        assert_eq!(ensemble.leader(), 3);
-        ensemble.stop(3);
-        ensemble.advance(700);
-        assert_eq!(ensemble.leader(), 2);
-        assert_eq!(ensemble.has_closed_a_connection(), zookeeper.is_some());
-    }
-}
-
-#[test]
-fn migrating_server_numbers_its_statuses_although_it_has_no_epoch_ids() {
-    let mut ensemble = Ensemble {
-        configure: Some(|service, _| service.is_migrating = true),
-        ..Ensemble::default()
-    };
-    ensemble.start(1, THREE, Storage::default());
-    let (replica, state) = ensemble.server(1);
-    let mut zab = state.zab().clone();
-    zab.storage.incarnation = 0;
-    assert_ne!(replica.zab().status(ServerId(1), &zab).incarnation, 0);
 }

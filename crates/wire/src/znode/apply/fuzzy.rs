@@ -18,7 +18,7 @@
 //! log, so that the last transactions come from the leader. A transaction that keepright has
 //! validated never conflicts with an exact tree.
 //!
-//! Spec: `spec/server/storage.md`. `crates/service/src/migration/tests/fuzzy.rs` checks all
+//! Spec: `spec/server/storage.md`. `crates/storage/src/tests/fuzzy_search.rs` checks all
 //! interleavings.
 
 use super::{Events, Outcome, count_child};

@@ -6,9 +6,8 @@ use keepright_server_models::service::Output;
 use keepright_server_models::service::replica::{Actor, NOW, run};
 use keepright_server_models::service::script::Op;
 use keepright_service::clock::Time;
-use keepright_service::quorum::Migration;
 use keepright_service::replica::read_index::{RoundId, RoundStep};
-use keepright_service::replica::{Restriction, State, Timer};
+use keepright_service::replica::{State, Timer};
 use keepright_service::{ClientInput, Input, PeerMsg, Replica, ZooKeeper};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -67,11 +66,7 @@ pub fn check_rounds(random: &mut Random, (actor, first): (&Actor, &State)) -> Ou
         same!(found, expected, "the response to {input:?}");
     }
     let [with, without] = [state, Some(first.clone())].map(|mut state| {
-        run(
-            &actor.replica,
-            &mut state,
-            Input::Restrict(Restriction::Declines),
-        );
+        run(&actor.replica, &mut state, Input::Links(ServerSet::EMPTY));
         state
     });
     same!(
@@ -174,25 +169,6 @@ fn check_proposal(
             "the changes to {voters:?} with {ready:?} ready"
         );
     }
-    Ok(())
-}
-
-/// Checks that `quor` reports a migration as final exactly if the ensemble has a secret.
-pub fn check_migration((actor, serving): (&Actor, &State)) -> Outcome {
-    let mut config = actor.config.clone();
-    let mut empty = None;
-    config.is_migrating = true;
-    let replica = Replica::new(actor.replica.zab().clone(), config);
-    run(&replica, &mut empty, Input::Start(Box::default()));
-    let mut restarted = None;
-    let disk = Box::new(serving.zab().storage().clone());
-    run(&replica, &mut restarted, Input::Start(disk));
-    let found = [empty.as_ref(), restarted.as_ref()].map(|state| replica.quorum(state?).migration);
-    same!(
-        found,
-        [Migration::Reversible, Migration::Final].map(Some),
-        "the state of a migration"
-    );
     Ok(())
 }
 

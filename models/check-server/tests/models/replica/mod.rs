@@ -111,11 +111,6 @@ fn digest_log() -> Outcome {
     histories::check_digest_log()
 }
 
-#[test]
-fn migration_status() -> Outcome {
-    messages::check_migration(server(FOLLOWER))
-}
-
 /// Returns one of five serving voters, of which the first has a client and the last leads.
 fn server(index: usize) -> (&'static Actor, &'static State) {
     let model = Model::unmodified(catalogue::bounds("elections", &[]).on(5));

@@ -293,7 +293,7 @@ fn add_small_files(
         let pair = if random.one_in(30) { "b2" } else { "a1" };
         let mut bytes = crate::disk::metadata::seal(&format!(
             "end {:016x}\nsequence {sequence}\nfile log.1\naccepted {accepted}\ncurrent {}\n\
-             snapshot 0\nreplacing false\nopen {}\nmigrating false\npair {pair:0>16}\n\
+             snapshot 0\nreplacing false\nopen {}\npair {pair:0>16}\n\
              logs {logs}\nlineage {}\n",
             it.end.0,
             it.current,

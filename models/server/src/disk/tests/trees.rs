@@ -214,7 +214,7 @@ fn write(random: &mut Random, layout: &Layout, codec: ZooKeeperCodec, steps: &[S
         logged = if is_due { 0 } else { logged };
         log.write_snapshot();
     }
-    // A snapshot that is not provisional contains only committed transactions.
+    // A snapshot contains only committed transactions.
     if let (0, [.., previous, last]) = (logged, steps) {
         let mut shorter = last.storage.clone();
         shorter.history = History::from_snapshot(previous.tree.clone());

@@ -23,7 +23,6 @@ pub fn check(random: &mut Random) -> Verdict {
     let mut bounds = Bounds::new(Start::Empty, random.pick(&[1, 2]), u8::MAX, 1);
     bounds.disk_errors = random.pick(&[0, 0, 9]);
     let mut model = Model::new(bounds, None);
-    model.has_provisional_snapshots = random.one_in(2);
     let mut state = initial_state(random, &model);
     let mut steps = Vec::new();
     for _ in 0..STEPS {
@@ -36,7 +35,7 @@ pub fn check(random: &mut Random) -> Verdict {
             model.limits = random.pick(&[SMALL_LIMITS, Limits::default()]);
         }
         // Without a budget for crashes, a task ends in the step that starts it.
-        let action = choose(random, &model, &state);
+        let action = choose(random, &state);
         state.budget.crashes = u8::from(!matches!(action, Action::Run(_)) || random.one_in(4));
         let Some(mut next) = model.next_state(&state, action.clone()) else {
             continue;
@@ -71,7 +70,7 @@ fn initial_state(random: &mut Random, model: &Model) -> State {
     }
 }
 
-fn choose(random: &mut Random, model: &Model, state: &State) -> Action {
+fn choose(random: &mut Random, state: &State) -> Action {
     let crash = |random: &mut Random| {
         if random.one_in(3) {
             return Action::Kill;
@@ -94,7 +93,6 @@ fn choose(random: &mut Random, model: &Model, state: &State) -> Action {
         3 => Change::Accept,
         4 => Change::Compact(count - 1),
         5 => Change::Truncate(count),
-        6 if model.has_provisional_snapshots => Change::Discard(count),
         _ => random.pick(&Change::ALL),
     };
     // The snapshot of a save decides how it is written, so a save with a new one is not amended.
@@ -103,7 +101,7 @@ fn choose(random: &mut Random, model: &Model, state: &State) -> Action {
         .queue
         .iter()
         .all(|it| it.history.snapshot() == snapshot)
-        && !matches!(change, Change::Discard(_) | Change::ReplaceWithOlder);
+        && !matches!(change, Change::ReplaceWithOlder);
     match (server.queue.len(), random.below(12)) {
         (0, 0) => crash(random),
         (0, 1 | 2) => Action::Run(random.pick(&[Task::Idle, Task::SyncEnd, Task::Stop])),

@@ -6,14 +6,14 @@ use keepright_types::rng::Rng;
 use keepright_wire::jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request};
 use keepright_wire::znode::{Acl, AuthId, Perms, Stat};
 
-/// Draws a request. Without `has_extensions`, it is one that ZooKeeper supports.
-pub fn draw(rng: &mut Rng, has_extensions: bool) -> Request {
+/// Draws a request.
+pub fn draw(rng: &mut Rng) -> Request {
     let path = draw_path(rng);
     let parts = 0..=rng.below(3);
     let kind = 1 + rng.below(5) as i32;
-    match rng.below(if has_extensions { 40 } else { 36 }) {
-        0..7 => write(rng, has_extensions),
-        7..11 => Request::Multi(parts.map(|_| part_of_multi(rng, has_extensions)).collect()),
+    match rng.below(40) {
+        0..7 => write(rng),
+        7..11 => Request::Multi(parts.map(|_| part_of_multi(rng)).collect()),
         11..15 => Request::SetAcl {
             path,
             acl: draw_acl(rng),
@@ -44,11 +44,11 @@ pub fn draw(rng: &mut Rng, has_extensions: bool) -> Request {
     }
 }
 
-fn write(rng: &mut Rng, has_extensions: bool) -> Request {
+fn write(rng: &mut Rng) -> Request {
     let path = draw_path(rng);
     let data = vec![rng.next_u64() as u8].into();
     let version = draw_version(rng);
-    match rng.below(if has_extensions { 7 } else { 6 }) {
+    match rng.below(7) {
         0..3 => Request::Create {
             mode: if path.ends_with("/x") && rng.one_in(4) {
                 CreateMode::PersistentSequential
@@ -70,11 +70,11 @@ fn write(rng: &mut Rng, has_extensions: bool) -> Request {
     }
 }
 
-fn part_of_multi(rng: &mut Rng, has_extensions: bool) -> Request {
+fn part_of_multi(rng: &mut Rng) -> Request {
     let path = draw_path(rng);
     let version = draw_version(rng);
-    match rng.below(if has_extensions { 12 } else { 9 }) {
-        0..7 => write(rng, has_extensions),
+    match rng.below(12) {
+        0..7 => write(rng),
         7..9 => Request::Check { path, version },
         9 => Request::KeeperWrite(KeeperWrite::CheckNotExists { path, version }),
         10 => Request::KeeperWrite(KeeperWrite::CheckStat {

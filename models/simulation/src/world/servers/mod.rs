@@ -18,7 +18,7 @@ use keepright_engine::explore::display::svg::Mark;
 use keepright_properties::refinement;
 use keepright_server::config::Config;
 use keepright_server::peer::identity::Identity;
-use keepright_server::runtime::{Exit, setup};
+use keepright_server::runtime::Exit;
 use keepright_service::Replica;
 use std::time::{Duration, Instant};
 
@@ -51,7 +51,7 @@ impl World<'_> {
         if !dir.warnings().is_empty() {
             self.count(Witness::UncleanRecovery);
         }
-        let disk = setup::initial_storage(&config, dir.storage().clone(), incarnation);
+        let disk = dir.storage().clone().for_process(incarnation);
         if let Some(monitor) = self.machines[index].directory_mut().monitor.take() {
             let verdict = monitor.check_recovery(&disk);
             self.check(verdict.map_err(|it| Violation::new(refinement::ID, it.0)));

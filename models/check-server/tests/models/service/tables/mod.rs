@@ -41,7 +41,6 @@ tests! {
     leaders_sweeps: leaders::check_sweeps;
     leaders_checkpoints: leaders::check_checkpoints;
     leaders_sharing: leaders::check_sharing;
-    options_migration: options::check_migration;
     options_secret: options::check_secret;
     options_wrong_passwords: options::check_wrong_passwords;
     options_quorum_reads: options::check_quorum_reads;

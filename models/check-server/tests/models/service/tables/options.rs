@@ -1,102 +1,18 @@
 //! Checks the options and the kinds of data that no scenario of the search has.
 
 use super::Verdict;
-use crate::service::alone::{Alone, Reload, connection, new_session, resumption, txn};
-use crate::service::startup::zookeeper_password;
+use crate::service::alone::{Alone, Reload, connection, new_session, txn};
 use keepright_server_models::service::oracle::{BelievedRole, LEARNERS, Oracle};
-use keepright_server_models::service::script::{MembershipChange, Op};
+use keepright_server_models::service::script::Op;
 use keepright_service::replication::skip_to_recovered;
-use keepright_service::sessions::secret::{self, Secret};
+use keepright_service::sessions::secret::{self};
 use keepright_service::{ClientInput, ClientOutput, Effect, Env, PeerMsg, Service};
-use keepright_types::version::Build;
 use keepright_types::{Epoch, ServerId};
 use keepright_wire::jute::{ConnectRequest, CreateMode, KeeperList, KeeperRead, Kinds, Request};
-use keepright_wire::znode::{ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_zab::{History, Snapshot};
 
 const FOLLOWING: BelievedRole = BelievedRole::Following(ServerId(9));
-
-/// Checks that a migrating server does nothing that a ZooKeeper server could not continue.
-pub fn check_migration(mut alone: Alone) -> Verdict {
-    (alone.config.is_migrating, alone.copy.history) = (true, History::default());
-    alone.reload(Reload::Log);
-    let own = alone.open(0, &new_session())?;
-    ensure!(
-        own.password == zookeeper_password(own.session),
-        "migrates with its own passwords"
-    );
-    let wrong = ConnectRequest {
-        session: own.session,
-        ..new_session()
-    };
-    let is_expired = alone
-        .connect(1, &wrong)
-        .is_some_and(|it| it.timeout_ms == 0);
-    ensure!(
-        is_expired,
-        "does not reject a wrong password during a migration"
-    );
-    alone.open(2, &resumption(&own))?;
-    let kept = alone.service.applied();
-    let tree = alone.service.tree().clone();
-    let removal = Op::Reconfigure(&MembershipChange {
-        name: "remove 1",
-        joining: "",
-        leaving: "1",
-        members: "",
-        version: -1,
-    });
-    alone.config.reconfig = true; // Otherwise, the leader would report the same error.
-    for op in [Op::MoveLeader(None), removal] {
-        alone.outputs.clear();
-        alone.send(2, &op.request(0));
-        let is_rejected = match &alone.outputs[..] {
-            [ClientOutput::Reply { reply, .. }] => reply.result == Err(ErrorCode::ReconfigDisabled),
-            _ => false,
-        };
-        ensure!(is_rejected, "does not reject {op:?} during a migration");
-    }
-
-    let mut follower = alone.clone();
-    follower.outputs.clear();
-    follower.copy.role = FOLLOWING;
-    follower.run(&|_, _| {});
-    ensure!(
-        follower.outputs == [ClientOutput::Close],
-        "holds a connection that ZooKeeper cannot reattach"
-    );
-
-    // During a migration, a write of a session that has moved may still be accepted.
-    alone.run(&|service, env| service.on_build(env, ServerId(9), Build::CURRENT));
-    alone.copy.role = FOLLOWING;
-    alone.run(&|_, _| {});
-    alone.send(2, &Op::Set("/", -1).request(0));
-    alone.outputs.clear();
-    alone.append(txn(
-        own.session,
-        i32::MIN,
-        TxnBody::CreateSession { timeout_ms: 1 },
-    ));
-    alone.run(&|_, _| {});
-    ensure!(
-        alone.outputs == [ClientOutput::Close],
-        "fails a write that can still succeed"
-    );
-
-    alone.copy.history.truncate(kept);
-    alone.lead();
-    ensure!(
-        *alone.service.tree() == tree,
-        "keeps a transaction that ZooKeeper has discarded"
-    );
-    alone.config.is_migrating = false;
-    alone.reload(Reload::Log);
-    ensure!(
-        Secret::of(alone.service.tree()).is_some(),
-        "does not create the secret of an imported ensemble"
-    );
-    alone.open(3, &resumption(&own)).map(drop)
-}
 
 /// Checks that a znode from a client of ZooKeeper does not become the secret.
 pub fn check_secret(mut alone: Alone) -> Verdict {

@@ -2,17 +2,15 @@
 //!
 //! A family lists some operations. The search builds every valid sequence of them up to a length,
 //! with every grouping into multis, and every snapshot that ZooKeeper can write meanwhile. Each
-//! snapshot is sent as a SNAP, which is decoded by the reader of snapshot files. After the replay,
-//! the tree must equal the one on which each operation ran once.
+//! snapshot is decoded as a file. After the replay, the tree must equal the one on which each
+//! operation ran once.
 //!
 //! ZooKeeper reads the sessions, then the table of ACLs, and then the znodes depth first, with
 //! siblings in any order. It reads a znode together with the names of its children, and skips a
 //! child that is gone. Any number of operations can run between two reads, also within a multi or
 //! the end of a session.
 
-use crate::ZooKeeper;
-use crate::migration::wire::{Decoder, Frame};
-use crate::migration::{Packet, Replay};
+use super::zookeeper_files::seal;
 use Lifetime::{Container, Ephemeral, Persistent};
 use Op::{Close, Create, Delete, Open, SetAcl, SetData};
 use keepright_types::Zxid;
@@ -21,7 +19,7 @@ use keepright_wire::znode;
 use keepright_wire::znode::{
     Acl, AclList, AuthId, Lifetime, Perms, SessionId, Tree, Txn, TxnBody, path,
 };
-use keepright_zab::{Entry, Snapshot};
+use keepright_zab::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -301,13 +299,15 @@ impl Run {
         counts.histories += 1;
         for bytes in self.snapshots() {
             counts.snapshots += 1;
-            let fuzzy = self.receive(&bytes);
+            let fuzzy = self.decode(&bytes);
             let replay = |log: &[Entry<Arc<Txn>>]| {
-                let mut snapshot = fuzzy.clone();
-                ZooKeeper::roll_forward(&mut snapshot, log);
-                snapshot.state
+                let mut tree = fuzzy.clone();
+                for entry in log {
+                    let _ = tree.apply_unwatched(entry.zxid, &entry.txn);
+                }
+                tree
             };
-            let case = || (Vec::from_iter(fuzzy.state.walk()), &self.log);
+            let case = || (Vec::from_iter(fuzzy.walk()), &self.log);
             assert!(replay(&self.log) == *self.tree(), "{:?}", case());
             if old_log != self.log {
                 let tree = replay(&old_log);
@@ -392,20 +392,17 @@ impl Run {
         results
     }
 
-    /// Decodes a SNAP packet with this content.
-    fn receive(&self, content: &[u8]) -> Snapshot<Tree> {
-        let mut decoder = Decoder::default();
-        let zxid = self.moments[0].last_zxid();
-        decoder.extend(Writer::new().i32(15).zxid(zxid).null().null().as_bytes());
-        decoder.extend(content);
-        decoder.extend(Writer::new().string("/").string("BenWasHere").as_bytes());
-        match decoder.frame(true) {
-            Ok(Some(Frame::Snapshot(encoded))) => match encoded.decode() {
-                Ok(Packet::Snap(snapshot)) => Arc::unwrap_or_clone(snapshot),
-                other => panic!("{other:?}"),
-            },
-            other => panic!("{other:?}"),
-        }
+    /// Decodes a snapshot file with this content.
+    fn decode(&self, content: &[u8]) -> Tree {
+        let mut file = [
+            b"ZKSN",
+            Writer::new().i32(2).i64(-1).as_bytes(),
+            content,
+            Writer::new().string("/").as_bytes(),
+        ]
+        .concat();
+        seal(&mut file);
+        keepright_wire::jute::read_snapshot(&mut &file[..], self.moments[0].last_zxid()).unwrap()
     }
 }
 

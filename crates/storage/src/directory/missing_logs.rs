@@ -1,16 +1,13 @@
-//! The parts of a data directory that matter only when it comes from ZooKeeper.
+//! Detects a directory from ZooKeeper whose logs are probably elsewhere.
 //!
-//! Spec: `spec/server/migration.md`, and S9 in `spec/server/storage.md`.
+//! Spec: S9 in `spec/server/storage.md`.
 
 use crate::directory::layout::{LOG_METADATA, Layout};
 use crate::directory::pairing::mismatch_error;
-use crate::disk::Disk;
-use crate::disk::checksummed::read_redundant;
 use crate::disk::files;
 use crate::error::StorageError;
 use crate::metadata::epochs::EpochFile;
 use keepright_types::{Epoch, Zxid};
-use std::path::PathBuf;
 
 /// The file with which an operator confirms that ZooKeeper has written no log.
 const NO_LOGS: &str = "keepright.nologs";
@@ -62,34 +59,5 @@ impl Layout {
             last_zxid: snapshots.last()?.0.max(Zxid::new(epoch, 0)),
             error: mismatch_error(self, problem, hint),
         })
-    }
-
-    /// Returns the value that [`Self::store_tree_alarm`] has stored. A corrupt file counts as an
-    /// alarm at zxid 0.
-    ///
-    /// # Errors
-    /// Fails if the file exists but cannot be read.
-    pub fn tree_alarm(&self) -> Result<Option<Zxid>, StorageError> {
-        Ok(read_redundant(&self.tree_alarm_file())?.map(|bytes| {
-            let text = String::from_utf8_lossy(&bytes);
-            u64::from_str_radix(text.trim(), 16).map_or(Zxid::ZERO, Zxid)
-        }))
-    }
-
-    /// Durably records the zxid at which the tree may differ from ZooKeeper's, or ends that alarm.
-    ///
-    /// # Errors
-    /// Fails if a file system call fails.
-    pub fn store_tree_alarm(&self, alarm: Option<Zxid>) -> Result<(), StorageError> {
-        let path = self.tree_alarm_file();
-        match alarm {
-            Some(zxid) => Disk::default().write_file(&path, |it| writeln!(it, "{:x}", zxid.0)),
-            None => Disk::default().remove(&path),
-        }
-    }
-
-    /// The alarm is not part of the metadata, so that an operator can remove it.
-    fn tree_alarm_file(&self) -> PathBuf {
-        self.snapshots().join("keepright.differs")
     }
 }

@@ -5,12 +5,8 @@
 //! name.
 
 use super::{Finding, Options, Outcome, findings, load};
-use keepright_client::status::migration::HostChecks;
-use keepright_server::config::{Config, properties};
-use keepright_server::config_check;
+use keepright_server::config::Config;
 use keepright_storage::ZooKeeperProcess;
-use keepright_types::ServerId;
-use keepright_wire::members::{Members, PeerAddress};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -27,11 +23,7 @@ pub(super) fn check(process: Option<&ZooKeeperProcess>, options: &Options) -> Ve
         return vec![(Outcome::Unknown, text.to_owned())];
     };
     let mut all = match process.java_options() {
-        Ok(java) => compare(
-            &options.config.file,
-            &options.config.define,
-            &settings(&java),
-        ),
+        Ok(java) => compare(&options.file, &options.define, &settings(&java)),
         Err(reason) => vec![(Outcome::Unknown, reason.to_owned())],
     };
     if process.user() != keepright_platform::process::user_id() {
@@ -39,45 +31,6 @@ pub(super) fn check(process: Option<&ZooKeeperProcess>, options: &Options) -> Ve
         all.push((Outcome::Unknown, text.to_owned()));
     }
     all
-}
-
-/// Checks whether keepright accepts the settings of each member that runs ZooKeeper on this host.
-/// It assumes that the operator copies the Java options.
-pub fn check_local_servers(members: &Members) -> HostChecks {
-    let check = |process: ZooKeeperProcess| {
-        let id = member_id(&process, members)?;
-        let settings = settings(&process.java_options().ok()?);
-        let errors = match load(&process.config_file()?, &settings) {
-            Ok(config) => config_check::credential_errors(&config),
-            Err(errors) => errors,
-        };
-        Some((id, errors))
-    };
-    ZooKeeperProcess::all().filter_map(check).collect()
-}
-
-/// Returns the id of a process that is one of `members` and has the same view of the files as this
-/// process. This must also work if keepright rejects its configuration.
-fn member_id(process: &ZooKeeperProcess, members: &Members) -> Option<ServerId> {
-    let parse = |text: String| {
-        properties::parse(&text)
-            .into_iter()
-            .map(|it| (it.key, it.value))
-    };
-    let mut keys = BTreeMap::from_iter(parse(process.config_text()?));
-    if let Some(file) = keys.get("dynamicConfigFile") {
-        keys.extend(parse(process.read(file)?));
-    }
-    let is_listed = |(id, line): (&ServerId, &PeerAddress)| {
-        let own = keys.get(&format!("server.{id}"));
-        own.and_then(|it| it.parse::<PeerAddress>().ok())
-            .is_some_and(|own| {
-                own.peer() == line.peer() || own.peer().is_wildcard() || line.peer().is_wildcard()
-            })
-    };
-    let file = format!("{}/myid", keys.get("dataDir")?);
-    let id = ServerId(process.read(&file)?.trim().parse().ok()?);
-    (process.shares(&file) && members.servers().iter().all(is_listed)).then_some(id)
 }
 
 /// Returns ZooKeeper's settings among Java options, as `key=value`. The last value of a key counts.

@@ -1,11 +1,16 @@
 //! `keepright config check`: validates a configuration without starting a server.
 
+mod preflight;
+
 use crate::options::Global;
+use keepright_client::status::{ServerStatus, locate_members, query_all};
 use keepright_platform::outln;
 use keepright_server::config::Config;
 use keepright_server::config_check;
+use keepright_storage::Layout;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 pub const HELP: &str = "\
 The command reads the configuration file, myid, and the keys and certificates that the file refers
@@ -18,12 +23,25 @@ Exit codes:
   1  a server would start with warnings, and --strict was given
   2  a server would not start
 
+With --preflight, the command checks whether keepright can replace the ZooKeeper server that runs on
+this host: its Java options, the UDP paths, the certificates and a trial recovery. It needs as much
+memory as a keepright server. A host responds to the UDP check only while it runs keepright or this
+command, so start it on all hosts within the time that --wait specifies.
+
+Exit codes with --preflight:
+  0  all checks passed, possibly with warnings
+  1  a check failed
+  4  no check failed, but the result of a check is unknown
+
 Examples:
+  keepright config check /etc/zookeeper/conf/zoo.cfg --preflight
   keepright config check /etc/keepright/zoo.cfg && systemctl restart keepright
   keepright config check zoo.cfg -D myid=2";
 
 const EXIT_WARNINGS: u8 = 1;
 const EXIT_INVALID: u8 = 2;
+/// The time for which a starting server waits for the status of its peers.
+const PEER_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -42,9 +60,23 @@ pub struct Options {
     /// Exit with code 1 if there are warnings.
     #[arg(long)]
     strict: bool,
+    /// Check whether keepright can replace the ZooKeeper server that runs with this file.
+    #[arg(long, conflicts_with = "strict")]
+    preflight: bool,
+    /// How long --preflight waits for the other hosts to respond over UDP.
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 60,
+        requires = "preflight"
+    )]
+    wait: u16,
 }
 
 pub fn run(options: &Options, global: &Global) -> ExitCode {
+    if options.preflight {
+        return preflight::run(options, global);
+    }
     let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
         Ok(config) => {
             let warnings = [
@@ -94,4 +126,27 @@ pub fn run(options: &Options, global: &Global) -> ExitCode {
     } else {
         ExitCode::SUCCESS
     }
+}
+
+/// Fails if ZooKeeper has probably written its logs to another directory than the configured one.
+/// The server would forget transactions that it has acknowledged, and its new logs would prevent a
+/// rollback. Returns a warning if that is only possible.
+pub fn check_logs(config: &Config) -> anyhow::Result<Option<String>> {
+    let Some(missing) = Layout::from(config).missing_logs() else {
+        return Ok(None);
+    };
+    let is_ahead = |peer: &ServerStatus| peer.zxid > Some(missing.last_zxid);
+    if missing.has_advanced || query_peers(config)?.iter().any(is_ahead) {
+        return Err(missing.error.into());
+    }
+    Ok(Some(missing.error.to_string()))
+}
+
+/// Returns the status of the other members.
+fn query_peers(config: &Config) -> anyhow::Result<Vec<ServerStatus>> {
+    let members = config.members.iter().flat_map(|members| members.servers());
+    let others = members.filter(|(id, _)| **id != config.my_id);
+    let others = others.map(|(id, line)| (id.0, line.clone()));
+    let others = locate_members(others, config.client_port.unwrap_or_default());
+    Ok(crate::runtime()?.block_on(query_all(others, &PEER_TIMEOUT.into())))
 }

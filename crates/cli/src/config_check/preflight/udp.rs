@@ -63,7 +63,7 @@ pub(super) fn check(config: &Config, wait: Duration) -> Vec<Finding> {
             }
         }
         if let Some(listener) = &listener {
-            served = served.union(&respond(listener));
+            served = served.union(&respond(config, listener));
         }
         if reached.len() == peers.len() && checking.difference(&served).is_empty() {
             deadline = deadline.min(Instant::now() + LINGER);
@@ -90,8 +90,8 @@ pub(super) fn check(config: &Config, wait: Duration) -> Vec<Finding> {
     findings
 }
 
-/// Responds to the probes that have arrived, and returns their senders.
-fn respond(listener: &UdpSocket) -> ServerSet {
+/// Responds to the probes that have arrived from members, and returns their senders.
+fn respond(config: &Config, listener: &UdpSocket) -> ServerSet {
     let mut senders = ServerSet::EMPTY;
     let mut buffer = [0; PROBE_BYTES];
     for _ in 0..MAX_DATAGRAMS {
@@ -99,11 +99,13 @@ fn respond(listener: &UdpSocket) -> ServerSet {
             break;
         };
         let rest = buffer[..length].strip_prefix(PROBE).unwrap_or_default();
-        // A migration allows only ids that fit into one byte.
-        if let [0, 0, 0, 0, 0, 0, 0, id, ..] = *rest
+        if let Some(id) = rest
+            .first_chunk()
+            .map(|it| ServerId(u64::from_be_bytes(*it)))
+            && servers(config).any(|(member, _)| member == id)
             && listener.send_to(RESPONSE, from).is_ok()
         {
-            senders.insert(ServerId(id.into()));
+            senders.insert(id);
         }
     }
     senders

@@ -1,51 +1,28 @@
-//! `keepright migrate preflight`: checks whether keepright can replace the ZooKeeper server that
-//! runs on this host.
+//! `keepright config check --preflight`: checks whether keepright can replace the ZooKeeper server
+//! that runs on this host.
 //!
 //! Each check uses the code that a starting server uses. No check writes a file.
 //!
-//! Spec: `spec/server/migration.md`.
+//! Spec: `spec/server/replacement.md`.
 
 mod java;
 mod udp;
 
-pub use java::check_local_servers;
-
+use super::{Options, check_logs};
 use crate::ensemble::status::EXIT_UNKNOWN;
-use crate::options::{ConfigOptions, Global};
+use crate::options::Global;
 use keepright_server::config::{Config, Credentials};
 use keepright_server::config_check;
 use keepright_server::peer::identity::Identity;
 use keepright_storage::{Layout, ZooKeeperCodec, ZooKeeperProcess};
 use keepright_types::ServerId;
 use keepright_wire::members::PeerAddress;
-use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};
 
-pub const HELP: &str = "\
-Run this command as ZooKeeper's user while ZooKeeper is running. It writes no file, and it assumes
-zookeeperPeers=true. The trial recovery needs as much memory as a keepright server.
-
-ZooKeeper does not use UDP. A host therefore responds to the UDP check only while it runs keepright
-or this command. Start the command on all hosts within the time that --wait specifies.
-
-Exit codes:
-  0  all checks passed, possibly with warnings
-  1  a check failed
-  4  no check failed, but the result of a check is unknown";
-
-/// The remaining validity below which a certificate could expire during the migration.
+/// The remaining validity below which a certificate could expire during the replacement.
 const MIN_VALID_DAYS: i64 = 7;
-
-#[derive(clap::Args)]
-pub struct Options {
-    #[command(flatten)]
-    config: ConfigOptions,
-    /// How long to wait for the other hosts to respond over UDP.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    wait: u16,
-}
 
 /// The result of a check, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +37,7 @@ enum Outcome {
 type Finding = (Outcome, String);
 
 /// Prints the result of each check. The exit code reflects the worst one.
-pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
+pub fn run(options: &Options, global: &Global) -> ExitCode {
     let mut worst = Outcome::Passed;
     let mut report = |check: &str, findings: Vec<Finding>| {
         for (outcome, text) in findings {
@@ -76,18 +53,15 @@ pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
             worst = worst.max(outcome);
         }
     };
-    let loaded = load(&options.config.file, &options.config.define);
+    let loaded = load(&options.file, &options.define);
     report("configuration", configuration(&loaded));
-    let process = ZooKeeperProcess::all().find(|it| it.is_configured_by(&options.config.file));
+    let process = ZooKeeperProcess::all().find(|it| it.is_configured_by(&options.file));
     report("Java process", java::check(process.as_ref(), options));
     if let Ok(config) = &loaded {
         // This check comes before the slow ones, because the other hosts wait for it.
         let wait = Duration::from_secs(options.wait.into());
         report("UDP", udp::check(config, wait));
-        report(
-            "certificates",
-            crate::runtime()?.block_on(certificates(config)),
-        );
+        report("certificates", certificates(config));
         report("recovery", recovery(config));
     } else {
         for check in ["UDP", "certificates", "recovery"] {
@@ -101,13 +75,12 @@ pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
         Outcome::Failed => (1, "Not ready: do not stop ZooKeeper on this host."),
     };
     global.note(format_args!("\n{verdict}"));
-    Ok(ExitCode::from(code))
+    ExitCode::from(code)
 }
 
-/// Loads the configuration of a server that takes part in a migration, or returns all errors.
+/// Loads the configuration, or returns all errors.
 fn load(file: &Path, overrides: &[String]) -> Result<Config, Vec<String>> {
-    let overrides = [overrides, &["zookeeperPeers=true".to_owned()]].concat();
-    Config::examine(file, &overrides).map_err(|errors| {
+    Config::examine(file, overrides).map_err(|errors| {
         let all = [*errors.first].into_iter().chain(errors.others);
         all.map(|error| error.to_string()).collect()
     })
@@ -128,17 +101,14 @@ fn configuration(loaded: &Result<Config, Vec<String>>) -> Vec<Finding> {
         Err(errors) => return findings(Outcome::Failed, errors.clone()),
     };
     let mut all = findings(Outcome::Warning, config.warnings.clone());
-    all.push(match crate::ensemble::migrate::check_versions(config) {
-        Ok(()) => (
-            Outcome::Passed,
-            format!("it is valid for server {}", config.my_id),
-        ),
-        Err(error) => (Outcome::Failed, error.to_string()),
-    });
+    all.push((
+        Outcome::Passed,
+        format!("it is valid for server {}", config.my_id),
+    ));
     all
 }
 
-async fn certificates(config: &Config) -> Vec<Finding> {
+fn certificates(config: &Config) -> Vec<Finding> {
     let errors = config_check::credential_errors(config);
     if !errors.is_empty() {
         return findings(Outcome::Failed, errors);
@@ -161,30 +131,11 @@ async fn certificates(config: &Config) -> Vec<Finding> {
         );
         all.push((Outcome::Warning, text));
     }
-    for (id, line) in servers(config).filter(|(id, _)| *id != config.my_id) {
-        all.push(match keepright_server::try_handshake(config, line).await {
-            Ok(()) => (
-                Outcome::Passed,
-                format!("the certificate of server {id} is trusted"),
-            ),
-            Err(error) if error.kind() == ErrorKind::NotConnected => (
-                Outcome::Unknown,
-                format!("cannot reach the election port of server {id}: {error}"),
-            ),
-            Err(error) => (
-                Outcome::Failed,
-                format!(
-                    "the TLS handshake with server {id} failed: {error}; compare the ssl.quorum \
-                     settings and the certificates of both servers"
-                ),
-            ),
-        });
-    }
     all
 }
 
 fn recovery(config: &Config) -> Vec<Finding> {
-    let warning = match crate::ensemble::migrate::check_logs(config) {
+    let warning = match check_logs(config) {
         Ok(warning) => warning,
         Err(error) => return vec![(Outcome::Failed, error.to_string())],
     };
