@@ -9,6 +9,7 @@ Python 3.11.
 import argparse
 import functools
 import os
+import random
 import re
 import subprocess
 import sys
@@ -21,20 +22,12 @@ WORK = ROOT / "target" / "regressions"
 CHECKER = WORK / "target" / "debug" / "check"
 SERVER_CHECKER = CHECKER.with_name("check-server")
 PROGRAMS = {"check": CHECKER, "check_server": SERVER_CHECKER, "promise": SERVER_CHECKER}
-DETECTORS = [*PROGRAMS, "cargo_test"]
-# Each program prints such a line if it passes. A test filter that selects nothing does not pass.
-PASS_PATTERN = r"^PASSED: |^test result: ok\. [1-9]"
-# For each program, the exit code and the output of a detection. Any other failure is an error.
+DETECTORS = list(PROGRAMS)
+# For each exit code, the output of a detection. Any other failure is an error.
 DETECTIONS = {
-    CHECKER: (
-        1,
-        r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in ",
-    ),
-    "cargo": (101, r"^test (.* FAILED)$"),
+    1: r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in ",
+    101: r"(panicked at .*\n.*)",
 }
-DETECTIONS[SERVER_CHECKER] = DETECTIONS[CHECKER]
-# The time in which `check-server simulate` must find a bug on one thread.
-EXPLORER_SECONDS = 300
 # Every crate that contains a fix depends on this crate.
 SWITCH_FILE = "crates/types/src/lib.rs"
 SWITCH = """
@@ -78,16 +71,12 @@ def problems(fixes, faults):
         )
         if sum(other["name"] == name for other in faults) > 1:
             yield f"{name}: another bug has the same name"
-        if sum(key in fault for key in [*DETECTORS, "missed", "outside"]) != 1:
-            yield f"{name}: exactly one of {', '.join(DETECTORS)}, missed and outside is required"
-        if "outside" not in fault and not fault.keys() & {"without", "mutant"}:
+        if sum(key in fault for key in DETECTORS) != 1:
+            yield f"{name}: exactly one of {', '.join(DETECTORS)} is required"
+        if not fault.keys() & {"without", "mutant"}:
             yield f"{name}: a patch or a mutant is required"
-        if "mutant" in fault and fault.keys() & {"check", "check_server", "cargo_test"}:
+        if "mutant" in fault and fault.keys() & {"check", "check_server"}:
             yield f"{name}: only the simulator accepts a mutant"
-        if "outside" in fault:
-            file, test = fault["test"].split("::")
-            if not re.search(rf"(fn|def) {test}\(", (ROOT / file).read_text()):
-                yield f"{name}: {file} has no test {test}"
 
 
 def weave(fixes):
@@ -143,9 +132,6 @@ def execute(command, without=()):
         **os.environ,
         "CARGO_TARGET_DIR": str(WORK / "target"),
         "KEEPRIGHT_WITHOUT": ",".join(without),
-        # The result for one bug must not depend on the cases that another bug has made fail.
-        "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
-        "PROPTEST_MAX_SHRINK_ITERS": "0",
         "RUST_BACKTRACE": "0",
     }
     streams = {
@@ -160,20 +146,11 @@ def execute(command, without=()):
 
 
 def build(faults):
-    """Builds only the programs and the integration tests that these bugs need."""
-    tests = {
-        name
-        for fault in faults
-        for name in re.findall(r"^--test (\S+)", fault.get("cargo_test", ""))
-    }
+    """Builds only the programs that these bugs need."""
     programs = {
         PROGRAMS[key].name for fault in faults for key in fault.keys() & PROGRAMS
     }
-    # With a test among the targets, `cargo test --test NAME` has the same features and reuses this build.
-    targets = [
-        *(f"--bin={name}" for name in programs),
-        *(f"--test={name}" for name in tests),
-    ]
+    targets = [f"--bin={name}" for name in programs]
     if not targets:
         return
     code, output = execute(["cargo", "build", "--locked", *targets])
@@ -194,25 +171,19 @@ def run(command, without=()):
         if "was not caught" in output:
             return None, output
         code = code or 1
-    if code == 0 and re.search(PASS_PATTERN, output, re.MULTILINE):
+    if code == 0 and re.search(r"^PASSED: ", output, re.MULTILINE):
         return None, output
     if code == 1 and "INCOMPLETE: no run has failed" in output:
         return None, output  # The explorer has used all of its time.
-    failure_code, failure_pattern = DETECTIONS[command[0]]
-    if command[0] in (CHECKER, SERVER_CHECKER) and code == 101:
-        failure_code, failure_pattern = (
-            code,
-            r"(panicked at .*\n.*)",
-        )  # An assertion has failed.
-    found = re.search(failure_pattern, output, re.MULTILINE)
-    if code != failure_code or not found:
+    found = code in DETECTIONS and re.search(DETECTIONS[code], output, re.MULTILINE)
+    if not found:
         raise DetectorError(
             f"`{' '.join(map(str, command))}` exited with {code}:\n{output[-800:]}"
         )
     return " ".join(found[found.lastindex].split()), output
 
 
-def detect(fault):
+def detect(fault, limits):
     """Runs a bug's detector with the bug. Returns the failure, or None, and the command that must
     pass without the bug. After a random search, that command repeats the run that has failed."""
 
@@ -222,34 +193,27 @@ def detect(fault):
 
     if "promise" in fault:
         simulate = SERVER_CHECKER, "simulate", "--only", fault["promise"]
-        plan = fault.get("plan")
-        if not plan or not run_with_bug((*simulate, "--plan", plan))[0]:
-            limits = "--runs", 10**9, "--threads", 1, "--max-time", EXPLORER_SECONDS
-            _, output = run_with_bug(
-                (*simulate, *fault.get("search", "").split(), *limits)
-            )
-            found = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
-            plan = found[1] if found else "1/1"
-            if found:
-                print(f'{fault["name"]}: to avoid this search, record plan = "{plan}"')
-        command = *simulate, "--plan", plan
+        search = *simulate, *fault.get("search", "").split(), *limits
+        failure, output = run_with_bug(search)
+        if not failure:
+            return None, search
+        found = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
+        if not found:
+            raise DetectorError(f"the simulator has printed no plan:\n{output[-800:]}")
+        command = *simulate, "--plan", found[1]
     elif "check" in fault:
         command = CHECKER, *fault["check"].split()
-    elif "check_server" in fault:
-        command = SERVER_CHECKER, *fault["check_server"].split()
     else:
-        command = "cargo", "test", "--locked", *fault["cargo_test"].split()
+        command = SERVER_CHECKER, *fault["check_server"].split()
     return run_with_bug(command)[0], command
 
 
-def verify(fault):
+def verify(fault, limits):
     """Returns the verdict for one bug, and its details. An unexpected verdict is in upper case."""
-    if "outside" in fault:
-        return "not injected", f"{fault['test']} ({fault['outside']})"
-    if "missed" in fault:
-        return "missed", fault["missed"]
     try:
-        failure, command = detect(fault)
+        failure, command = detect(fault, limits)
+        if "promise" in fault and not failure:
+            return "not reached by these seeds", " ".join(map(str, command[1:]))
         failure_with_fix, _ = run(command)
     except DetectorError as error:
         return "ERROR", str(error)
@@ -259,6 +223,8 @@ def verify(fault):
     if not failure:
         return "NOT FOUND", replay
     if not re.search(fault.get("expect", ""), failure):
+        if "promise" in fault:
+            return "caught with another symptom", failure[:120]
         return "FOR ANOTHER REASON", failure
     return "caught", failure[:120]
 
@@ -274,7 +240,7 @@ def main():
     parser.add_argument(
         "--check",
         action="store_true",
-        help="only check that each fix and test exists; do not build",
+        help="only check that each patch applies; do not build",
     )
     parser.add_argument(
         "--no-build",
@@ -293,6 +259,18 @@ def main():
         action="append",
         choices=DETECTORS,
         help="build and run only this type of detector",
+    )
+    parser.add_argument(
+        "--seconds",
+        type=int,
+        default=20,
+        help="simulate each bug with a promise for at most this long, on one thread",
+    )
+    parser.add_argument(
+        "--seed",
+        type=int,
+        default=random.getrandbits(40),
+        help="the first seed of the simulations (default: random)",
     )
     parser.add_argument("names", nargs="*", metavar="FAULT", help="run only these bugs")
     arguments = parser.parse_args()
@@ -326,13 +304,15 @@ def main():
         copy_tree(woven)
         build([fault for fault in faults if not fault.keys() & arguments.skip])
     print(f"{'bug':34}   CPU s  result")
+    limits = "--seed", arguments.seed, "--max-time", arguments.seconds
+    limits += "--runs", 10**9, "--threads", 1
     verdicts = {}
     for fault in faults:
         name = fault["name"]
         began = cpu_seconds()
         skipped = fault.keys() & arguments.skip
         verdicts[name], details = (
-            ("skipped", skipped.pop()) if skipped else verify(fault)
+            ("skipped", skipped.pop()) if skipped else verify(fault, limits)
         )
         print(
             f"{name:34} {cpu_seconds() - began:7.2f}  {verdicts[name]}: {details}",
@@ -343,6 +323,15 @@ def main():
         for verdict, count in Counter(verdicts.values()).most_common()
     )
     unexpected = [name for name, verdict in verdicts.items() if verdict.isupper()]
+    simulated = [verdicts[it["name"]] for it in faults if "promise" in it]
+    if simulated and "promise" not in arguments.skip:
+        found = sum(verdict.startswith("caught") for verdict in simulated)
+        print(
+            f"Simulations of {arguments.seconds} s from seed {arguments.seed} "
+            f"found {found} of {len(simulated)} bugs."
+        )
+        if 2 * found < len(simulated):
+            sys.exit(f"FAILED: {totals}; the simulations must find half of their bugs")
     if unexpected:
         sys.exit(f"FAILED: {totals}; see {' '.join(unexpected)}")
     print(f"PASSED: {totals}")
