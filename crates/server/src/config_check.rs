@@ -63,12 +63,17 @@ pub fn warnings(config: &Config) -> Vec<String> {
 
 /// Reads the data of a server, and returns its [`capacity_warnings`]. `keepright fsck` reports
 /// unreadable data, so this does not.
-pub fn data_warnings(config: &Config) -> Vec<String> {
+///
+/// # Errors
+/// Fails if the configuration does not suit the data.
+pub fn data_warnings(config: &Config) -> Result<Vec<String>, crate::RunError> {
     let layout = Layout::from(config);
     let digests = config.service.digests;
-    let trial = inspect::trial_recovery(&layout, &ZooKeeperCodec { digests });
-    let size = trial.map_or(0, |it| it.logical_size);
-    capacity_warnings(&layout, Some(config), size)
+    let Ok(trial) = inspect::trial_recovery(&layout, &ZooKeeperCodec { digests }) else {
+        return Ok(Vec::new());
+    };
+    crate::check_data(config, &trial.storage)?;
+    Ok(capacity_warnings(&layout, Some(config), trial.logical_size))
 }
 
 /// Returns a warning for each resource whose capacity a tree of `logical_size` bytes nearly fills or

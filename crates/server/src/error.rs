@@ -34,6 +34,13 @@ pub enum RunError {
          restore {0} --config zoo.cfg --yes` on each server"
     )]
     UnnamedSnapshot(PathBuf),
+    /// The directory of an ensemble's member is configured to be a quorum by itself.
+    #[error(
+        "{0} belongs to a member of an ensemble, but the configuration lists no other voter; restore \
+         the server.N lines (nothing was changed). To make this a single server on purpose, stop the \
+         other members permanently, and run `keepright restore --config zoo.cfg`"
+    )]
+    MemberAlone(PathBuf),
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),

@@ -37,4 +37,4 @@ pub mod version;
 
 pub use error::RunError;
 pub use process::run;
-pub use recovery::on_corruption;
+pub use recovery::{check_data, on_corruption};

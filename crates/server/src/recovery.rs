@@ -12,10 +12,11 @@ use keepright_storage::{
     ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
 };
 use keepright_types::Zxid;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::storage::DiskSpace;
 use keepright_wire::members::{Moves, PeerAddress};
 use keepright_wire::znode::Tree;
-use keepright_zab::{DiskState, History, Snapshot, Storage};
+use keepright_zab::{DiskState, History, Payload, Snapshot, Storage};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -65,12 +66,8 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let digests = config.service.digests;
     let begin = Instant::now();
     let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
-    let history = dir.history();
-    let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
-    // A log can be corrupt or lost, and the repair then fetches its transactions.
-    let is_unnamed = history.last_zxid() == Zxid::ZERO && !dir.has_gaps();
-    if has_data && is_unnamed && !config.is_standalone() {
-        return Err(crate::RunError::UnnamedSnapshot(config.data_dir.clone()));
+    if let Some(storage) = dir.storage() {
+        check_data(config, storage)?;
     }
     crate::version::check(config, dir.history())?;
     Ok(Examined {
@@ -78,6 +75,53 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
         files: MemberFiles::open(config, file, dir.history()),
         source: Source::Directory(Box::new(dir), begin.elapsed()),
     })
+}
+
+/// Checks that a server with this configuration may start from `storage`.
+///
+/// # Errors
+/// Fails if the start could lose data or split an ensemble.
+pub fn check_data(config: &Config, storage: &Storage<ZooKeeper>) -> Result<(), crate::RunError> {
+    let history = &storage.history;
+    let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
+    // A log can be corrupt or lost, and the repair then fetches its transactions.
+    let is_complete = storage.corruption.is_none();
+    if has_data && is_complete && history.last_zxid() == Zxid::ZERO && !config.is_standalone() {
+        return Err(crate::RunError::UnnamedSnapshot(config.data_dir.clone()));
+    }
+    // Alone, a member would start an epoch without its quorum. That epoch would win the next
+    // discovery, and erase what the other members have committed meanwhile.
+    let may_start = is_complete || on_corruption(config) == OnCorruption::Repair;
+    if may_start
+        && config.membership().voters == ServerSet::of(config.my_id)
+        && omits_voters(config, storage)
+    {
+        return Err(crate::RunError::MemberAlone(config.data_dir.clone()));
+    }
+    Ok(())
+}
+
+/// Returns whether `storage` was written with voters that a sole configured voter would not wait for.
+fn omits_voters(config: &Config, storage: &Storage<ZooKeeper>) -> bool {
+    let history = &storage.history;
+    let configured = config.membership();
+    if history.has_membership() {
+        // The stored list overrides the file, but a standalone server cannot reach its peers.
+        return config.is_standalone() && history.voter_config(&configured).voters().len() > 1;
+    }
+    let snapshot = history.snapshot();
+    let later = history.after(snapshot.zxid).map(|it| &it.txn);
+    let listed = ZooKeeper::leaders_membership(&snapshot.state, later);
+    if let Some(epoch) = storage.lineage.last() {
+        // A standalone server has no fixed id, so only a listed observer is recognized by its id.
+        let is_learner =
+            |it: Membership| it.voters == epoch.voters && it.observers.contains(config.my_id);
+        return epoch.voters.len() > 1 || listed.is_some_and(is_learner);
+    }
+    // ZooKeeper has written this history. Its files do not always list the members.
+    storage.disk_state == DiskState::Intact
+        && Layout::from(config).has_current_epoch()
+        && listed.map_or(config.is_standalone(), |it| it.voters.len() > 1)
 }
 
 /// Returns whether a server with this configuration can fetch missing transactions from its peers.

@@ -79,13 +79,16 @@ pub fn run(options: &Options, global: &Global) -> ExitCode {
     }
     let (config, errors, warnings) = match Config::examine(&options.file, &options.define) {
         Ok(config) => {
-            let warnings = [
-                config.warnings.clone(),
-                config_check::warnings(&config),
-                config_check::data_warnings(&config),
-            ]
-            .concat();
-            let errors = config_check::errors(&config);
+            let mut warnings = [config.warnings.clone(), config_check::warnings(&config)].concat();
+            let mut errors = config_check::errors(&config);
+            match check_logs(&config) {
+                Ok(found) => warnings.extend(found),
+                Err(error) => errors.push(error.to_string()),
+            }
+            match config_check::data_warnings(&config) {
+                Ok(found) => warnings.extend(found),
+                Err(error) => errors.push(error.to_string()),
+            }
             (Some(config), errors, warnings)
         }
         Err(faults) => {

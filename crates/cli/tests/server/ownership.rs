@@ -39,6 +39,61 @@ fn assert_fails_without_a_change(dir: &Path, arguments: &str, reason: &str) {
 }
 
 #[test]
+fn a_member_starts_alone_only_after_a_restore() {
+    let mut ensemble = Ensemble::start(|_, _| String::new());
+    ensemble.all_serve();
+    for (index, server) in ensemble.servers.iter_mut().enumerate() {
+        assert!(
+            server
+                .client()
+                .ask(&create(&format!("/{index}"), b""))
+                .result
+                .is_ok()
+        );
+    }
+    ensemble.servers.iter_mut().for_each(Server::kill);
+    // The second directory looks as if ZooKeeper had written it.
+    let files = ensemble.servers[1].dir.path().join("version-2");
+    for name in ["keepright.meta", "keepright.logmeta"] {
+        fs::remove_file(files.join(name)).unwrap();
+    }
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        fs::write(files.join(name), "9").unwrap();
+    }
+    for (id, server) in (1..=2).zip(&mut ensemble.servers) {
+        let dir = server.dir.path();
+        let config = fs::read_to_string(dir.join("zoo.cfg")).unwrap();
+        let (members, rest): (Vec<_>, Vec<_>) =
+            config.lines().partition(|it| it.starts_with("server."));
+        let own = format!("{}\nstandaloneEnabled=false", members[id - 1]);
+        for lines in [&own, ""] {
+            fs::write(
+                dir.join("zoo.cfg"),
+                format!("{}\n{lines}\n", rest.join("\n")),
+            )
+            .unwrap();
+            let check = keepright()
+                .args(["config", "check", "zoo.cfg"])
+                .current_dir(dir)
+                .output();
+            assert_eq!(check.unwrap().status.code(), Some(2), "{id}: {lines}");
+            assert_fails_without_a_change(
+                dir,
+                "server --config zoo.cfg",
+                "keepright restore --config",
+            );
+        }
+        let restore = keepright()
+            .args(["restore", "--config", "zoo.cfg", "--yes"])
+            .current_dir(dir)
+            .output();
+        assert!(restore.unwrap().status.success());
+        server.start_again();
+        assert!(server.client().ask(&get("/0")).result.is_ok());
+    }
+}
+
+#[test]
 fn a_start_that_cannot_bind_a_port_changes_nothing() {
     let server = stopped();
     let dir = server.dir.path();

@@ -15,7 +15,7 @@ use crate::error::StorageError;
 use crate::log::format::Codec;
 use crate::recovery::{OnCorruption, Recovered, examine};
 use crate::snapshots;
-use keepright_zab::{History, Payload};
+use keepright_zab::{History, Payload, Storage};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -69,9 +69,9 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
         &self.history
     }
 
-    /// Returns whether transactions are missing after [`Self::history`].
-    pub fn has_gaps(&self) -> bool {
-        (self.content.iter()).any(|it| it.storage.corruption.is_some())
+    /// Returns the stored state, unless a directory does not exist yet.
+    pub fn storage(&self) -> Option<&Storage<P>> {
+        Some(&self.content.as_ref()?.storage)
     }
 
     /// Creates the directories if necessary, locks them, and prepares them for new writes.

@@ -70,8 +70,8 @@ pub struct Report {
 /// The result of a [`trial_recovery`].
 #[derive(Debug)]
 pub struct Trial {
-    /// The last zxid of the history.
-    pub last_zxid: Zxid,
+    /// The state from which a server would start.
+    pub storage: keepright_zab::Storage<ZooKeeper>,
     /// The [logical size](Tree::logical_size) of the tree after that transaction.
     pub logical_size: u64,
     /// The warnings that a start would log.
@@ -155,9 +155,9 @@ pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, 
         pairing::examine(layout)?;
         let found = examine_complete::<ZooKeeper, _>(layout, codec)?;
         Ok(Trial {
-            last_zxid: found.storage.history.last_zxid(),
             logical_size: logical_size(&found),
             warnings: found.warnings,
+            storage: found.storage,
         })
     };
     (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))

@@ -46,6 +46,14 @@ impl EpochFile {
     }
 }
 
+impl Layout {
+    /// Returns whether the file `currentEpoch` records an epoch. ZooKeeper writes one only as a
+    /// member of an ensemble.
+    pub fn has_current_epoch(&self) -> bool {
+        EpochFile::read(&self.current_epoch()).is_ok_and(|it| it.epoch() > Some(Epoch(0)))
+    }
+}
+
 /// Both epoch files of a directory.
 pub(crate) struct EpochFiles {
     accepted: EpochFile,

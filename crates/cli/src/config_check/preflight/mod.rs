@@ -143,7 +143,10 @@ fn recovery(config: &Config) -> Vec<Finding> {
     let layout = Layout::from(config);
     match keepright_storage::inspect::trial_recovery(&layout, &ZooKeeperCodec { digests }) {
         Ok(trial) => {
-            let last = trial.last_zxid;
+            if let Err(error) = keepright_server::check_data(config, &trial.storage) {
+                return vec![(Outcome::Failed, error.to_string())];
+            }
+            let last = trial.storage.history.last_zxid();
             let of_size =
                 config_check::capacity_warnings(&layout, Some(config), trial.logical_size);
             let warnings = warning.into_iter().chain(trial.warnings).chain(of_size);
