@@ -21,7 +21,7 @@ use crate::actor::Timer;
 use crate::config::Elections;
 use crate::extensions::disk_identity::Disk;
 use crate::handler::{Handler, LeaderHandler, Leads, LearnerHandler};
-use crate::history::{Difference, History, Lineage, Payload, StateSummary};
+use crate::history::{Difference, EnsembleId, History, Lineage, Payload, StateSummary};
 use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};
 use crate::mutant;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
@@ -459,6 +459,17 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
         }
     }
 
+    /// Gives an imported history, which has no ensemble id, the id that its quorum already knows.
+    /// With a new id, the leader would reject each absent server that has the known one.
+    fn identify_import(&mut self, mut known: impl Iterator<Item = EnsembleId>) {
+        let lineage = &self.state.storage.lineage;
+        if lineage.ensemble() == EnsembleId::NONE
+            && let Some(id) = known.find(|it| *it != EnsembleId::NONE)
+        {
+            self.storage_mut().lineage = lineage.with_ensemble(id);
+        }
+    }
+
     /// Adopts the selected history and responds to all reports. Learners with a compatible history
     /// are synchronized, and the others are rejected.
     fn start_epoch(mut self, epoch: Epoch, start: Plan, reports: &VecMap<ServerId, Report<P>>) {
@@ -471,10 +482,13 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
         if is_leader_replaced && !self.state.durable.is_wiped {
             return self.mark_disk_wiped(); // `on_saved` concludes the discovery again.
         }
+        let own_ensemble = self.state.storage.lineage.ensemble();
         if let Some(history) = source.and_then(|it| self.reported_history(it)) {
             self.storage_mut().lineage = lineage.clone();
             self.replace_history(epoch, history);
         }
+        let ensembles = reports.values().map(|it| it.lineage.ensemble());
+        self.identify_import(ensembles.chain([own_ensemble]));
         let recovering = self.record_disks(start, reports);
         let lost_disks = reports
             .iter()

@@ -295,10 +295,12 @@ impl<'a> HistoryId<'a> {
     ///
     /// An id is binding once the history has a transaction that was written under it. A leader
     /// proposes only after a quorum has adopted its epoch, so every later epoch has the same id.
-    /// Until then, the first epoch may fail, and another leader may choose another id.
+    /// Until then, the first epoch may fail, and another leader may choose another id. The id of an
+    /// imported history, which has no records, is not binding either.
     pub fn ensemble(self) -> Option<EnsembleId> {
         let id = self.lineage.ensemble();
-        (id != EnsembleId::NONE && self.last.epoch() >= id.epoch).then_some(id)
+        let is_used = self.lineage.last().is_some() && self.last.epoch() >= id.epoch;
+        (id != EnsembleId::NONE && is_used).then_some(id)
     }
 
     fn spans(self) -> impl Iterator<Item = (&'a EpochRecord, Zxid)> {

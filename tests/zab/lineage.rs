@@ -437,3 +437,24 @@ fn lineage_records_the_zxid_that_each_epoch_extends() {
     assert_eq!(known[0], (Epoch(1), leader, Zxid::ZERO));
     assert_eq!((known[1].1, known[1].2), (next, last));
 }
+
+/// Server 1 has missed an epoch of ZooKeeper, and server 3 has never run keepright.
+#[test]
+fn imported_history_gets_the_ensemble_id_that_its_quorum_knows() {
+    let mut cluster = ensemble(config(3, 0));
+    for id in 1..=3 {
+        begin(&mut cluster, id, 1, 1, &[1, 2, 3], &[1]);
+    }
+    let known = cluster.disk_mut(s(1)).lineage.ensemble();
+    begin(&mut cluster, 2, 2, 3, &[1, 2, 3], &[2]);
+    begin(&mut cluster, 3, 2, 3, &[1, 2, 3], &[2, 3]);
+    cluster.disk_mut(s(2)).lineage = Lineage::default().with_ensemble(known);
+    cluster.disk_mut(s(3)).lineage = Lineage::default();
+    start(&mut cluster, &[2, 3]);
+    cluster.until("a leader", |it| it.leader().is_some());
+    assert!(cluster.write(4));
+    start(&mut cluster, &[1]);
+    cluster.until("all have the history", Cluster::converged);
+    assert_eq!(has(&cluster, 1), [1, 2, 3, 4]);
+    assert_eq!(cluster.state(s(3)).storage().ensemble(), Some(known));
+}

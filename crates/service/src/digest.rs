@@ -18,6 +18,7 @@ use crate::leader::state::Differing;
 use crate::reconfig::EnsembleStatus;
 use crate::replication::Replication;
 use crate::sessions::secret::Secret;
+use crate::sessions::tracker;
 use crate::state::Digests;
 pub use crate::state::Mismatch;
 use crate::{Env, PeerMsg, Service};
@@ -101,8 +102,9 @@ impl Service {
     /// Returns whether the leader may have read this transaction from ZooKeeper's files. Its digest
     /// may then depend on a locale, or precede the end of a fuzzy snapshot. A real difference still
     /// shows at the first transaction of the current epoch.
-    pub(crate) fn may_be_imported(&self, zxid: Zxid) -> bool {
-        zxid.epoch() < self.epoch && Secret::of(&self.tree).is_none()
+    pub(crate) fn may_be_imported(&self, zxid: Zxid, txn: &Txn) -> bool {
+        zxid.epoch() < self.epoch
+            && (Secret::of(&self.tree).is_none() || tracker::is_foreign(txn.session))
     }
 
     /// Reports a mismatch to the leader. This repeats at each session tick, because messages can be

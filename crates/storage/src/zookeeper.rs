@@ -11,7 +11,7 @@ use keepright_service::sessions::secret::Secret;
 use keepright_types::Zxid;
 use keepright_types::version::EnsembleVersion;
 use keepright_wire::jute;
-use keepright_wire::znode::{Tree, Txn, TxnBody};
+use keepright_wire::znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Entry, History, Snapshot};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -64,11 +64,42 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         keepright_service::version::of_history(history) > EnsembleVersion::ZOOKEEPER
     }
 
+    fn without_membership(&self, history: &History<ZooKeeper>) -> Option<History<ZooKeeper>> {
+        if !history.has_membership() {
+            return None;
+        }
+        let (mut snapshot, _) = replay(history, history.last_change());
+        let zxid = snapshot.zxid;
+        // ZooKeeper makes the same change to its tree when it starts. No digest covers this znode.
+        if let Some(members) = keepright_service::reconfig::agreed(&snapshot.state) {
+            let body = TxnBody::SetData {
+                path: CONFIG.to_owned(),
+                data: members.shown_at(members.version()?).into_bytes().into(),
+                version: -1,
+            };
+            let txn = Txn {
+                session: SessionId::default(),
+                cxid: 0,
+                time: snapshot.state.node(CONFIG)?.mtime,
+                body,
+                digest: None,
+            };
+            let _ = snapshot.state.apply_unwatched(zxid, &txn);
+        }
+        History::from_parts(zxid, history.after(zxid).cloned().collect(), snapshot)
+    }
+
     fn checks_digests(&self) -> bool {
         self.digests
     }
 
-    fn explains(&self, tree: &Tree, mismatch: &Mismatch, starts_file: bool) -> bool {
+    fn explains(
+        &self,
+        tree: &Tree,
+        mismatch: &Mismatch,
+        starts_file: bool,
+        is_imported: bool,
+    ) -> bool {
         // ZooKeeper encodes paths in Java's default character set. These two are the common ones.
         let mut digests = [0x7f, 0xff]
             .into_iter()
@@ -76,8 +107,8 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         if digests.any(|digest| digest == mismatch.last_written) {
             return true;
         }
-        // Only keepright leads an ensemble that has a secret.
-        if mismatch.may_lack_epoch || Secret::of(tree).is_some() {
+        // Only keepright leads an ensemble that has a secret, except after a rollback.
+        if mismatch.may_lack_epoch || (Secret::of(tree).is_some() && !is_imported) {
             return false;
         }
         // A ZooKeeper leader predicts the digest before it applies a transaction, and is wrong for
@@ -103,7 +134,7 @@ pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>,
         replay.step(apply, entry);
     }
     let is_explained =
-        |it: &Mismatch| ZooKeeperCodec::default().explains(&replay.end.state, it, false);
+        |it: &Mismatch| ZooKeeperCodec::default().explains(&replay.end.state, it, false, false);
     let mismatch = replay.mismatch.filter(|it| !is_explained(it));
     (replay.end, mismatch)
 }

@@ -62,7 +62,7 @@ impl Service {
         if env.config.digests {
             let own = self.tree.digest();
             self.digests.log(zxid, own);
-            if txn.digest == Some(own) || !self.may_be_imported(zxid) {
+            if txn.digest == Some(own) || !self.may_be_imported(zxid, txn) {
                 self.digests.compare(zxid, txn, own);
             }
             // A learner also applies transactions while it catches up outside a serving period.

@@ -7,6 +7,7 @@
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D41 in `spec/deviations.toml`.
 
+use crate::sessions::tracker;
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
 use keepright_types::version::EnsembleVersion;
@@ -26,6 +27,7 @@ pub(crate) const MAX_IMPORTED_SESSIONS: usize = 100_000;
 /// The secret of an ensemble.
 #[derive(Clone, Copy)]
 pub struct Secret<'a> {
+    tree: &'a Tree,
     key: &'a [u8; SECRET_BYTES],
     /// The sorted ids of the sessions that were open when the secret was created. These sessions
     /// were imported from a ZooKeeper data directory.
@@ -51,6 +53,7 @@ impl<'a> Secret<'a> {
         let number = rest.first_chunk().copied().map(u32::from_be_bytes);
         let version = number.map_or(EnsembleVersion::FIRST, EnsembleVersion);
         Some(Self {
+            tree,
             key,
             imported,
             version,
@@ -63,6 +66,12 @@ impl<'a> Secret<'a> {
         let imported = self.imported;
         match imported.binary_search_by_key(&id, |bytes| i64::from_be_bytes(*bytes)) {
             Ok(_) => imported_password(session),
+            // ZooKeeper has opened this session after a rollback, when the secret already existed.
+            Err(_)
+                if tracker::is_foreign(session) && self.tree.sessions().contains_key(&session) =>
+            {
+                imported_password(session)
+            }
             Err(_) => password(self.key, session),
         }
     }
@@ -252,6 +261,26 @@ mod tests {
             assert!(secret.verify(SessionId(id), &password));
         }
         assert!(!secret.verify(SessionId(5), &imported_password(SessionId(5))));
+    }
+
+    #[test]
+    fn session_that_zookeeper_opens_after_a_rollback_keeps_its_password() {
+        let mut tree = tree(&[], 1);
+        for (session, is_imported) in [
+            (SessionId(0x0100_00ab_cdef_0001), true),
+            (tracker::session_id(1, 7, 1), false),
+        ] {
+            assert_ne!(password_in(&tree, session), imported_password(session));
+            apply(
+                &mut tree,
+                session.0,
+                TxnBody::CreateSession { timeout_ms: 1 },
+            );
+            assert_eq!(
+                password_in(&tree, session) == imported_password(session),
+                is_imported
+            );
+        }
     }
 
     #[test]

@@ -14,6 +14,15 @@ const MANY_SESSIONS: usize = 1024;
 /// That size, in ticks. Empty slots take no memory.
 const FINAL_SIZE: u32 = 1 << 30;
 
+/// The bit that is set in all session ids of keepright.
+const OWN_BIT: u64 = 1 << 55;
+
+/// Returns whether keepright cannot have created this id. Since release 3.5, ZooKeeper derives its
+/// ids from a monotonic clock, which reaches [`OWN_BIT`] after 17 years.
+pub(crate) fn is_foreign(session: SessionId) -> bool {
+    session.0 != 0 && session.0 as u64 & OWN_BIT == 0
+}
+
 /// Returns the id of the `counter`th session that a server creates in one incarnation.
 ///
 /// The top 8 bits are the session prefix of the server. The next bit is always set, so that no id
@@ -21,9 +30,8 @@ const FINAL_SIZE: u32 = 1 << 30;
 /// times 2^16, plus the counter. Incarnations are random: if two of them create up to 65,536
 /// sessions each, the probability of a collision is about 10^-11.
 pub fn session_id(prefix: u8, incarnation: u64, counter: u64) -> SessionId {
-    const ONE: u64 = 1 << 55;
-    let low = (incarnation << 16).wrapping_add(counter) & (ONE - 1);
-    SessionId((u64::from(prefix) << 56 | ONE | low) as i64)
+    let low = (incarnation << 16).wrapping_add(counter) & (OWN_BIT - 1);
+    SessionId((u64::from(prefix) << 56 | OWN_BIT | low) as i64)
 }
 
 /// Converts a session timeout to session ticks. One tick is added, because the first tick can occur

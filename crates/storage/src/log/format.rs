@@ -70,14 +70,30 @@ pub trait Codec<P: Payload>: Clone + Send + 'static {
         false
     }
 
+    /// Returns a history with the same transactions that contains no membership, or `None` if
+    /// nothing must change. ZooKeeper keeps its members in files, so they may have changed since.
+    fn without_membership(
+        &self,
+        _: &keepright_zab::History<P>,
+    ) -> Option<keepright_zab::History<P>> {
+        None
+    }
+
     /// Returns whether recovery applies all transactions in order to compare their digests.
     fn checks_digests(&self) -> bool {
         false
     }
 
     /// Returns whether another program may have logged these digests for the correct `state`.
-    /// `starts_file` is whether the first wrong digest is in the first record of a log.
-    fn explains(&self, _state: &P::Snapshot, _: &Mismatch, _starts_file: bool) -> bool {
+    /// `starts_file` is whether the first wrong digest is in the first record of a log, and
+    /// `is_imported` is whether that record precedes all epochs of the lineage.
+    fn explains(
+        &self,
+        _state: &P::Snapshot,
+        _: &Mismatch,
+        _starts_file: bool,
+        _is_imported: bool,
+    ) -> bool {
         false
     }
 }

@@ -112,7 +112,12 @@ pub(crate) fn stage_log<P: Payload>(
         }
     }
     if let Some(mismatch) = replay.mismatch
-        && !codec.explains(&replay.end.state, &mismatch, mismatch.zxid == first.zxid)
+        && !codec.explains(
+            &replay.end.state,
+            &mismatch,
+            mismatch.zxid == first.zxid,
+            false,
+        )
     {
         let file = file.clone();
         return Err(StorageError::DigestMismatch { file, mismatch });

@@ -88,10 +88,19 @@ impl EpochFiles {
             .any(|it| matches!(it, EpochFile::Checksummed(_)))
     }
 
-    /// Returns whether another program has accepted an epoch that `metadata` lacks. That program
-    /// may have truncated the history.
+    /// Returns whether another program has accepted or adopted an epoch that `metadata` lacks. That
+    /// program may have truncated the history.
     pub(crate) fn are_foreign(&self, metadata: &Metadata) -> bool {
         matches!(self.accepted, EpochFile::Plain(epoch) if epoch > metadata.accepted)
+            || self.foreign_current() > Some(metadata.current)
+    }
+
+    /// Returns the current epoch, if another program has written it.
+    pub(crate) fn foreign_current(&self) -> Option<Epoch> {
+        match self.current {
+            EpochFile::Plain(epoch) => Some(epoch),
+            EpochFile::Missing | EpochFile::Checksummed(_) | EpochFile::Corrupt(_) => None,
+        }
     }
 
     /// Returns the accepted and the current epoch. `last` is the epoch of the last transaction.

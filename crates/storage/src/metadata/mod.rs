@@ -94,6 +94,19 @@ impl Metadata {
         Self::wiped()
     }
 
+    /// Discards the facts that ZooKeeper may have made obsolete since they were recorded. See
+    /// `spec/server/replacement.md`.
+    pub(crate) fn yield_to(&mut self, epochs: &EpochFiles) {
+        let ensemble = Some(self.lineage.ensemble()).filter(|it| it.epoch <= self.end.epoch());
+        self.lineage = Lineage::default().with_ensemble(ensemble.unwrap_or_default());
+        if epochs.foreign_current() > Some(self.current) {
+            self.disk_state = DiskState::Intact; // ZooKeeper has synchronized and counted it.
+        }
+        self.end = Zxid::ZERO;
+        self.snapshot = Zxid::ZERO;
+        self.is_open = false;
+    }
+
     /// Takes the disk state, the disk id and the lineage from `storage`.
     pub(crate) fn set_lineage<P: Payload>(&mut self, storage: &Storage<P>) {
         self.disk_state = storage.disk_state;

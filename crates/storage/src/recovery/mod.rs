@@ -30,7 +30,7 @@ use crate::recovery::replay::Replay;
 use crate::recovery::sequence::{Logs, Sequence};
 use crate::snapshots;
 use keepright_types::{Epoch, Zxid};
-use keepright_zab::{Corruption, DiskState, Lineage, Payload, Run, Snapshot, Storage};
+use keepright_zab::{Corruption, DiskState, History, Payload, Run, Snapshot, Storage};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -84,11 +84,23 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
             Repair::Seal(path, tail) => disk.seal(&path, tail)?,
             Repair::SetAside(path) => set_aside(disk, &path)?,
             Repair::Merge(logs, bounds) => {
-                overlap::merge(codec, disk, &logs, bounds, &found.storage.history)?;
+                let history = found.logged.as_ref().unwrap_or(&found.storage.history);
+                overlap::merge(codec, disk, &logs, bounds, history)?;
             }
             Repair::FirstSnapshot => {
                 let path = layout.snapshot(Zxid::ZERO);
                 snapshots::write(layout, codec, disk, &Snapshot::default(), &path)?;
+            }
+            Repair::ImportedSnapshot => {
+                let snapshot = found.storage.history.snapshot();
+                let path = layout.snapshot(snapshot.zxid);
+                snapshots::write(layout, codec, disk, snapshot, &path)?;
+                for (zxid, other) in layout.list_snapshots()? {
+                    if zxid == snapshot.zxid && other != path {
+                        disk.remove(&other)?;
+                    }
+                }
+                found.base = snapshot.zxid;
             }
         }
     }
@@ -132,6 +144,8 @@ pub(crate) struct Recovered<P: Payload> {
     pub(crate) storage: Storage<P>,
     /// The complete storage, if the [`fetched`] transactions fill all gaps. It must still be saved.
     pub(crate) completed: Option<Storage<P>>,
+    /// The history in the files, if [`Repair::ImportedSnapshot`] will change it.
+    logged: Option<History<P>>,
     /// The metadata that was found, and the condition of its copies.
     pub(crate) metadata: Metadata,
     copies: Copies,
@@ -197,6 +211,8 @@ pub(crate) enum Repair {
     Merge(Vec<(Zxid, PathBuf)>, Bounds),
     /// Writes a snapshot of the empty state, because ZooKeeper rejects a log without a snapshot.
     FirstSnapshot,
+    /// Writes the snapshot of a history that has [lost its membership](Codec::without_membership).
+    ImportedSnapshot,
 }
 
 /// Like [`examine`], but fails if transactions are missing.
@@ -222,9 +238,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     let mut metadata = known.clone().unwrap_or_default();
     let mut bounds = metadata.log_bounds();
     if epochs.are_foreign(&metadata) {
-        metadata.end = Zxid::ZERO;
-        metadata.snapshot = Zxid::ZERO;
-        metadata.is_open = false;
+        metadata.yield_to(&epochs);
         bounds.durable = Zxid::ZERO;
     }
     let begin = Instant::now();
@@ -307,6 +321,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     let mut found = Recovered {
         storage,
         completed: None,
+        logged: None,
         metadata,
         copies,
         base: base.unwrap_or_default(),
@@ -342,19 +357,24 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     if let Some(first) = log.overlap {
         let logs = files[first..].to_vec();
         found.repairs.push(Repair::Merge(logs, bounds));
-        return Ok(found);
-    }
-    // The log of a replacement is already durable.
-    if let Some((_, path)) = files
-        .last()
-        .cloned()
-        .filter(|_| !found.metadata.is_replacing)
+    } else if let Some((_, path)) = files.last().cloned()
+// The log of a replacement is already durable.
+&& !found.metadata.is_replacing
     {
         found.repairs.push(match log.unflushed {
             Some(tail) => Repair::Seal(path, tail),
             None if log.has_corrupt_end => Repair::SetAside(path),
             None => Repair::Remove(path),
         });
+    }
+    if epochs.foreign_current().is_some()
+        && found.storage.lineage.last().is_none()
+        && let Some(history) = codec.without_membership(&found.storage.history)
+    {
+        let logged = std::mem::replace(&mut found.storage.history, history);
+        found.logged = Some(logged);
+        found.end = None;
+        found.repairs.push(Repair::ImportedSnapshot);
     }
     Ok(found)
 }
@@ -396,15 +416,17 @@ fn check_digests<P: Payload>(
     let starts_file = log
         .as_ref()
         .is_some_and(|(first, _)| *first == mismatch.zxid);
-    let is_explained = codec.explains(&replay.end.state, &mismatch, starts_file);
+    let metadata = &found.metadata;
+    let is_imported = metadata.disk_state == DiskState::Intact
+        && metadata.lineage.epoch_of(mismatch.zxid).is_none();
+    let is_explained = codec.explains(&replay.end.state, &mismatch, starts_file, is_imported);
     let file = log.map_or_else(|| layout.logs(), |(_, path)| path);
     // A directory from ZooKeeper that starts with the empty state cannot lack earlier files. If
     // none of its digests matches, they were computed in a different way.
-    let metadata = &found.metadata;
-    let is_imported = metadata.disk_state == DiskState::Intact
+    let is_complete = is_imported
         && metadata.disk_id == keepright_zab::DiskId::NONE
-        && metadata.lineage == Lineage::default();
-    let is_complete = is_imported && found.base == Zxid::ZERO;
+        && metadata.lineage.last().is_none()
+        && found.base == Zxid::ZERO;
     if !is_explained && (mismatch.some_agree || !is_complete) {
         return Err(StorageError::DigestMismatch { file, mismatch });
     }

@@ -169,9 +169,11 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
             replay.step(apply, entry);
         }
         let state = &replay.end.state;
-        let mismatch = replay
-            .mismatch
-            .filter(|it| !self.codec.explains(state, it, Some(it.zxid) == first));
+        let mismatch = replay.mismatch.filter(|it| {
+            !self
+                .codec
+                .explains(state, it, Some(it.zxid) == first, false)
+        });
         mismatch.map_or(Ok(()), |mismatch| {
             Err(StorageError::CorruptHistory(mismatch.zxid.0))
         })

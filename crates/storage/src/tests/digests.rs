@@ -168,8 +168,8 @@ fn wrong_digest_is_not_explained_in_a_new_file_or_if_keepright_has_computed_it()
     };
     let codec = ZooKeeperCodec::default();
     let mut tree = Tree::default();
-    assert!(codec.explains(&tree, &mismatch, false));
-    assert!(!codec.explains(&tree, &mismatch, true));
+    assert!(codec.explains(&tree, &mismatch, false, false));
+    assert!(!codec.explains(&tree, &mismatch, true, true));
     let txn = Txn {
         session: SessionId(0),
         cxid: 0,
@@ -178,5 +178,6 @@ fn wrong_digest_is_not_explained_in_a_new_file_or_if_keepright_has_computed_it()
         digest: None,
     };
     tree.apply(Zxid(1), &txn).outcome.unwrap();
-    assert!(!codec.explains(&tree, &mismatch, false));
+    assert!(!codec.explains(&tree, &mismatch, false, false));
+    assert!(codec.explains(&tree, &mismatch, false, true));
 }

@@ -15,6 +15,7 @@ mod lost_files;
 mod moved_files;
 mod new_ensembles;
 mod paired_directories;
+mod rollbacks;
 mod startup;
 mod stored_files;
 mod threads;

@@ -61,11 +61,21 @@ impl Directory {
         let is_imported = known.is_none();
         require!(!is_imported || !self.has_corrupt_epoch, "S7");
         let known = known.unwrap_or_default();
-        let lineage = known.lineage;
-        let mut disk_state = known.disk_state;
+        let has_adopted = matches!(self.epochs[1], Some((epoch, false)) if epoch > known.current);
+        let is_foreign =
+            has_adopted || matches!(self.epochs[0], Some((epoch, false)) if epoch > known.accepted);
+        let lineage = match known.lineage.ensemble() {
+            _ if !is_foreign => known.lineage,
+            id if id.epoch <= known.end.epoch() => Lineage::default().with_ensemble(id),
+            _ => Lineage::default(),
+        };
+        let mut disk_state = if has_adopted {
+            DiskState::Intact
+        } else {
+            known.disk_state
+        };
         let history = self.recovered_history(&lineage)?;
         let last = history.last_zxid();
-        let is_foreign = matches!(self.epochs[0], Some((epoch, false)) if epoch > known.accepted);
         let current = match self.epochs[1] {
             Some((epoch, true)) if last.epoch() < epoch && epoch <= known.accepted => Epoch(0),
             Some((_, true)) if disk_state == DiskState::Wiped => Epoch(0),

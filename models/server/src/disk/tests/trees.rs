@@ -147,7 +147,7 @@ pub fn check(random: &mut Random) -> Verdict {
             .dirs
             .iter()
             .any(|dir| files.read(&dir.join(&log)).is_some());
-        !starts_log && secret::Secret::of(&last.tree.state).is_none()
+        !starts_log && (is_foreign || secret::Secret::of(&last.tree.state).is_none())
     });
     let (found, _) = Memory::run(files, None, || DataDir::open(model.layout, codec));
     require!(
