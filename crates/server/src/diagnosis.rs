@@ -310,11 +310,24 @@ impl Obstacle {
             if rejection.is_some() {
                 return rejection;
             }
+            let storage = state.storage();
+            // Advice to force a new ensemble would be harmful while ZooKeeper serves.
+            if storage.lineage.last().is_none() && storage.current_epoch > Epoch(0) {
+                return Some(Self::new(
+                    format!(
+                        "waiting for a quorum of keepright servers: the data is from ZooKeeper, and \
+                         servers {} still run ZooKeeper or are unreachable",
+                        list(&unlinked)
+                    ),
+                    "replace the next server; if a quorum already runs keepright, check that UDP \
+                     passes between their quorum ports",
+                ));
+            }
             let mut hint = "start those servers or repair their links".to_owned();
             if !is_first_start {
                 hint += &format!(
-                    ", and resolve any rejected link in this log first; if they are permanently \
-                     lost, {FORCE_NEW_CLUSTER}"
+                    ", and resolve any rejected link in this log first; if they run ZooKeeper again, \
+                     start ZooKeeper here too; if they are permanently lost, {FORCE_NEW_CLUSTER}"
                 );
             }
             let lists = Vec::from_iter(config.memberships().map(|it| list(&it.voters)));

@@ -61,6 +61,7 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
         Ok(response) => {
             parse_srvr(&mut server, &response);
             if server.note.is_none() && is_keepright(&server, address, options).await {
+                server.version.get_or_insert_with(|| "keepright".to_owned());
                 let quor = four_letter_command(address, "quor", options).await;
                 let quor = quor.unwrap_or_default();
                 server.alarms = quor.lines().filter_map(Alarm::parse).collect();

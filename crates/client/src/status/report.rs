@@ -215,6 +215,39 @@ fn broken_link(servers: &[ServerStatus]) -> Option<(u64, u64)> {
     })
 }
 
+/// Explains the servers that may be waiting because the quorum runs the other program. ZooKeeper
+/// reports no version while it waits, and keepright does so only if `conf` is enabled.
+fn explain_waiting(servers: &mut [ServerStatus]) {
+    let runs = |server: &ServerStatus, program| {
+        server
+            .version
+            .as_ref()
+            .is_some_and(|it| it.starts_with(program))
+    };
+    for (serving, other) in [("ZooKeeper", "keepright"), ("keepright", "ZooKeeper")] {
+        if !servers
+            .iter()
+            .any(|it| it.role.serves() && runs(it, serving))
+        {
+            continue;
+        }
+        let waits = |it: &&mut ServerStatus| {
+            matches!(it.role, Role::NotServing | Role::ReadOnly) && !runs(it, serving)
+        };
+        for server in servers.iter_mut().filter(waits) {
+            let subject = if runs(server, other) {
+                format!("it runs {other}, and")
+            } else {
+                format!("if it runs {other}, it")
+            };
+            server.note.get_or_insert(format!(
+                "{subject} waits for a quorum of {other} servers, because it cannot join those that \
+                 run {serving}; complete or reverse the replacement"
+            ));
+        }
+    }
+}
+
 /// Describes what the responses show about the leader, and nothing that they do not show.
 fn describe_leader(servers: &[ServerStatus]) -> String {
     if let Some(leader) = leader(servers) {
@@ -242,7 +275,8 @@ fn describe_leader(servers: &[ServerStatus]) -> String {
 
 impl EnsembleStatus {
     /// Evaluates the health of an ensemble from the status of its servers.
-    pub fn new(servers: Vec<ServerStatus>) -> Self {
+    pub fn new(mut servers: Vec<ServerStatus>) -> Self {
+        explain_waiting(&mut servers);
         let with_role = |role| servers.iter().filter(move |server| server.role == role);
         let is_stray = |server: &ServerStatus| server.role == Role::Standalone && servers.len() > 1;
         let is_unhealthy = |server: &&ServerStatus| !server.is_healthy() || is_stray(server);
@@ -388,6 +422,28 @@ mod tests {
             let ensemble = EnsembleStatus::new(servers.collect());
             assert_eq!(ensemble.health, health, "{roles:?}");
             assert!(ensemble.summary.contains(text), "{}", ensemble.summary);
+        }
+    }
+
+    #[test]
+    fn a_server_waits_for_a_quorum_of_its_own_program() {
+        for (leader, idle, expected) in [
+            (
+                "ZooKeeper 3.9.5",
+                Some("keepright"),
+                Some("it runs keepright"),
+            ),
+            ("ZooKeeper 3.9.5", None, Some("if it runs keepright")),
+            ("keepright 0.1.0", None, Some("if it runs ZooKeeper")),
+            ("keepright 0.1.0", Some("keepright"), None),
+        ] {
+            let mut servers = vec![server(1, Role::Leader, 7), server(2, Role::NotServing, 7)];
+            servers[0].version = Some(leader.to_owned());
+            servers[1].version = idle.map(str::to_owned);
+            let ensemble = EnsembleStatus::new(servers);
+            let note = ensemble.servers[1].note.as_deref();
+            assert_eq!(note.and_then(|it| it.split(',').next()), expected);
+            assert_eq!(ensemble.health, Health::Degraded);
         }
     }
 
