@@ -599,6 +599,15 @@ mod tests {
             &["3 are rejected (wrong_ensemble)", "no link to servers 2"],
             &["unreachable", "restore"],
         );
+        let imported = server.diagnose(None, Problem::PortClosed);
+        assert_mentions(&imported, &["2,3 still run ZooKeeper"], &["restore"]);
+        server.state.to_mut().storage.lineage =
+            keepright_zab::Lineage::new_ensemble(keepright_zab::EpochRecord {
+                epoch: Epoch(1),
+                id: keepright_types::EpochId::NONE,
+                after: Zxid::ZERO,
+                voters: (1..=3).map(ServerId).collect(),
+            });
         let down = server.diagnose(None, Problem::PortClosed);
         assert_mentions(&down, &["2,3 are unreachable", "restore"], &[]);
         let with_quorum = server.diagnose(Some(DiskState::Intact), foreign);

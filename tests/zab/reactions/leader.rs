@@ -5,8 +5,8 @@ use crate::cluster::{Cluster, config, s, voters, z};
 use keepright_properties::{Envelope, Writes};
 use keepright_types::{Epoch, Zxid};
 use keepright_zab::{
-    Config, Difference, DiskState, Divergence, EpochRecord, Lineage, Message, Msg, PeerRole,
-    Status, Timer, lineage,
+    Config, Difference, DiskState, Divergence, Elections, EpochRecord, Lineage, Message, Msg,
+    PeerRole, Status, Timer, lineage,
 };
 
 const LEADER: u64 = 3;
@@ -17,8 +17,8 @@ fn discovering() -> Cluster {
     elected(config(3, 1), 2, ours())
 }
 
-/// Returns a cluster in which all voters have elected server 3, which has this number of
-/// transactions and this lineage.
+/// Returns a cluster in which all voters follow server 3, which has this number of transactions and
+/// this lineage.
 fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
     let others = config
         .membership
@@ -34,26 +34,23 @@ fn elected(config: Config, transactions: u32, lineage: Lineage) -> Cluster {
         .expect("the server exists");
     node.disk.lineage = lineage;
     cluster.start(s(LEADER));
-    for role in [
-        PeerRole::Looking(Some(s(LEADER))),
-        PeerRole::Following(s(LEADER)),
-    ] {
-        // These votes have no membership, like those of ZooKeeper, so FollowerInfo is needed.
-        let mut facts = cluster.zab.facts(cluster.state(s(LEADER)));
-        facts.voter_info = Default::default();
-        let status = Status {
-            facts,
-            role,
-            ..Status::default()
-        };
-        for voter in others.iter() {
-            deliver_from(
-                &mut cluster,
-                voter.0,
-                Message::Status(status.clone().into()),
-            );
-        }
+    // Votes would carry the accepted epochs. An oracle elects the leader, so it needs FollowerInfo.
+    cluster.zab.config.elections = Elections::External;
+    cluster.input(s(LEADER), Msg::Elected(s(LEADER)));
+    let status = Status {
+        facts: cluster.zab.facts(cluster.state(s(LEADER))),
+        role: PeerRole::Following(s(LEADER)),
+        ..Status::default()
+    };
+    for voter in others.iter() {
+        deliver_from(
+            &mut cluster,
+            voter.0,
+            Message::Status(status.clone().into()),
+        );
     }
+    cluster.zab.config.elections = Elections::Held;
+    cluster.fire(s(LEADER), Timer::Heartbeat);
     cluster
 }
 

@@ -71,7 +71,7 @@ fn last_survivor_of_a_reconfigured_ensemble_logs_the_command_that_works() {
 
     // The operator first tries to list only the survivor.
     ensemble.lines = ensemble.lines.lines().next().unwrap().to_owned();
-    ensemble.restart(1, "");
+    ensemble.restart(1, "\nstandaloneEnabled=false\n");
     let survivor = &mut ensemble.servers[0];
     fs::write(survivor.dir.path().join("log"), "").unwrap();
     let command = "keepright restore --config";

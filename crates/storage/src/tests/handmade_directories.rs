@@ -112,7 +112,9 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
     fs::write(layout.accepted_epoch(), "1").unwrap();
     fs::write(layout.current_epoch(), "1").unwrap();
     edit(&layout, |it| {
-        it.lineage = lineage::parse("kept 1/1-a/3/1").unwrap().2
+        it.accepted = keepright_types::Epoch(1);
+        it.current = it.accepted;
+        it.lineage = lineage::parse("kept 1/1-a/3/1").unwrap().2;
     });
     assert!(matches!(
         recovery_error(&layout),
