@@ -12,7 +12,6 @@ from benches import (
     control,
     counts,
     footprint,
-    instructions,
     layouts,
     soak,
     stalls,
@@ -33,7 +32,6 @@ COMMANDS = {
     "soak": soak,
     "stalls": stalls,
     "counts": counts,
-    "instructions": instructions,
     "build-time": build_time,
     "training": training,
 }

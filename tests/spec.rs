@@ -244,3 +244,13 @@ fn every_relative_link_has_a_target() {
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
 }
+
+#[test]
+fn limitations_explain_each_safety_exception() {
+    let page = read("docs/src/operators/limits.md");
+    let page = Vec::from_iter(page.split_whitespace()).join(" ");
+    for failure in tables("spec/known-failures.toml", "failure") {
+        let phrase = failure.get("limitation").and_then(Value::as_str);
+        assert!(phrase.is_none_or(|it| page.contains(it)), "{phrase:?}");
+    }
+}

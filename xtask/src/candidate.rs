@@ -8,7 +8,7 @@
 //! Without access to GitHub, set `KEEPER_TESTS` (see `tests/system/clients/test_suites.py`).
 
 use crate::steps::{self, Options, Step};
-use crate::tools;
+use crate::{ci, tools};
 use anyhow::{Result, ensure};
 use std::path::PathBuf;
 use xshell::{Shell, cmd};
@@ -16,8 +16,15 @@ use xshell::{Shell, cmd};
 const STEPS: &[Step] = &[
     Step::new("known-failures", known_failures),
     Step::new("fresh-clone", fresh_clone),
-    // This includes the proof, and the searches of `--all`.
     Step::new("ci", |sh, _| xtask(sh, "ci")),
+    // CI lints only the default members, with the features of the tests.
+    Step::new("clippy", |sh, _| {
+        Ok(cmd!(sh, "cargo clippy --locked -p keepright -- -D warnings").run()?)
+    }),
+    Step::new("doc", doc),
+    Step::new("proof", proof),
+    Step::new("counts", counts),
+    Step::new("models", |sh, _| overnight(sh, "models")),
     Step::new("large-searches", |sh, _| overnight(sh, "large-searches")),
     Step::new("larger-bounds", |sh, _| overnight(sh, "larger-bounds")),
     Step::new("slow-tests", |sh, _| overnight(sh, "slow-tests")),
@@ -26,10 +33,7 @@ const STEPS: &[Step] = &[
     Step::new("mutants", |sh, _| overnight(sh, "mutants")),
     Step::new("corpus", |sh, _| xtask(sh, "corpus")),
     Step::new("simulations", |sh, _| {
-        simulate(sh, "--runs 20000 --without mixed,servers")
-    }),
-    Step::new("mixed-simulations", |sh, _| {
-        simulate(sh, "--runs 5000 --with mixed")
+        simulate(sh, "--runs 20000 --without servers")
     }),
     Step::new("server-simulations", |sh, _| {
         simulate(sh, "--runs 2000 --with servers")
@@ -41,8 +45,11 @@ const STEPS: &[Step] = &[
     }),
     Step::new("clients", |sh, _| xtask(sh, "system clients")),
     Step::new("applications", |sh, _| xtask(sh, "system apps")),
-    Step::new("migration", |sh, _| xtask(sh, "system migration")),
-    Step::new("book", |sh, _| xtask(sh, "system book browser")),
+    Step::new("replacement", |sh, _| xtask(sh, "system replacement")),
+    Step::new("book", |sh, _| {
+        tools::book_pages(sh)?;
+        xtask(sh, "system book browser")
+    }),
     Step::new("kubernetes", |sh, _| cluster(sh, "kubernetes")),
     Step::new("docker", |sh, _| cluster(sh, "docker")),
     Step::new("platforms", |sh, _| xtask(sh, "cross")),
@@ -80,14 +87,54 @@ fn xtask(sh: &Shell, arguments: &str) -> Result<()> {
     Ok(program.args(arguments.split(' ')).run()?)
 }
 
+/// Accepts only safety exceptions. `tests/spec.rs` checks that the limitations explain each of them.
 fn known_failures(sh: &Shell, _: &Options) -> Result<()> {
     let list = sh.read_file("spec/known-failures.toml")?;
-    let ids: Vec<_> = list
-        .lines()
+    let blocking = list
+        .split("\n[[failure]]")
+        .filter(|it| !it.contains("\nlimitation = "));
+    let ids: Vec<_> = blocking
+        .flat_map(str::lines)
         .filter_map(|it| it.strip_prefix("id = "))
         .collect();
     ensure!(ids.is_empty(), "known failures remain: {}", ids.join(", "));
     Ok(())
+}
+
+fn doc(sh: &Shell, _: &Options) -> Result<()> {
+    let _flags = sh.push_env("RUSTDOCFLAGS", "-D warnings");
+    Ok(cmd!(sh, "cargo doc --locked --workspace --no-deps --keep-going").run()?)
+}
+
+/// Repeats the proof with the second solver, and runs the tests that need a solver.
+fn proof(sh: &Shell, _: &Options) -> Result<()> {
+    tools::install(sh, "debian", "solvers")?;
+    let mut output = String::new();
+    tools::tee(
+        cmd!(
+            sh,
+            "cargo test --locked --quiet --tests -- --ignored proof_"
+        ),
+        &mut output,
+    )?;
+    ensure!(
+        output.lines().any(ci::is_summary),
+        "no test matches the filter"
+    );
+    let check = tools::target(sh).join("debug/check");
+    cmd!(sh, "{check} prove --solver cvc5").run()?;
+    Ok(cmd!(
+        sh,
+        "{check} prove --solver z3 --without commit.acknowledged"
+    )
+    .run()?)
+}
+
+/// Limits the system calls and the datagrams of one write.
+fn counts(sh: &Shell, _: &Options) -> Result<()> {
+    tools::build_server(sh)?;
+    let program = tools::target(sh).join("debug/keepright");
+    tools::bench(sh, &["counts", &program.to_string_lossy(), "--check"])
 }
 
 /// Runs the two commands of the README without any earlier build.
@@ -105,7 +152,7 @@ fn fresh_clone(sh: &Shell, _: &Options) -> Result<()> {
 
 /// Simulates plans that no other commit is likely to have run.
 fn simulate(sh: &Shell, options: &str) -> Result<()> {
-    let seed = (u64::from_str_radix(&commit(sh)?[..8], 16)? << 20).to_string();
+    let seed = tools::seed_of_commit(sh)?;
     let checker = cmd!(sh, "cargo run --locked --release --bin check-server --");
     let simulate = checker.args(["simulate", "--seed", &seed]);
     Ok(simulate.args(options.split(' ')).run()?)

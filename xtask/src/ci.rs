@@ -1,37 +1,46 @@
-//! The steps that must pass before a change is merged. Those of `tidy` come first.
+//! The steps that must pass before a change is merged. They compile the workspace once.
+//! `candidate` has the slower checks.
 
 use crate::steps::{self, Options, Step};
-use crate::{tidy, tools};
-use anyhow::{Result, ensure};
+use crate::tools;
+use anyhow::Result;
 use std::path::PathBuf;
 use xshell::{Shell, cmd};
 
+/// The number of simulations that take about a minute of CPU time.
+const SIMULATIONS: &str = "400";
+
 const STEPS: &[Step] = &[
-    Step::new("clippy", clippy),
-    Step::new("doc", doc),
-    Step::new("build", |sh, _| {
-        Ok(cmd!(sh, "cargo test --locked --no-run").run()?)
-    }),
-    Step::new("server", |sh, _| tools::build_server(sh)),
+    Step::new("build", build),
     // Installations mostly wait, so they run during the build.
-    Step::new("install", install).starts_with("clippy"),
-    Step::new("book", |sh, _| tools::book_pages(sh)),
+    Step::new("tidy", |sh, _| {
+        Ok(sh.cmd(tools::this_program()?).arg("tidy").run()?)
+    })
+    .starts_with("build"),
+    Step::new("install", |sh, _| {
+        tools::install(sh, "debian", "solvers").map(drop)
+    })
+    .starts_with("build"),
     Step::new("smoke", smoke),
-    Step::new("counts", counts),
-    Step::new("instructions", |sh, _| tools::bench(sh, &["instructions"])),
-    Step::new("proof", proof),
-    Step::new("system", |sh, options| {
-        pytest(sh, options, "ci and not timing", "--numprocesses=3")
+    Step::new("check", |sh, options| checker(sh, options, "check", &[])),
+    Step::new("check-server", |sh, options| {
+        checker(sh, options, "check-server", &[])
     }),
-    // These tests measure pauses, so no other test runs beside them.
-    Step::new("timing", |sh, options| {
-        pytest(sh, options, "ci and timing", "--longest-pause=4")
+    Step::new("proof", |sh, options| {
+        checker(sh, options, "check", &["prove", "--solver=z3"])
     }),
-    Step::new("tests", tests),
-    Step::new("proof-tests", proof_tests),
-    Step::new("corpus", |sh, _| tools::corpus(sh, &["--only", "check"])),
-    // The steps after the build often wait, so the searches run beside them at low priority.
-    Step::new("searches", searches).starts_with("instructions"),
+    Step::new("simulation", |sh, options| {
+        let seed = tools::seed_of_commit(sh)?;
+        checker(
+            sh,
+            options,
+            "check-server",
+            &["simulate", "--runs", SIMULATIONS, "--seed", &seed],
+        )
+    }),
+    // These two steps often wait, so the ones above run beside them at low priority.
+    Step::new("client", client).starts_with("smoke"),
+    Step::new("tests", tests).starts_with("smoke"),
 ];
 
 /// Runs the selected steps, and ends with the summary of `cargo test`.
@@ -44,13 +53,21 @@ pub fn run(sh: &Shell, options: &Options) -> Result<()> {
         sh.set_var("RUSTC_WRAPPER", sh.current_dir().join(".ci/rustc"));
     }
 
+    // Clippy is also a compiler. A separate pass would check all dependencies again.
+    sh.set_var("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
+    sh.set_var("CLIPPY_ARGS", "-Dwarnings");
+
     let log = steps::log_path(sh, "ci", "tests")?;
     if options.runs("tests") {
         sh.write_file(&log, "")?;
     }
-    let result = steps::run(sh, "ci", &[tidy::STEPS, STEPS].concat(), options);
+    let result = steps::run(sh, "ci", STEPS, options);
     if options.runs("tests") {
-        for line in sh.read_file(log)?.lines().filter(|line| is_summary(line)) {
+        let output = sh.read_binary_file(log)?;
+        for line in String::from_utf8_lossy(&output)
+            .lines()
+            .filter(|line| is_summary(line))
+        {
             println!("{line}");
         }
     }
@@ -58,44 +75,38 @@ pub fn run(sh: &Shell, options: &Options) -> Result<()> {
 }
 
 /// Returns whether `line` is the summary of a test program that has run at least one test.
-fn is_summary(line: &str) -> bool {
+pub fn is_summary(line: &str) -> bool {
     line.starts_with("test result") && !line.contains(" 0 passed; 0 failed")
 }
 
-/// Returns the directory with the three programs. By default, the checkers come from the test
-/// build, and the server from its own build with the features of a release package.
+/// Builds and lints the tests, and collects the programs of that build under their usual names.
+fn build(sh: &Shell, _: &Options) -> Result<()> {
+    cmd!(sh, "cargo test --locked --no-run").run()?;
+    let built = tools::target(sh).join("debug");
+    let directory = sh.create_dir(built_programs(sh))?;
+    for name in ["check", "check-server", "keepright-under-test"] {
+        sh.copy_file(
+            built.join(name),
+            directory.join(name.trim_end_matches("-under-test")),
+        )?;
+    }
+    Ok(())
+}
+
+fn built_programs(sh: &Shell) -> PathBuf {
+    tools::target(sh).join("ci/programs")
+}
+
 fn programs(sh: &Shell, options: &Options) -> PathBuf {
     options
         .programs
         .clone()
-        .unwrap_or_else(|| tools::target(sh).join("debug"))
+        .unwrap_or_else(|| built_programs(sh))
 }
 
-fn clippy(sh: &Shell, options: &Options) -> Result<()> {
-    let more = options.keep_going.then_some("--keep-going");
-    cmd!(
-        sh,
-        "cargo clippy --locked --workspace --all-targets {more...} -- -D warnings"
-    )
-    .run()?;
-    Ok(cmd!(
-        sh,
-        "cargo clippy --locked --manifest-path xtask/Cargo.toml -- -D warnings"
-    )
-    .run()?)
-}
-
-fn doc(sh: &Shell, options: &Options) -> Result<()> {
-    let more = options.keep_going.then_some("--keep-going");
-    let _flags = sh.push_env("RUSTDOCFLAGS", "-D warnings");
-    Ok(cmd!(sh, "cargo doc --locked --workspace --no-deps {more...}").run()?)
-}
-
-fn install(sh: &Shell, _: &Options) -> Result<()> {
-    for name in ["solvers", "chromium", "valgrind"] {
-        tools::install(sh, "debian", name)?;
-    }
-    Ok(())
+fn checker(sh: &Shell, options: &Options, name: &str, arguments: &[&str]) -> Result<()> {
+    let program = programs(sh, options).join(name);
+    Ok(cmd!(sh, "nice -n 19 {program} {arguments...}").run()?)
 }
 
 /// Keeps the test of the other platforms up to date.
@@ -104,68 +115,17 @@ fn smoke(sh: &Shell, options: &Options) -> Result<()> {
     Ok(cmd!(sh, "python3 tests/smoke.py {programs}").run()?)
 }
 
-fn counts(sh: &Shell, options: &Options) -> Result<()> {
-    let program = programs(sh, options).join("keepright");
-    tools::bench(sh, &["counts", &program.to_string_lossy(), "--check"])
-}
-
-fn proof(sh: &Shell, options: &Options) -> Result<()> {
-    tools::install(sh, "debian", "solvers")?;
-    let check = programs(sh, options).join("check");
-    cmd!(sh, "{check} prove --solver cvc5").run()?;
-    cmd!(sh, "{check} prove --solver z3").run()?;
-    Ok(cmd!(
-        sh,
-        "{check} prove --solver z3 --without commit.acknowledged"
-    )
-    .run()?)
-}
-
-fn pytest(sh: &Shell, options: &Options, markers: &str, option: &str) -> Result<()> {
+/// Runs kazoo on three processes, and kills the leader and then all servers.
+fn client(sh: &Shell, options: &Options) -> Result<()> {
     let programs = format!("--programs={}", programs(sh, options).display());
-    tools::pytest(sh, &[&programs, "-m", markers, option])
+    tools::pytest(sh, &[&programs, "servers/test_session.py"])
 }
 
 fn tests(sh: &Shell, options: &Options) -> Result<()> {
     let more = options.keep_going.then_some("--no-fail-fast");
-    let mut output = String::new();
-    let result = tools::tee(cmd!(sh, "cargo test --locked {more...}"), &mut output);
-    sh.write_file(steps::log_path(sh, "ci", "tests")?, output)?;
-    result
-}
-
-/// Runs the tests that `cargo test` ignores because they need a solver.
-fn proof_tests(sh: &Shell, _: &Options) -> Result<()> {
-    tools::install(sh, "debian", "solvers")?;
-    let mut output = String::new();
-    tools::tee(
-        cmd!(
-            sh,
-            "cargo test --locked --quiet --tests -- --ignored proof_"
-        ),
-        &mut output,
-    )?;
-    ensure!(output.lines().any(is_summary), "no test matches the filter");
-    Ok(())
-}
-
-fn searches(sh: &Shell, options: &Options) -> Result<()> {
-    let check = programs(sh, options).join("check");
-    let server = programs(sh, options).join("check-server");
-    let commands = [
-        // The default searches can lack a witness that the full suite has.
-        cmd!(sh, "nice -n 19 {check}"),
-        cmd!(sh, "nice -n 19 {server}"),
-        cmd!(sh, "nice -n 19 {check} --all --verbose"),
-        cmd!(sh, "nice -n 19 {server} --all --verbose"),
-        cmd!(sh, "nice -n 19 {server} simulate --runs 1000"),
-    ];
-    // A failure must not hide the results of the later searches.
-    let errors: Vec<_> = commands
-        .iter()
-        .filter_map(|command| command.run().err())
-        .map(|error| error.to_string())
-        .collect();
-    ensure!(errors.is_empty(), "{}", errors.join("\n"));
-    Ok(())
+    // Many tests wait for servers, so each core runs two.
+    let threads = 2 * std::thread::available_parallelism()?.get();
+    Ok(cmd!(sh, "cargo test --locked {more...}")
+        .env("RUST_TEST_THREADS", threads.to_string())
+        .run()?)
 }

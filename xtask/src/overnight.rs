@@ -33,9 +33,6 @@ const STEPS: &[Step] = &[
     Step::new("mutants", |sh, options| both(sh, options, "mutants")),
     Step::new("liveness", |sh, options| both(sh, options, "live")),
     Step::new("walks", |sh, options| check_server(sh, options, "simulate")),
-    Step::new("mixed", |sh, options| {
-        check_server(sh, options, "simulate --with mixed")
-    }),
     Step::new("corruption", |sh, options| {
         pytest(sh, options, "servers/test_corruption.py --rounds=200")
     }),
@@ -50,7 +47,9 @@ const STEPS: &[Step] = &[
     Step::new("upgrade", |sh, options| {
         pytest(sh, options, "servers/test_upgrade.py")
     }),
-    Step::new("migration", |sh, options| pytest(sh, options, "migration")),
+    Step::new("replacement", |sh, options| {
+        pytest(sh, options, "replacement")
+    }),
     Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
     Step::new("mutation", mutation),
 ];

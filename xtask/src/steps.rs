@@ -99,7 +99,7 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         .iter()
         .find(|step| options.child.as_deref() == Some(step.name))
     {
-        return (step.action)(sh, options);
+        return timed(step.name, || (step.action)(sh, options));
     }
     let selected = || steps.iter().filter(|step| options.selects(step.name));
     if options.list {
@@ -130,9 +130,11 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
             print!("{}", String::from_utf8_lossy(&fs::read(&job.log)?));
             result
         } else if step.mode == Mode::Logged {
-            Job::start(sh, task, step.name, options)?.wait()
+            timed(step.name, || {
+                Job::start(sh, task, step.name, options)?.wait()
+            })
         } else {
-            (step.action)(sh, options)
+            timed(step.name, || (step.action)(sh, options))
         };
         if let Err(error) = result {
             println!("FAILED: {}: {error:#}", step.name);
@@ -164,6 +166,30 @@ pub fn log_path(sh: &Shell, task: &str, step: &str) -> Result<PathBuf> {
     Ok(directory.join(Path::new(step).with_extension("log")))
 }
 
+/// Runs a step, and prints its duration and the CPU time of its commands.
+fn timed(name: &str, action: impl FnOnce() -> Result<()>) -> Result<()> {
+    let start = Instant::now();
+    let before = cpu_seconds();
+    let result = action();
+    let cpu = before
+        .zip(cpu_seconds())
+        .map(|(before, after)| format!(", with {} CPU s", after - before));
+    println!(
+        "--- {name} took {}{}",
+        elapsed(start),
+        cpu.unwrap_or_default()
+    );
+    result
+}
+
+/// Returns the CPU time of all finished commands on Linux (`cutime` and `cstime` in proc(5)).
+fn cpu_seconds() -> Option<u64> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    let fields = stat.rsplit_once(") ")?.1.split(' ').skip(13).take(2);
+    let ticks: Option<u64> = fields.map(|it| it.parse::<u64>().ok()).sum();
+    Some(ticks? / 100)
+}
+
 fn elapsed(start: Instant) -> String {
     let seconds = start.elapsed().as_secs();
     format!("{} min {:02} s", seconds / 60, seconds % 60)
@@ -182,6 +208,7 @@ impl Job {
         let file = File::create(&log)?;
         let mut command = Command::new(tools::this_program()?);
         command.args([task, "--child", name]);
+        command.args(options.keep_going.then_some("--keep-going"));
         if let Some(programs) = &options.programs {
             command.arg("--programs").arg(programs);
         }

@@ -7,6 +7,10 @@ use xshell::{Shell, cmd};
 
 pub const STEPS: &[Step] = &[
     Step::new("format", format),
+    Step::new("xtask", |sh, _| {
+        let clippy = cmd!(sh, "cargo clippy --locked --manifest-path xtask/Cargo.toml");
+        Ok(clippy.args(["--", "-Dwarnings"]).run()?)
+    }),
     Step::new("python", python),
     Step::new("structure", |sh, _| {
         Ok(cmd!(sh, "python3 tests/structure.py").run()?)

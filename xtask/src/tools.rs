@@ -22,6 +22,16 @@ pub fn this_program() -> Result<PathBuf> {
     Ok(env::current_exe()?.with_file_name("xtask"))
 }
 
+/// Returns a first seed for the simulator that no other commit is likely to have. Outside a
+/// repository, it is zero.
+pub fn seed_of_commit(sh: &Shell) -> Result<String> {
+    let commit = cmd!(sh, "git rev-parse HEAD")
+        .ignore_stderr()
+        .read()
+        .unwrap_or_default();
+    Ok((u64::from_str_radix(commit.get(..8).unwrap_or("0"), 16)? << 20).to_string())
+}
+
 /// Returns whether a program is on the `PATH`.
 pub fn exists(program: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();

@@ -102,7 +102,6 @@ DEBIAN = {
     "perf": {"perf": "linux-perf"},
     "postgresql": {"/usr/share/doc/postgresql": "postgresql"},
     "solvers": {"z3": "z3", "cvc5": "cvc5"},
-    "valgrind": {"valgrind": "valgrind"},
     "zookeeper-tests": {
         "/usr/share/java/bcpkix.jar": "libbcpkix-java",
         "/usr/share/java/commons-collections4.jar": "libcommons-collections4-java",

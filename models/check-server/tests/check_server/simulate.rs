@@ -22,7 +22,8 @@ fn failure_is_shrunk_and_can_be_repeated_and_replayed() {
     let file = directory.path().join("run.json");
     let file = file.display();
     let (found, code) = check(&format!(
-        "simulate --mutant no_trunc --only consistency --save {file}"
+        "simulate --mutant no_trunc --only consistency --with Isolation \
+         --without servers,limited,sites,applications --save {file}"
     ));
     assert_eq!(code, Some(0), "{found}");
     let broken = found
