@@ -19,6 +19,10 @@ use std::{fs, io};
 /// The time that a server has to respond in a session.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The error for an operator's request that a server has rejected with `NoAuth`.
+pub const NOT_SUPERUSER: &str =
+    "permission denied; authenticate as a superuser with --auth, --tls-cert or --kerberos";
+
 #[derive(Clone, clap::Args)]
 #[command(next_help_heading = "Global options", next_display_order = 100)]
 pub struct Global {
@@ -174,10 +178,7 @@ impl Login {
         let result = work(&session);
         session.close();
         result.map_err(|error| match error.downcast_ref() {
-            Some(RequestError::Rejected(ErrorCode::NoAuth)) => anyhow!(
-                "permission denied; authenticate with --auth, --tls-cert or --kerberos as the \
-                 superuser, or as a user who may write /zookeeper/config"
-            ),
+            Some(RequestError::Rejected(ErrorCode::NoAuth)) => anyhow!(NOT_SUPERUSER),
             _ => error,
         })
     }

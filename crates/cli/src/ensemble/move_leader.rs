@@ -1,6 +1,6 @@
 //! `keepright move-leader`: transfers leadership to another server.
 
-use crate::options::{Global, Hosts};
+use crate::options::{Global, Hosts, NOT_SUPERUSER};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::status;
 use keepright_client::{RequestError, Session};
@@ -15,8 +15,7 @@ One address is enough, as for `keepright status`. The leader steps down, and the
 server with the given ID, or any server that is caught up. As in every election, requests pause, but
 connections stay open. The command reports how long the pause lasted.
 
-The command requires the same permission as reconfig: you must be the superuser or have WRITE
-permission on /zookeeper/config.
+The command needs the credentials of a superuser.
 
 The leader rejects the request if there is no quorum, or if no other voter is caught up.
 
@@ -137,10 +136,7 @@ fn explain(error: RequestError, target: Option<u64>) -> anyhow::Error {
         return error.into();
     };
     match (code, target) {
-        (ErrorCode::NoAuth, _) => anyhow!(
-            "permission denied; authenticate with --auth or --tls-cert as the superuser, or as a \
-     user who may reconfigure the ensemble"
-        ),
+        (ErrorCode::NoAuth, _) => anyhow!(NOT_SUPERUSER),
         (ErrorCode::NewConfigNoQuorum, Some(id)) => {
             anyhow!("server {id} is not caught up with the leader; run `keepright status`")
         }

@@ -1,7 +1,7 @@
 //! `keepright upgrade`: shows and raises the ensemble version.
 
 use crate::ensemble::status::{self, cell, format_table};
-use crate::options::{Global, Hosts};
+use crate::options::{Global, Hosts, NOT_SUPERUSER};
 use anyhow::{Result, anyhow, bail, ensure};
 use keepright_client::status::versions::Versions;
 use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
@@ -17,8 +17,7 @@ This command cannot be undone, but it is safe to repeat. It raises the ensemble 
 transaction, and clients stay connected. The leader rejects it unless all voters and observers are
 up to date and support the new version.
 
-The command requires the same permission as reconfig: you must be the superuser or have WRITE
-permission on /zookeeper/config.
+The command needs the credentials of a superuser.
 
 Exit codes:
   0  the ensemble has the new version
@@ -132,10 +131,7 @@ fn explain(error: RequestError, to: EnsembleVersion) -> anyhow::Error {
         return anyhow!("the outcome is unknown ({error}); repeat the command");
     };
     let problem = match code {
-        ErrorCode::NoAuth => {
-            "permission denied; authenticate with --auth or --tls-cert as the superuser, or as a \
-             user who may reconfigure the ensemble"
-        }
+        ErrorCode::NoAuth => NOT_SUPERUSER,
         ErrorCode::BadVersion => "a member does not support it; run `keepright upgrade status`",
         ErrorCode::NewConfigNoQuorum => "a member is not up to date; run `keepright status`",
         ErrorCode::DataInconsistency => "the trees of the servers differ; see the leader's log",

@@ -14,7 +14,7 @@ The client is disconnected at once, and cannot resume the session. The command t
 the session timeout until the session has expired, so that the client cannot still rely on a lock.
 Most applications then open a new session, so set a limit first.
 
-You must be the superuser or have WRITE permission on /zookeeper/config.
+The command needs the credentials of a superuser.
 
 Example:
   keepright end-session one.example.org 0x1a3f09c51e70001 --auth super.txt";

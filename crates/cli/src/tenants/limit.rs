@@ -14,7 +14,7 @@ const HELP: &str = "\
 The limits apply at once, and the tenant's other limits stay. All clients of a tenant share its
 limits. A rate delays requests. Too many watches or ephemerals fail with OperationTimeout.
 
-You must be the superuser or have WRITE permission on /zookeeper/config.
+The command needs the credentials of a superuser.
 
 Examples:
   keepright limit set one.example.org /storm --writes 200 --auth super.txt

@@ -430,9 +430,12 @@ fn only_pages_with_paths_or_sessions_check_the_host_name() {
 }
 
 #[test]
-fn a_user_who_owns_the_root_can_download_a_snapshot() {
+fn only_the_superuser_downloads_a_snapshot_or_sheds_connections() {
     let port = free_port();
-    let mut server = Server::start(&format!("admin.serverPort={port}\n"));
+    let digest = AuthId::digest(b"super:test").id;
+    let mut server = Server::start(&format!(
+        "admin.serverPort={port}\nDigestAuthenticationProvider.superDigest={digest}\n"
+    ));
     assert!(
         server
             .client()
@@ -440,16 +443,16 @@ fn a_user_who_owns_the_root_can_download_a_snapshot() {
             .result
             .is_ok()
     );
-    let download = |user| {
-        let header = format!("Authorization: digest {user}\r\n");
-        ask_with(port, "GET /commands/snapshot?streaming=true", &header)
-    };
-    assert_eq!(ask(port, "GET /commands/snapshot").0, 401);
-    assert_eq!(download("root:x").0, 403, "the open ACL is the default");
-    let acl = format!("digest:{}:cdrwa", AuthId::digest(b"root:x").id);
+    let send = |request, user| ask_with(port, request, &format!("Authorization: {user}\r\n"));
+    let owner = AuthId::digest(b"root:x").id;
+    let acl = format!("digest:{owner}:cdrwa,ip:127.0.0.1:cdrwa");
     shell(&server, &["setAcl", "/", &acl]);
-    assert_eq!(download("root:y").0, 403);
-    let (status, body) = download("root:x");
+    for request in ["GET /commands/snapshot", "POST /commands/shed"] {
+        assert_eq!(ask(port, request).0, 401);
+        let users = ["ip", "digest root:x", "digest super:guess"];
+        assert_eq!(users.map(|it| send(request, it).0), [401, 403, 403]);
+    }
+    let (status, body) = send("GET /commands/snapshot?streaming=true", "digest super:test");
     assert!(status == 200 && body.contains("ZKSN") && body.contains("/important"));
 }
 

@@ -8,7 +8,7 @@ use crate::port::auth::{AUTH_FAILURE_DELAY, audit};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, StatusCode};
-use keepright_wire::znode::{AuthId, Perms};
+use keepright_wire::znode::Identities;
 use std::net::IpAddr;
 
 /// The suffixes of names that no public name server resolves.
@@ -50,17 +50,17 @@ pub(super) fn is_own_host(config: &Config, headers: &HeaderMap) -> bool {
         || names.any(|it| it == "*" || it.eq_ignore_ascii_case(&host))
 }
 
-/// Checks that a request comes from an administrator, and logs the decision.
+/// Checks that a request comes from a superuser, and logs the decision.
 ///
-/// As in ZooKeeper, that is the superuser, or a user who has all permissions on the root. An entry
-/// for everyone does not count, because it is the default.
+/// Unlike in ZooKeeper, the ACL of the root grants nothing (D54). It does not cover the znodes
+/// below it, so it must not decide who reads them.
 pub(super) async fn authorize(
     port: &ClientPort,
     headers: &HeaderMap,
     requester: Requester,
     operation: &str,
 ) -> Result<(), Rejection> {
-    let user = administrator(port, headers, requester).await;
+    let user = superuser(port, headers, requester);
     let client = requester.address;
     match &user {
         _ if port.config().audit => audit::on_command(client, user.as_deref().ok(), operation, "/"),
@@ -73,9 +73,9 @@ pub(super) async fn authorize(
     user.map(drop)
 }
 
-/// Returns the administrator's name. The credentials must not be weaker than those that the client
+/// Returns the superuser's name. The credentials must not be weaker than those that the client
 /// port requires.
-async fn administrator(
+fn superuser(
     port: &ClientPort,
     headers: &HeaderMap,
     requester: Requester,
@@ -86,16 +86,13 @@ async fn administrator(
         return forbid("this server requires TLS from clients; set admin.forceHttps=true");
     }
     let header = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);
-    let id = match header.unwrap_or_default() {
-        [b'i', b'p', ..] => AuthId::ip(requester.address),
-        header => match header.strip_prefix(b"digest ") {
-            Some(_) if security.no_digest => return forbid("the scheme digest is disabled"),
-            Some(password) => security.digest.identify(password),
-            None => {
-                let problem = "this command needs the header `Authorization: digest USER:PASSWORD`";
-                return Err((StatusCode::UNAUTHORIZED, problem.to_owned()));
-            }
-        },
+    let id = match header.unwrap_or_default().strip_prefix(b"digest ") {
+        Some(_) if security.no_digest => return forbid("the scheme digest is disabled"),
+        Some(password) => security.digest.identify(password),
+        None => {
+            let problem = "this command needs the header `Authorization: digest USER:PASSWORD`";
+            return Err((StatusCode::UNAUTHORIZED, problem.to_owned()));
+        }
     };
     // Every client also has an identity of the scheme `ip`.
     let enforced = &security.enforced;
@@ -103,17 +100,9 @@ async fn administrator(
         return forbid("enforce.auth.schemes requires another scheme");
     }
     let name = crate::port::identity(&id);
-    let is_super = id.scheme == "digest" && security.super_digest.as_ref() == Some(&id.id);
-    let owns_root = port.status().await.is_some_and(|status| {
-        let entries = status.tree.node("/").map(|it| it.acl.to_vec());
-        let mut entries = entries.unwrap_or_default();
-        entries.retain(|it| it.perms == Perms::ALL && it.who != AuthId::anyone());
-        let ids = [id].into_iter().collect();
-        !entries.is_empty() && keepright_wire::znode::acl::permits(&entries, Perms::ADMIN, &ids)
-    });
-    if !is_super && !owns_root {
+    if !Identities::from_iter(security.identities(id)).is_superuser() {
         return forbid(
-            "this user is not the superuser, and the ACL of / does not name it with cdrwa",
+            "this command needs the superuser that superDigest or superDigestAuthFile names",
         );
     }
     Ok(name)

@@ -1,4 +1,4 @@
-//! `GET /commands/snapshot`: sends a snapshot of the tree to an administrator, as ZooKeeper does.
+//! `GET /commands/snapshot`: sends a snapshot of the tree to a superuser, as ZooKeeper does.
 //!
 //! Spec: `spec/server/monitoring.md`. Differs from ZooKeeper: D54 in `spec/deviations.toml`.
 

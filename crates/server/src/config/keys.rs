@@ -172,7 +172,7 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// Enables TTL znodes.
         "extendedTypesEnabled": Switch => config.service.extended_types,
             default "`false`", zookeeper "property";
-        /// If `yes`, disables all ACL checks. Prefer a
+        /// If `yes`, disables all ACL checks, so that every session is a superuser. Prefer a named
         /// [superuser](../operators/authentication.md#superusers) to regain access.
         "skipACL": Other(values::skip_acl) => config.skip_acl,
             default "`no`", zookeeper "property";

@@ -11,6 +11,7 @@ use crate::config::parser::Parser;
 use crate::config::sasl::Mechanism;
 use crate::config::values;
 use keepright_security::tls::{ClientAuth, Tls, TlsProtocols};
+use keepright_wire::znode::AuthId;
 use std::collections::BTreeSet;
 
 /// The authentication and TLS settings for clients.
@@ -246,6 +247,20 @@ impl Parser {
 }
 
 impl Security {
+    /// Returns the identities of a client that has authenticated as `id`. They include that of a
+    /// superuser if the configuration names `id` as one. All ports decide this here.
+    pub(crate) fn identities(&self, id: AuthId) -> Vec<AuthId> {
+        let is_named = |name: &Option<String>| name.as_ref() == Some(&id.id);
+        let superuser = match id.scheme.as_str() {
+            "digest" => is_named(&self.super_digest).then(AuthId::superuser),
+            "sasl" => self.super_users.contains(&id.id).then(AuthId::superuser),
+            // As in ZooKeeper, this identity repeats the subject.
+            "x509" => is_named(&self.super_subject).then(|| AuthId::new("super", id.id.clone())),
+            _ => None,
+        };
+        superuser.into_iter().chain([id]).collect()
+    }
+
     /// Returns whether TLS connections request client certificates.
     pub fn asks_certificates(&self) -> bool {
         let has_port = self.secure_port.is_some() || self.port_unification;

@@ -8,13 +8,12 @@
 use super::state::Transfer;
 use crate::Service;
 use crate::reconfig::{self, EnsembleStatus};
-use crate::requests::prepare::{self, Requester};
+use crate::requests::prepare::Requester;
 use crate::state::ServingRole;
 use keepright_types::ServerId;
-use keepright_wire::znode::{CONFIG, ErrorCode, Perms, Tree};
+use keepright_wire::znode::{ErrorCode, Tree};
 
-/// Validates a transfer to the server `to`, or to any synchronized voter. The request needs the
-/// same permission as a reconfiguration.
+/// Validates a transfer to the server `to`, or to any synchronized voter.
 pub(crate) fn validate(
     tree: &Tree,
     requester: Requester,
@@ -24,8 +23,7 @@ pub(crate) fn validate(
     let Some(configured) = &requester.config.members else {
         return Err(ErrorCode::Unimplemented); // The server is standalone.
     };
-    let node = tree.node(CONFIG).ok_or(ErrorCode::NoNode)?;
-    prepare::permit(&node, Perms::WRITE, requester)?;
+    requester.require_superuser()?;
     if ensemble.is_changing {
         return Err(ErrorCode::ReconfigInProgress);
     }

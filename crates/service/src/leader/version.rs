@@ -5,7 +5,7 @@
 
 use super::state::LeaderState;
 use crate::payload::internal_txn;
-use crate::reconfig::{self, EnsembleStatus};
+use crate::reconfig::EnsembleStatus;
 use crate::requests::prepare::Requester;
 use crate::sessions::secret::{self};
 use crate::{Config, Env, version};
@@ -46,7 +46,7 @@ impl LeaderState {
         ensemble: &EnsembleStatus,
         to: EnsembleVersion,
     ) -> Result<TxnBody, ErrorCode> {
-        reconfig::permit(&self.tree, requester)?;
+        requester.require_superuser()?;
         if to == version::of_tree(&self.tree) {
             return Ok(TxnBody::Error(None)); // The operator can repeat the request.
         }

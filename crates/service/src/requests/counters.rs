@@ -26,8 +26,8 @@ pub(crate) fn raise(
     let node = prepare::valid_node(tree, &path)?;
     // An exhausted counter stops the writes of all clients, and nothing can lower it again. The
     // creator of a znode needs no permission, because it also chooses the ACL.
-    if node.czxid != zxid && !requester.auth.is_superuser() {
-        return Err(ErrorCode::NoAuth);
+    if node.czxid != zxid {
+        requester.require_superuser()?;
     }
     if node.is_ephemeral() {
         return Err(ErrorCode::NoChildrenForEphemerals);

@@ -45,6 +45,17 @@ pub struct Requester<'a> {
     pub config: &'a Config,
 }
 
+impl Requester<'_> {
+    /// Fails with `NoAuth` unless the client is a superuser. Each operator's request needs this,
+    /// except for ZooKeeper's reconfig. No ACL grants it, because clients can change ACLs.
+    pub(crate) fn require_superuser(self) -> Result<(), ErrorCode> {
+        self.auth
+            .is_superuser()
+            .then_some(())
+            .ok_or(ErrorCode::NoAuth)
+    }
+}
+
 /// Validates an operation against `tree` and returns its transaction, or the error for the client.
 ///
 /// # Errors
@@ -72,7 +83,7 @@ pub fn operation(
             if path == CONFIG && agreed(tree).is_some() {
                 return Err(ErrorCode::BadArguments); // The znode defines the membership (D65).
             }
-            protect_limits(tree, requester, &path, &data)?;
+            protect_limits(requester, &path, &data)?;
             let bytes = data.len() as i64 - node.data.len() as i64;
             stay_within_quota(tree, requester, &path, Growth { count: 0, bytes })?;
             Ok(TxnBody::SetData {
@@ -86,7 +97,7 @@ pub fn operation(
             let acl = stored_acl(&acl, requester)?;
             let node = valid_node(tree, &path)?;
             permit(&node, Perms::ADMIN, requester)?;
-            protect_limits(tree, requester, &path, &[])?;
+            protect_limits(requester, &path, &[])?;
             Ok(TxnBody::SetAcl {
                 version: next_version(node.aversion, version)?,
                 path,
@@ -195,7 +206,7 @@ pub(crate) fn create(
         let _ = write!(path, "{sequence:010}"); // Writing to a string cannot fail.
     }
     validate(&path)?;
-    protect_limits(tree, requester, &path, &data)?;
+    protect_limits(requester, &path, &data)?;
     if tree.contains(&path) {
         return Err(ErrorCode::NodeExists);
     }
@@ -240,18 +251,13 @@ fn lifetime(config: &Config, mode: CreateMode) -> Result<(Lifetime, bool), Error
     })
 }
 
-/// Lets only an operator change the limits of tenants, and only to valid `data`. ACLs cannot ensure
+/// Lets only a superuser change the limits of tenants, and only to valid `data`. ACLs cannot ensure
 /// this, because every client may create and delete the children of `/zookeeper`.
-fn protect_limits(
-    tree: &Tree,
-    requester: Requester,
-    path: &str,
-    data: &[u8],
-) -> Result<(), ErrorCode> {
+fn protect_limits(requester: Requester, path: &str, data: &[u8]) -> Result<(), ErrorCode> {
     // A child would prevent the deletion of the znode.
     let rest = path.strip_prefix(LIMITS_PATH);
     if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
-        crate::reconfig::permit(tree, requester)?;
+        requester.require_superuser()?;
         Limits::parse(data).map_err(|_| ErrorCode::BadArguments)?;
     }
     Ok(())
@@ -284,7 +290,7 @@ pub(crate) fn delete(
     permit(&parent, Perms::DELETE, requester)?;
     let node = visible::node(tree, &path).ok_or(ErrorCode::NoNode)?;
     next_version(node.version, version)?;
-    protect_limits(tree, requester, &path, &[])?;
+    protect_limits(requester, &path, &[])?;
     if node.num_children > 0 {
         return Err(ErrorCode::NotEmpty);
     }

@@ -8,8 +8,8 @@
 
 use crate::leader::state::{LeaderState, Queued};
 use crate::requests::prepare::Requester;
-use crate::{Env, Service, reconfig};
-use keepright_wire::znode::{ErrorCode, SessionId, Tree};
+use crate::{Env, Service};
+use keepright_wire::znode::{ErrorCode, SessionId};
 use stateright::actor::Id;
 
 /// The error of a transaction that closes the connection of a revoked session.
@@ -25,7 +25,7 @@ impl LeaderState {
         session: SessionId,
     ) -> Result<(), ErrorCode> {
         let is_open = self.tree.sessions().contains_key(&session);
-        validate(&self.tree, requester, session, is_open)?;
+        validate(requester, session, is_open)?;
         let is_new = !self.expiry.is_revoked(session);
         if is_new {
             log(env, requester, session);
@@ -56,20 +56,15 @@ impl Service {
             is_local: self.local.contains(connection.session),
             config: env.config,
         };
-        validate(&self.tree, requester, session, true)?;
+        validate(requester, session, true)?;
         log(env, requester, session);
         self.expire_local(env, session);
         Ok(())
     }
 }
 
-fn validate(
-    tree: &Tree,
-    requester: Requester,
-    session: SessionId,
-    is_open: bool,
-) -> Result<(), ErrorCode> {
-    reconfig::permit(tree, requester)?;
+fn validate(requester: Requester, session: SessionId, is_open: bool) -> Result<(), ErrorCode> {
+    requester.require_superuser()?;
     if session == requester.session {
         return Err(ErrorCode::BadArguments);
     } else if !is_open {

@@ -49,6 +49,33 @@ fn leader_hands_over_once_when_the_request_is_committed() {
 }
 
 #[test]
+fn no_acl_permits_an_operators_request() {
+    let (mut harness, superuser) = harness();
+    let limits = crate::tenants::LIMITS_PATH;
+    let open_config = Request::SetAcl {
+        path: keepright_wire::znode::CONFIG.into(),
+        acl: keepright_wire::znode::acl::open_unsafe().to_vec(),
+        version: -1,
+    };
+    let open_limits = with_data(create(limits, CreateMode::Persistent), Data::default());
+    for request in [open_config, open_limits] {
+        harness.call(&superuser, 1, request).unwrap();
+    }
+    let client = harness.connect(3, 2);
+    let session = superuser.session;
+    let to = keepright_types::version::Build::CURRENT.latest;
+    let requests = [
+        Request::RaiseVersion { to },
+        set(limits, "writes=1 /", -1),
+        delete(limits),
+        Request::EndSession { session },
+        ANY,
+    ];
+    let errors = requests.map(|request| harness.call(&client, 1, request).err());
+    assert_eq!(errors, [Some(ErrorCode::NoAuth); 5]);
+}
+
+#[test]
 fn transfer_fails_without_a_successor_or_permission() {
     let (mut harness, client) = harness();
     let other_client = harness.connect(3, 2);

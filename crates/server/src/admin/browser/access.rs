@@ -76,12 +76,7 @@ fn digest_identities(config: &Config, headers: &HeaderMap) -> Result<Vec<AuthId>
         return Err(Rejection::new(StatusCode::BAD_REQUEST, reason));
     };
     let id = config.security.digest.identify(&credentials);
-    let is_super = config.security.super_digest.as_ref() == Some(&id.id);
-    Ok(is_super
-        .then(AuthId::superuser)
-        .into_iter()
-        .chain([id])
-        .collect())
+    Ok(config.security.identities(id))
 }
 
 #[cfg(test)]

@@ -165,9 +165,7 @@ impl<'a> Authenticator<'a> {
         let auth_ids = match scheme {
             "digest" if !auth.is_null() && !self.security.no_digest => {
                 let id = self.security.digest.identify(auth);
-                let is_super = self.security.super_digest.as_ref() == Some(&id.id);
-                let superuser = is_super.then(AuthId::superuser);
-                superuser.into_iter().chain([id]).collect()
+                self.security.identities(id)
             }
             owner::SCHEME if owner::accepts(self.security, self.from.ip(), auth) => {
                 vec![AuthId::superuser(), AuthId::new(scheme, "dataDir")]
@@ -189,10 +187,8 @@ impl<'a> Authenticator<'a> {
             Ok((token, None)) => (Vec::new(), respond(token)),
             Ok((token, Some(user))) => {
                 tracing::debug!(client = %self.from, ?user, "SASL authentication succeeded");
-                let is_super = self.security.super_users.contains(&user);
-                let superuser = is_super.then(AuthId::superuser);
-                let ids = [AuthId::new("sasl", user)].into_iter().chain(superuser);
-                (ids.collect(), respond(token))
+                let ids = self.security.identities(AuthId::new("sasl", user));
+                (ids, respond(token))
             }
             Err(error) => {
                 let required = self.security.enforced.contains("sasl");

@@ -165,10 +165,9 @@ fn count_plaintext(port: &ClientPort, from: SocketAddr) {
 
 /// Returns the identities that a certificate subject grants.
 fn identities(port: &ClientPort, subject: String) -> Vec<AuthId> {
-    let is_super = port.config.security.super_subject.as_ref() == Some(&subject);
-    let superuser = is_super.then(|| AuthId::new("super", subject.clone()));
-    let id = AuthId::new("x509", subject);
-    superuser.into_iter().chain([id]).collect()
+    port.config
+        .security
+        .identities(AuthId::new("x509", subject))
 }
 
 /// Serves an established stream. `auth_ids` holds the identities from the TLS handshake, and is

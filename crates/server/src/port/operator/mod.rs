@@ -20,7 +20,7 @@ use keepright_storage::Layout;
 use keepright_storage::backup::{self, Source};
 use keepright_types::Zxid;
 use keepright_wire::jute::{self, Reply, Response};
-use keepright_wire::znode::{AuthId, ErrorCode};
+use keepright_wire::znode::{AuthId, ErrorCode, Identities};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -161,7 +161,7 @@ async fn authorize(
         Command::Purge { .. } => ("purgeHistory", "/", false),
         Command::Shed { .. } => ("shedConnections", "/", false),
     };
-    let result = if !ids.iter().any(|it| it.scheme == "super") {
+    let result = if !Identities::from_iter(ids.iter().cloned()).is_superuser() {
         on_denied(port).await;
         Err(Failure {
             kind: FailureKind::Denied,

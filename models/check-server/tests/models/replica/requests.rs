@@ -113,7 +113,8 @@ pub fn check_typing_errors(random: &mut Random) -> Outcome {
 
 /// Checks the result of a reconfiguration, and the number of ticks for which it waits.
 pub fn check_reconfiguration(random: &mut Random) -> Outcome {
-    let (mut bench, now, is_permitted) = leader(random);
+    let (mut bench, now, rights) = leader(random);
+    let is_permitted = rights.is_superuser || rights.may_write_config;
     let (mut request, next) = now.request(random);
     let before = bench.shown();
     let version = before.1.0 as i64;
@@ -188,14 +189,14 @@ pub fn check_reconfiguration(random: &mut Random) -> Outcome {
 
 /// Checks the result of a leadership transfer, and which servers yield.
 pub fn check_transfer(random: &mut Random) -> Outcome {
-    let (mut bench, now, is_permitted) = leader(random);
+    let (mut bench, now, rights) = leader(random);
     let to = (!random.one_in(3)).then(|| ServerId(random.below(7) as u64));
     let status = bench.log.status.clone();
     let followers = now.voters().difference(&ServerSet::of(ME));
     let candidates = to.map_or(followers.clone(), ServerSet::of);
     let error = first_error(&[
         (bench.config.members.is_none(), Unimplemented),
-        (!is_permitted, NoAuth),
+        (!rights.is_superuser, NoAuth),
         (status.is_changing, ReconfigInProgress),
         (!candidates.difference(&followers).is_empty(), BadArguments),
         (
@@ -219,8 +220,15 @@ pub fn check_transfer(random: &mut Random) -> Outcome {
     Ok(())
 }
 
-/// Generates a leader with a client. Also returns its list, and whether the client may change it.
-fn leader(random: &mut Random) -> (Bench, List, bool) {
+/// The rights of a generated client.
+struct Rights {
+    is_superuser: bool,
+    /// Whether the ACL of `/zookeeper/config` gives it the WRITE permission.
+    may_write_config: bool,
+}
+
+/// Generates a leader with a client. Also returns its list, and the rights of the client.
+fn leader(random: &mut Random) -> (Bench, List, Rights) {
     let mut list = List::valid(random);
     let mut bench = Bench::new(random.mostly(&*list.text(), 40, &[""]));
     bench.log.epoch = Epoch(random.mostly(1, 4, &[0xab, 0x1000_0000]));
@@ -247,11 +255,11 @@ fn leader(random: &mut Random) -> (Bench, List, bool) {
     bench.connect(ids.into_iter().flatten().collect());
     change_status(random, &mut bench);
     bench.log.status.is_changing = random.one_in(20);
-    (
-        bench,
-        list,
-        is_superuser || is_named && perms.intersects(Perms::WRITE),
-    )
+    let rights = Rights {
+        is_superuser,
+        may_write_config: is_named && perms.intersects(Perms::WRITE),
+    };
+    (bench, list, rights)
 }
 
 fn change_status(random: &mut Random, Bench { log, .. }: &mut Bench) {
