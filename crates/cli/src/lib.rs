@@ -26,7 +26,6 @@ use ensemble::ready;
 use ensemble::set_members;
 use ensemble::status;
 use ensemble::version;
-use history::undo;
 use keepright_platform::console;
 use keepright_platform::errln;
 use options::Global;
@@ -58,7 +57,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Change the ensemble", "move-leader set-members upgrade"),
     (
         "Protect the data",
-        "backup backups restore history undo purge-history fsck dump reset-data",
+        "backup backups restore history purge-history fsck dump reset-data",
     ),
     ("Other commands", "idle completions man"),
 ];
@@ -139,9 +138,6 @@ enum Command {
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
     },
-    /// Restore a subtree to an earlier state while the ensemble serves (experimental).
-    #[command(after_help = undo::HELP)]
-    Undo(undo::Options),
     /// List the changes to a znode or a subtree, or follow them as a feed.
     #[command(after_help = history::HELP)]
     History(history::Options),
@@ -285,7 +281,6 @@ fn run(command: Command, global: &Global, log_filter: &log::Filter) -> anyhow::R
         Command::Backups(it) => backup_series::run(&it, global)?,
         Command::Idle => runtime()?.block_on(idle())?,
         Command::Restore(it) => restore::run(&it, global)?,
-        Command::Undo(it) => undo::run(&it, global)?,
         Command::Completions { shell } => docs::print_completions(Arguments::command(), shell),
         Command::Man { dir } => docs::write_man_pages(Arguments::command(), &dir)?,
     }

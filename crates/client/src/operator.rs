@@ -72,8 +72,8 @@ pub enum Command {
     },
     /// Sends the list of each known [`Writer`].
     Writers,
-    /// Sends the [`Settings`].
-    Settings,
+    /// Sends the ids of the voters and the observers.
+    Members,
     /// Deletes the history, and sends the zxid up to which it is gone.
     Purge {
         /// The zxid that the server must first apply.
@@ -95,19 +95,6 @@ pub struct Writer {
     pub address: std::net::IpAddr,
     /// Its identities, such as `digest:ann`.
     pub users: Vec<String>,
-}
-
-/// The facts that a tool needs to predict whether its writes succeed, and to reach all servers.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Settings {
-    /// The ids of the voters and the observers.
-    pub members: Vec<u64>,
-    /// Whether hard quotas reject writes (`enforceQuota`).
-    pub enforces_quotas: bool,
-    /// Whether znodes may have a TTL (`extendedTypesEnabled`).
-    pub has_ttl: bool,
-    /// The bytes by which the logical size of the tree may grow, if the server knows the limit.
-    pub free_bytes: Option<u64>,
 }
 
 /// The reason why a server has not completed a command.

@@ -183,11 +183,6 @@ impl Session {
         (id != 0).then_some((id >> 56) as u8)
     }
 
-    /// Returns the highest zxid that a reply has had.
-    pub fn last_zxid_seen(&self) -> Zxid {
-        self.shared.lock().last_zxid_seen
-    }
-
     /// Ends the session, which deletes its ephemeral znodes.
     pub fn close(mut self) {
         if self.shared.lock().id == SessionId(0) {

@@ -55,7 +55,7 @@ pub fn warnings(config: &Config) -> Vec<String> {
     ];
     for (_, setting) in obstacles.iter().filter(|it| it.0) {
         warnings.push(format!(
-            "with {setting}, `keepright undo` cannot rely on a history; remove the key"
+            "with {setting}, you cannot rely on the history to bring back znodes; remove the key"
         ));
     }
     warnings

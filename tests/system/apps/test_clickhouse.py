@@ -14,6 +14,7 @@ from harness import packages
 from harness.clients import connected
 from harness.ensemble import Ensemble, free_ports
 from harness.process import output
+from harness.subtrees import bring_back
 
 BLOCKS, ROWS = 60, 1000
 LIMIT = 120
@@ -144,7 +145,7 @@ def test_replicas(servers):
             one.kill()
 
 
-def test_a_table_replicates_again_after_an_undo(keepright):
+def test_a_table_replicates_again_after_its_znodes_are_brought_back(keepright):
     packages.debian("clickhouse")
     # As in ZooKeeper's sample configuration, there is no superuser.
     servers = Ensemble(keepright, lines=lambda sid: ["autopurge.snapRetainCount=3"])
@@ -158,12 +159,11 @@ def test_a_table_replicates_again_after_an_undo(keepright):
         a.insist("INSERT INTO t VALUES (1)")
         b.expect("SELECT sum(n) FROM t", "1")
         options = [f"--server={servers.host(1)}", f"--auth={servers.home(1)}/keepright.auth"]
-        with connected(servers.hosts) as careless:
-            careless.sync("/")
-            good, session = hex(careless.last_zxid), hex(careless.client_id[0])
+        with connected(servers.host(1)) as careless:
+            session = careless.client_id[0]
             careless.delete("/tables/t", recursive=True)
-        undo = ["undo", "/tables/t", "--to", good, "--session", session, "--end-sessions", "--yes"]
-        print(output(keepright, *undo, *options))
+        for owner in bring_back([keepright, *options], "/tables/t", session):
+            print(output(keepright, "end-session", owner, *options))
         a.insist("INSERT INTO t VALUES (2)")
         b.insist("INSERT INTO t VALUES (4)")
         for one in both:

@@ -2,7 +2,7 @@
 records. The brokers must keep their registrations, their connections and their controller. At the
 end, the controller stops, which shows that the other broker's watches have survived.
 
-Another test deletes the topics' znodes by mistake, and restores them with `keepright undo`."""
+Another test deletes the topics' znodes by mistake, and imports them from the history."""
 
 import contextlib
 import json
@@ -10,7 +10,6 @@ import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
 
 import pytest
 from kazoo.exceptions import NoAuthError, NoNodeError
@@ -18,9 +17,10 @@ from kazoo.security import Permissions
 from survivors import START_LIMIT, Survivors
 
 from harness.clients import connected
-from harness.ensemble import SUPERUSER, Ensemble, free_ports
+from harness.ensemble import Ensemble, free_ports
 from harness.process import LIMIT, Program, eventually, run
 from harness.realm import SERVICE
+from harness.subtrees import bring_back
 
 TRAFFIC = os.path.join(os.path.dirname(os.path.abspath(__file__)), "Traffic.java")
 JAVA = ["java", "-XX:+UseSerialGC", "-Xmx512m"]
@@ -289,10 +289,8 @@ def other_application(survivors):
         print(f"  the other application has its session and all {len(written)} writes")
 
 
-def test_undo_of_a_mistaken_delete(keepright, start_servers):
-    admin_ports = free_ports(3)
-    lines = [SUPERUSER, "admin.enableServer=true", "snapCount=100000"]
-    servers = start_servers(lambda sid: [*lines, f"admin.serverPort={admin_ports[sid - 1]}"])
+def test_deleted_topics_are_brought_back(keepright, start_servers):
+    servers = start_servers(["snapCount=100000"])
     with Survivors(servers) as survivors, other_application(survivors):
         ports = dict(zip([1, 2], free_ports(2)))
         processes = start_brokers(survivors, Plain(), ports)
@@ -300,14 +298,15 @@ def test_undo_of_a_mistaken_delete(keepright, start_servers):
         traffic.ask("start", "^started$")
         check_contents(survivors, traffic)
 
-        good = datetime.now(UTC).isoformat(timespec="milliseconds")
-        time.sleep(0.1)
-        for path in ["/brokers/topics", "/config", "/cluster"]:
-            survivors.client.delete(path, recursive=True)
+        deleted = ["/brokers/topics", "/config", "/cluster"]
+        with connected(servers.host(1)) as careless:
+            session = careless.client_id[0]
+            for path in deleted:
+                careless.delete(path, recursive=True)
+        options = [f"--server={servers.host(1)}", f"--auth={servers.home(1)}/keepright.auth"]
         with survivors.unchanged(["/brokers/ids/1", "/brokers/ids/2"]):
-            for path in ["/cluster", "/config", "/brokers"]:
-                options = ["--to", good, "--yes", "--server", servers.hosts, "--auth", "-"]
-                run(keepright, "undo", path, *options, input="digest super:test")
+            for path in reversed(deleted):
+                bring_back([keepright, *options], path, session)
 
         # After a restart, the brokers know only what the znodes contain.
         for process in processes.values():

@@ -67,8 +67,8 @@ REPLACEMENTS = {
     r",three\b": ",127.0.0.13",
     r"0x500000012": "0x100000002",
     # The ensemble is younger than ten minutes.
-    r"^(keepright (undo|shell|get|ls) .*--(at|from|to)) 10m": r"\1 $examples_zxid",
-    r"^keepright undo .*": r"\g<0> --yes",
+    r"^(keepright (shell|get|ls) .*--(at|from|to)) 10m": r"\1 $examples_zxid",
+    r"0x100000042": "$examples_zxid",
     # The new server never starts, so it joins as an observer.
     r"10\.0\.0\.4:2888:3888": "127.0.0.14:2888:3888:observer",
     # The command needs a stopped server that has data, and there is no terminal.

@@ -7,6 +7,7 @@ from kube import needs_cluster
 from harness import ROOT
 from harness.clients import connected
 from harness.process import attempt, eventually, sh
+from harness.subtrees import bring_back
 
 pytestmark = needs_cluster
 
@@ -42,13 +43,12 @@ def test_compose(keepright, monkeypatch, cleanup):
     with connected("127.0.0.1:2182") as application:
         application.create("/app/table", b"kept", makepath=True)
         application.create("/app/offset", b"0")
-        good = hex(application.last_zxid)
         with connected("127.0.0.1:2183") as careless:
             careless.delete("/app/table")
-            session = hex(careless.client_id[0])
+            session = careless.client_id[0]
         application.set("/app/offset", b"58")
-        undo = f"undo /app --to {good} --session {session} --yes --auth /data/keepright.auth"
-        sh(f"{COMPOSE} exec -T zoo1 keepright {undo}")
+        tool = [COMPOSE, "exec", "-T", "zoo1", "keepright", "--auth=/data/keepright.auth"]
+        bring_back(tool, "/app", session)
         application.sync("/app")
         assert [application.get(f"/app/{it}")[0] for it in ("table", "offset")] == [b"kept", b"58"]
 

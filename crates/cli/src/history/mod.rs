@@ -1,9 +1,7 @@
 //! `keepright history` and `keepright purge-history`.
 
 pub(crate) mod past;
-mod review;
 pub(crate) mod subtree;
-pub(crate) mod undo;
 
 use crate::history::past::{Archive, Depth, Point};
 use crate::options::Global;
@@ -31,7 +29,7 @@ Examples:
 
 pub const PURGE_HELP: &str = "\
 Each server writes a snapshot and deletes its older snapshots and logs. Earlier changes can then not
-be listed or undone. The command needs the credentials of a superuser. It finds all members of the
+be listed or read. The command needs the credentials of a superuser. It finds all members of the
 ensemble, and fails if one of them keeps its history.
 
 Example:
@@ -62,13 +60,13 @@ fn parse_position(text: &str) -> Result<(Option<String>, Point), &'static str> {
 }
 
 /// Returns the history of the ensemble that the global options name.
-fn archive(global: &Global, login: crate::options::Login) -> Result<Archive> {
+fn archive(global: &Global) -> Result<Archive> {
     let ConnectString { servers, chroot } = global.hosts();
     ensure!(
         chroot.is_empty(),
         "the history has absolute paths; remove {chroot} from --server"
     );
-    Archive::find(&servers, login)
+    Archive::find(&servers, global.login()?)
 }
 
 /// Formats the address and the users of a client.
@@ -85,7 +83,7 @@ fn describe(writer: &Writer) -> String {
 pub fn run(options: &Options, global: &Global) -> Result<()> {
     let path = &options.path;
     znode::path::validate(path).map_err(|error| anyhow!("{path}: {error}"))?;
-    let archive = archive(global, global.login()?)?;
+    let archive = archive(global)?;
     let (expected, from) = options.from.clone().unzip();
     if let Some(expected) = expected.flatten() {
         ensure!(
@@ -125,13 +123,12 @@ pub fn run(options: &Options, global: &Global) -> Result<()> {
             outln!("{time}  {zxid}  session {session:18}  {operation:7}  {path}{client}");
         }
     };
-    archive.changes(path, depth, from, options.follow, &mut print)?;
-    Ok(())
+    archive.changes(path, depth, from, options.follow, &mut print)
 }
 
 /// Purges the history of each server, and continues after a failure.
 pub fn purge(global: &Global) -> Result<()> {
-    archive(global, global.login()?)?.purge(|id, zxid| {
+    archive(global)?.purge(|id, zxid| {
         let zxid = Point::Zxid(zxid).to_string();
         let text = format!("server {id}: purged the history up to zxid {zxid}");
         global.print(text, json!({"server": id, "zxid": zxid}));

@@ -6,7 +6,7 @@
 
 use crate::options::Login;
 use anyhow::{Error, Result, anyhow, ensure};
-use keepright_client::operator::{Channel, Command, Failure, FailureKind, Settings, Writer};
+use keepright_client::operator::{Channel, Command, Failure, FailureKind, Writer};
 use keepright_client::status::{Role, ServerStatus, discover};
 use keepright_platform::errln;
 use keepright_storage::past::receive_subtree;
@@ -29,8 +29,8 @@ pub struct Archive {
     servers: Vec<ServerStatus>,
     /// The id of the ensemble. Data from ZooKeeper has none yet.
     pub ensemble: Option<String>,
-    /// The named servers that have reported this id. A tool may write the past only to them.
-    pub verified: Vec<Endpoint>,
+    /// The named servers that have reported this id.
+    verified: Vec<Endpoint>,
     login: Login,
 }
 
@@ -94,11 +94,11 @@ impl Archive {
         on_any(&mut self.candidates(), read).map_err(|it| combine(&it))
     }
 
-    /// Returns the settings of one of the servers.
-    pub fn settings(&self) -> Result<Settings> {
+    /// Returns the ids of the voters and the observers.
+    fn members(&self) -> Result<BTreeSet<u64>> {
         let read = |server: &_| {
             Ok(serde_json::from_reader(
-                self.request(server, &Command::Settings)?,
+                self.request(server, &Command::Members)?,
             )?)
         };
         on_any(&mut self.candidates(), read).map_err(|it| combine(&it))
@@ -119,8 +119,7 @@ impl Archive {
 
     /// Passes each transaction after `from` that changes the subtree to `visit`, exactly once. The
     /// default is the start of the longest history. If it `follows`, it waits for new transactions,
-    /// and also reports its progress as transactions without changes. Returns the zxid up to which
-    /// it has read.
+    /// and also reports its progress as transactions without changes.
     pub fn changes(
         &self,
         path: &str,
@@ -128,7 +127,7 @@ impl Archive {
         from: Option<Point>,
         follows: bool,
         visit: &mut dyn FnMut(Value),
-    ) -> Result<Point> {
+    ) -> Result<()> {
         let mut servers = self.candidates();
         if from.is_none() {
             servers.sort_by_key(|it| (!it.role.serves(), &it.history_since));
@@ -151,7 +150,7 @@ impl Archive {
             match on_any(&mut servers, |server| {
                 self.read_changes(server, &mut listing)
             }) {
-                Ok(Some(end)) => return Ok(end),
+                Ok(true) => return Ok(()),
                 // A server that has failed may have the changes after the new position.
                 Err(problems) if listing.position == before => {
                     let is_gone = |(_, it): &Problem| Failure::kind_of(it) == FailureKind::Gone;
@@ -167,7 +166,7 @@ impl Archive {
                     ensure!(since.elapsed() < MAX_OUTAGE, error);
                     std::thread::sleep(RETRY_PAUSE);
                 }
-                Ok(None) | Err(_) => outage = None,
+                Ok(false) | Err(_) => outage = None,
             }
         }
     }
@@ -175,7 +174,7 @@ impl Archive {
     /// Purges the history of each server, and passes its id and the last purged zxid to `on_purged`.
     /// Fails if any member keeps its history.
     pub fn purge(&self, mut on_purged: impl FnMut(u64, Zxid)) -> Result<()> {
-        let mut remaining = BTreeSet::from_iter(self.settings()?.members);
+        let mut remaining = self.members()?;
         // The leader has the latest deletion, and the others wait until they have it too.
         let mut servers = Vec::from_iter(&self.servers);
         servers.sort_by_key(|it| it.role != Role::Leader);
@@ -203,12 +202,8 @@ impl Archive {
         Ok(())
     }
 
-    /// Reads one response. Returns the end of the listing if it is complete.
-    fn read_changes(
-        &self,
-        server: &ServerStatus,
-        listing: &mut Listing,
-    ) -> io::Result<Option<Point>> {
+    /// Reads one response. Returns whether the listing is complete.
+    fn read_changes(&self, server: &ServerStatus, listing: &mut Listing) -> io::Result<bool> {
         let command = Command::Changes {
             path: listing.path.to_owned(),
             depth: listing.depth.name().to_owned(),
@@ -227,7 +222,7 @@ impl Archive {
                 (listing.visit)(txn);
             }
             if let Some(is_current) = is_current {
-                return Ok((is_current && !listing.follows).then_some(position));
+                return Ok(is_current && !listing.follows);
             }
         }
         Err(io::Error::other("the response is incomplete"))

@@ -62,8 +62,8 @@ pub enum Command {
         to: Point,
         path: String,
     },
-    /// Write the data, ACLs, kinds and sequence counters of a subtree, as one JSON object per
-    /// znode.
+    /// Write the data, ACLs, kinds, versions and sequence counters of a subtree, as one JSON object
+    /// per znode.
     ///
     /// The export leaves out ephemeral znodes and /zookeeper. For a consistent copy of a subtree
     /// that is changing, use --at now.
@@ -78,9 +78,12 @@ pub enum Command {
     },
     /// Create a subtree from the output of export.
     ///
-    /// The whole input is checked before the first write, but the writes are not atomic. All znodes
-    /// get new versions and times. The import stops at a concurrent change. Missing
-    /// ancestors of the path are created as by `create -p`.
+    /// The import creates the missing znodes, and deletes nothing. If an existing znode has other
+    /// data or another ACL, it fails before its first write, unless an option says what to do.
+    /// Missing ancestors of the path are created as by `create -p`.
+    ///
+    /// The writes are not atomic. If the import is interrupted, or stops at a concurrent change,
+    /// repeat the command to complete it.
     Import(Import),
     /// Print the ACL of a znode.
     GetAcl {
@@ -191,10 +194,13 @@ pub struct Watch {
 
 #[derive(Args)]
 pub struct Import {
-    /// Replace the data of znodes that already exist. They keep their ACLs and kinds.
+    /// Keep the data and the ACLs of existing znodes that differ, and create the missing ones.
+    #[arg(long, conflicts_with = "overwrite")]
+    pub keep_existing: bool,
+    /// Replace the data and the ACLs of existing znodes. They keep their kinds.
     #[arg(long)]
     pub overwrite: bool,
-    /// Ignore the exported ACLs, and give every client all permissions.
+    /// Ignore the exported ACLs. Existing znodes keep theirs, and new ones are open to all clients.
     #[arg(long)]
     pub no_acl: bool,
     pub path: String,

@@ -3,10 +3,11 @@
 mod arguments;
 mod commands;
 mod completion;
+mod import;
 mod output;
 mod past;
 mod quota;
-pub(crate) mod transfer;
+mod transfer;
 mod watch;
 
 use crate::history::subtree::live::NO_NODE;

@@ -1,25 +1,19 @@
-//! Moves data between znodes and files: single values, and the commands `export` and `import`.
+//! Moves data between znodes and files: single values, and the command `export`.
 //!
 //! An export has one JSON object per line, parents before children. Paths are relative to the
 //! exported znode, so that the subtree can be imported anywhere.
 
-use super::arguments::Import;
-use super::output::{Output, failure, parse_acl_entry};
+use super::output::{Output, failure};
 use super::{NO_NODE, Shell, UsageError};
 use crate::history::past::Point;
-use crate::history::subtree::apply::apply;
-use crate::history::subtree::{self, Subtree, Znode};
+use crate::history::subtree::{self, Znode};
 use anyhow::{Result, anyhow, bail, ensure};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use keepright_client::{RequestError, requests};
 use keepright_platform::console;
 use keepright_platform::errln;
 use keepright_storage::inspect::dump::{acl_names, insert_data};
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::znode::{
-    Acl, AuthId, Data, ErrorCode, Identities, Lifetime, Perms, Stat, Ttl, acl, path,
-};
+use keepright_wire::jute::Response;
+use keepright_wire::znode::{Acl, Data, ErrorCode, Lifetime, path};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -92,93 +86,6 @@ impl Shell {
         write_output(file, text.as_bytes(), summary)
     }
 
-    pub(super) fn import(&self, options: &Import) -> Result<Output> {
-        let root = self.path(&options.path)?;
-        let input = self.read_input(&options.file)?;
-        let mut wanted = parse_export(&input, &root, options.no_acl)
-            .map_err(|error| anyhow!("{}: {error}", options.file.display()))?;
-        // Find conflicts first, so that they do not leave a partial import behind.
-        let present = self
-            .reader()
-            .read_all(&Vec::from_iter(wanted.keys().cloned()))?;
-        for (at, new) in &mut wanted {
-            let Some(old) = present.get(at) else { continue };
-            new.acl = old.acl.clone();
-            new.lifetime = old.lifetime;
-            match self.client_path(at) {
-                _ if options.overwrite => {}
-                // The root always exists.
-                "/" => new.data = old.data.clone(),
-                shown => bail!("Node already exists: {shown}; use --overwrite to replace data"),
-            }
-        }
-        let revocations = self.grant_creates(&mut wanted, &present)?;
-        if !present.contains_key(&root) {
-            self.create_parents(&root)?;
-        }
-        let applied = apply(&self.session, &subtree::changes(&present, &wanted));
-        // Remove the additional entries after a failure too.
-        let revoked = self.session.call_all(revocations.clone());
-        applied.map_err(|error| anyhow!("{error}; use --overwrite to complete the import"))?;
-        for (request, result) in revocations.iter().zip(revoked) {
-            let at = self.client_path(request.path().unwrap_or_default());
-            result.map_err(|error| anyhow!("cannot restore an ACL: {}", failure(&error, at)))?;
-        }
-        let created = wanted.len() - present.len();
-        let replaced = if options.overwrite { present.len() } else { 0 };
-        Ok(Output::new(
-            format!("Created {} and replaced {replaced}", znodes(created)),
-            json!({"path": options.path, "created": created, "replaced": replaced}),
-        ))
-    }
-
-    /// Adds an entry for the identities of this session to the ACL of each new parent that may
-    /// forbid creating its children. Returns the requests that remove these entries again.
-    ///
-    /// Starting with an open ACL instead would briefly expose the data to every client.
-    fn grant_creates(&self, wanted: &mut Subtree, present: &Subtree) -> Result<Vec<Request>> {
-        let parents = wanted.keys().filter_map(|at| path::parent(at));
-        let parents = BTreeSet::from_iter(parents.map(str::to_owned));
-        let own_entry = [Acl {
-            perms: Perms(Perms::CREATE.0 | Perms::ADMIN.0),
-            who: AuthId::new("auth", ""),
-        }];
-        let mut revocations = Vec::new();
-        for (at, znode) in wanted {
-            if !parents.contains(at)
-                || present.contains_key(at)
-                || acl::permits(&znode.acl, Perms::CREATE, &Identities::default())
-            {
-                continue;
-            }
-            ensure!(
-                !revocations.is_empty() || self.is_authenticated(),
-                "the ACL of {} restricts who may create its children; run addauth first, or import \
-                 with --no-acl",
-                self.client_path(at)
-            );
-            revocations.push(Request::SetAcl {
-                path: at.clone(),
-                acl: znode.acl.to_vec(),
-                version: 0,
-            });
-            znode.acl = [&znode.acl[..], &own_entry].concat().into();
-        }
-        Ok(revocations)
-    }
-
-    /// Returns whether the session has an identity that the ACL scheme `auth` stands for.
-    fn is_authenticated(&self) -> bool {
-        match self.session.call(Request::WhoAmI) {
-            Ok(Response::WhoAmI(ids)) => {
-                let mut schemes = ids.iter().map(|id| id.scheme.as_str());
-                schemes.any(|scheme| matches!(scheme, "digest" | "sasl" | "x509"))
-            }
-            // ZooKeeper before 3.7 lacks this request. The first write will decide.
-            _ => true,
-        }
-    }
-
     /// Creates the missing ancestors of `full_path`, with null data and an open ACL.
     pub(super) fn create_parents(&self, full_path: &str) -> Result<()> {
         // Start at the deepest ancestor, because the higher ones may forbid even the attempt.
@@ -217,7 +124,8 @@ pub(super) fn write_output(file: &Path, bytes: &[u8], summary: Output) -> Result
     Ok(summary)
 }
 
-fn znodes(count: usize) -> String {
+/// Formats a number of znodes.
+pub(super) fn znodes(count: usize) -> String {
     format!("{count} znode{}", if count == 1 { "" } else { "s" })
 }
 
@@ -236,130 +144,13 @@ pub(super) fn record(at: &str, znode: &Znode) -> Value {
     if znode.sequence > 0 {
         record.insert("sequence".into(), znode.sequence.into());
     }
+    if znode.version > 0 {
+        record.insert("version".into(), znode.version.into());
+    }
     record.into()
 }
 
 /// Returns whether a server has replaced the password hash of an ACL entry.
-fn is_masked(entry: &Acl) -> bool {
+pub(super) fn is_masked(entry: &Acl) -> bool {
     entry.who.scheme == "digest" && entry.who.id.ends_with(":x")
-}
-
-/// Parses an export, and places its paths below `root`.
-fn parse_export(input: &[u8], root: &str, ignores_acls: bool) -> Result<Subtree> {
-    let mut records = Subtree::new();
-    let mut seen = BTreeSet::new();
-    for (number, line) in (1..).zip(input.split(|byte| *byte == b'\n')) {
-        if line.trim_ascii().is_empty() {
-            continue;
-        }
-        let parsed = parse_record(line, ignores_acls).and_then(|record| {
-            let (at, _) = &record;
-            let has_parent = path::parent(at).is_none_or(|parent| seen.contains(parent));
-            ensure!(has_parent, "no earlier line has the parent of {at}");
-            ensure!(seen.insert(at.clone()), "{at} appears twice");
-            Ok(record)
-        });
-        let (at, znode) = parsed.map_err(|error| anyhow!("line {number}: {error}"))?;
-        let at = match &at[1..] {
-            "" => root.to_owned(),
-            relative => path::join(root, relative),
-        };
-        // A file from another source may have sequential znodes, but no counters.
-        if let Some(parent) = path::parent(&at).and_then(|parent| records.get_mut(parent))
-            && let Some(number) = sequence_number(&at)
-        {
-            parent.sequence = parent.sequence.max(number + 1);
-        }
-        records.insert(at, znode);
-    }
-    ensure!(!records.is_empty(), "the export contains no znode");
-    Ok(records)
-}
-
-fn parse_record(line: &[u8], ignores_acls: bool) -> Result<(String, Znode)> {
-    let json: Value = serde_json::from_slice(line).map_err(|_| anyhow!("invalid JSON"))?;
-    znode_of(&json, ignores_acls)
-}
-
-/// Converts a line of an export, or a change from the history, to a path and a znode.
-pub(crate) fn znode_of(json: &Value, ignores_acls: bool) -> Result<(String, Znode)> {
-    let at = json["path"].as_str();
-    let at = at.ok_or_else(|| anyhow!("the field path is missing"))?;
-    path::validate(at)?;
-    let data = match (&json["data"], &json["data_base64"]) {
-        (Value::Null, Value::Null) => Data::NULL,
-        (Value::String(text), Value::Null) => text.clone().into_bytes().into(),
-        (Value::Null, Value::String(encoded)) => BASE64_STANDARD.decode(encoded)?.into(),
-        _ => bail!("expected a string in either data or data_base64"),
-    };
-    let acl = match &json["acl"] {
-        names if ignores_acls || names.is_null() => acl::open_unsafe().to_vec(),
-        names => {
-            let names: Vec<String> = serde_json::from_value(names.clone())?;
-            let entries = names.iter().map(|name| parse_acl_entry(name));
-            entries.collect::<Result<_, _>>()?
-        }
-    };
-    ensure!(
-        !acl.iter().any(is_masked),
-        "the ACL lacks its password hash; export with the ADMIN permission, or use --no-acl"
-    );
-    let lifetime = match &json["kind"] {
-        kind if kind.is_null() || kind == "persistent" => Lifetime::Persistent,
-        kind if kind == "container" => Lifetime::Container,
-        kind if kind == "ttl" => {
-            let ttl = json["ttl_ms"].as_i64().and_then(Ttl::new);
-            Lifetime::Ttl(ttl.ok_or_else(|| anyhow!("expected a valid TTL in ttl_ms"))?)
-        }
-        kind => bail!("the kind {kind} is not persistent, container or ttl"),
-    };
-    let sequence = json.get("sequence").map_or(Some(0), Value::as_u64);
-    let Some(sequence) = sequence.and_then(|it| i32::try_from(it).ok()) else {
-        bail!("expected a number from 0 to {} in sequence", i32::MAX);
-    };
-    let znode = Znode {
-        data,
-        acl: acl::shared(acl),
-        lifetime,
-        sequence,
-        version: 0,
-        acl_version: 0,
-        stat: Stat::default(),
-    };
-    Ok((at.to_owned(), znode))
-}
-
-/// Returns the number at the end of a sequential name. Ten digits without a leading zero are more
-/// likely to be a time.
-fn sequence_number(at: &str) -> Option<i32> {
-    let digits = at.get(at.len().checked_sub(10)?..)?;
-    digits.parse().ok().filter(|_| digits.starts_with('0'))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_invalid_export_is_rejected_with_its_line_number() {
-        for (line, problem) in [
-            ("{", "invalid JSON"),
-            ("{}", "path is missing"),
-            (r#"{"path":"/"}"#, "appears twice"),
-            (r#"{"path":"/a/b"}"#, "the parent of /a/b"),
-            (r#"{"path":"/../a"}"#, "must not contain"),
-            (r#"{"path":"/a","data":1}"#, "expected a string"),
-            (r#"{"path":"/a","kind":"ephemeral"}"#, "is not persistent"),
-            (r#"{"path":"/a","kind":"ttl"}"#, "ttl_ms"),
-            (r#"{"path":"/a","sequence":-1}"#, "in sequence"),
-            (r#"{"path":"/a","acl":["world"]}"#, "scheme:id:perm"),
-            (r#"{"path":"/a","acl":["digest:ann:x:r"]}"#, "--no-acl"),
-        ] {
-            let input = format!("{{\"path\":\"/\"}}\n{line}\n");
-            let error = parse_export(input.as_bytes(), "/to", false).err().unwrap();
-            let error = error.to_string();
-            assert!(error.starts_with("line 2: "), "{error}");
-            assert!(error.contains(problem), "{error}");
-        }
-    }
 }

@@ -66,7 +66,7 @@ pub fn run(options: &Options, global: &Global) -> Result<()> {
 }
 
 /// Repeats the request until the session is not open. Returns whether it has been open.
-pub fn end(own: &Session, session: SessionId) -> Result<bool> {
+fn end(own: &Session, session: SessionId) -> Result<bool> {
     let mut accepted = 0;
     loop {
         match own.call(Request::EndSession { session }) {

@@ -165,8 +165,8 @@ fn the_history_is_complete_after_each_server_has_received_a_snapshot() {
     // This listing crosses all gaps without a change that would advance it.
     assert_eq!(tool(server, &["history", "/other"], SUPER).2, 0);
     let to = format!("{:#x}", good.0);
-    let (_, error, _) = tool(server, &["undo", "/feed", "-y", "--to", &to], SUPER);
-    assert_eq!(shell(server, &["get", "/feed"]), "good", "{error}");
+    let (data, error, _) = tool(server, &["get", "/feed", "--at", &to], SUPER);
+    assert_eq!(data, "good", "{error}");
 }
 
 #[test]
@@ -301,8 +301,8 @@ fn a_short_or_disabled_history_is_reported() {
         )
         .0
     };
-    assert!(!check("autopurge.snapRetainCount=3").contains("undo"));
+    assert!(!check("autopurge.snapRetainCount=3").contains("bring back"));
     for key in ["history.retentionHours=0", "admin.snapshot.enabled=false"] {
-        assert!(check(key).contains("`keepright undo` cannot"), "{key}");
+        assert!(check(key).contains("bring back"), "{key}");
     }
 }

@@ -22,6 +22,7 @@ mod handshakes;
 mod history;
 mod http;
 mod identities;
+mod import;
 mod journal;
 mod kerberos;
 mod many_clients;
@@ -37,7 +38,6 @@ mod supervisor;
 mod threads;
 mod tools;
 mod traces;
-mod undo;
 mod watchers;
 
 use client::{Client, create, create_with, get, new_session, read_message};

@@ -150,13 +150,7 @@ fn change(path: &str, body: &TxnBody) -> Value {
     if let TxnBody::SetData { version, .. } | TxnBody::SetAcl { version, .. } = body {
         change["version"] = json!(version);
     }
-    if let TxnBody::Create {
-        lifetime,
-        parent_cversion,
-        ..
-    } = body
-    {
-        change["parent_cversion"] = json!(parent_cversion);
+    if let TxnBody::Create { lifetime, .. } = body {
         change["kind"] = Value::from(match lifetime {
             Lifetime::Persistent => "persistent",
             Lifetime::Ephemeral => "ephemeral",

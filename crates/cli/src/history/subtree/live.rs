@@ -6,10 +6,12 @@ use keepright_client::{RequestError, Session, requests};
 use keepright_platform::errln;
 use keepright_wire::jute::{Request, Response};
 use keepright_wire::znode::{ErrorCode, Lifetime, acl, path};
+use std::collections::BTreeSet;
 
 /// The number of znodes whose requests are pipelined.
 pub const BATCH_SIZE: usize = 256;
 pub const NO_NODE: RequestError = RequestError::Rejected(ErrorCode::NoNode);
+const NO_AUTH: RequestError = RequestError::Rejected(ErrorCode::NoAuth);
 
 /// Reads znodes, and ignores those that are deleted meanwhile.
 pub struct Reader<'a, F> {
@@ -23,7 +25,10 @@ impl<F: Fn(&RequestError, &str) -> anyhow::Error> Reader<'_, F> {
     pub fn copy(&self, root: &str) -> Result<Subtree> {
         let mut paths = self.list(root.to_owned())?;
         paths.retain(|at| belongs_to(at, root));
-        let mut all = self.read_all(&paths)?;
+        let (mut all, unreadable) = self.read_all(&paths)?;
+        if let Some(at) = unreadable.first() {
+            return Err((self.describe)(&NO_AUTH, at));
+        }
         self.read_kinds(&mut all)?;
         Ok(all)
     }
@@ -50,8 +55,10 @@ impl<F: Fn(&RequestError, &str) -> anyhow::Error> Reader<'_, F> {
     }
 
     /// Copies those of the znodes that exist. Containers and TTL znodes appear to be persistent.
-    pub fn read_all(&self, paths: &[String]) -> Result<Subtree> {
+    /// Also returns the paths of those that this session may not read.
+    pub fn read_all(&self, paths: &[String]) -> Result<(Subtree, BTreeSet<String>)> {
         let mut all = Subtree::new();
+        let mut unreadable = BTreeSet::new();
         let reads = |at: &String| [requests::get_data(at), Request::GetAcl { path: at.clone() }];
         for batch in paths.chunks(BATCH_SIZE) {
             let results = self.session.call_all(batch.iter().flat_map(reads));
@@ -61,6 +68,10 @@ impl<F: Fn(&RequestError, &str) -> anyhow::Error> Reader<'_, F> {
                         (data, stat, acl)
                     }
                     [Err(NO_NODE), _] | [_, Err(NO_NODE)] => continue,
+                    [Err(NO_AUTH), _] => {
+                        unreadable.insert(at.clone());
+                        continue;
+                    }
                     [Err(error), _] | [_, Err(error)] => {
                         return Err((self.describe)(error, at));
                     }
@@ -74,13 +85,12 @@ impl<F: Fn(&RequestError, &str) -> anyhow::Error> Reader<'_, F> {
                     lifetime: Lifetime::of(stat.ephemeral_owner),
                     sequence: (twice_created.cast_unsigned() / 2).cast_signed(),
                     version: stat.version,
-                    acl_version: stat.aversion,
                     stat: *stat,
                 };
                 all.insert(at.clone(), znode);
             }
         }
-        Ok(all)
+        Ok((all, unreadable))
     }
 
     /// Finds out which of the znodes are containers or have a TTL.

@@ -1,11 +1,6 @@
 //! Copies of a subtree, and the differences between them.
-//!
-//! `undo` and `import` both build the subtree that they want, compare it with the present one, and
-//! [apply](apply::apply) the differences. `diff` only prints them.
 
-pub mod apply;
 pub mod live;
-pub mod predict;
 
 use keepright_wire::znode::{AclList, Data, Lifetime, Node, Stat, Tree, path};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,10 +20,8 @@ pub struct Znode {
     pub lifetime: Lifetime,
     /// The number of the next sequential child.
     pub sequence: i32,
-    /// The version of the data. A change makes it at least this high.
+    /// The version of the data.
     pub version: i32,
-    /// The version of the ACL. A new znode, or a new ACL, makes it at least this high.
-    pub acl_version: i32,
     /// The stat when the copy was made. It reveals concurrent changes, and is never restored.
     pub stat: Stat,
 }
@@ -41,7 +34,6 @@ impl From<Node<'_>> for Znode {
             lifetime: node.lifetime(),
             sequence: node.cversion,
             version: node.version,
-            acl_version: node.aversion,
             stat: node.stat(),
         }
     }
@@ -62,11 +54,6 @@ pub fn belongs_to(at: &str, root: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Iterates over the parent of `at`, its parent, and so on.
-pub fn ancestors(at: &str) -> impl Iterator<Item = &str> {
-    std::iter::successors(path::parent(at), |at| path::parent(at))
-}
-
 /// The difference of one znode between two subtrees.
 #[derive(Clone, Copy)]
 pub struct Change<'a> {
@@ -81,11 +68,10 @@ pub enum Action<'a> {
     Update { old: &'a Znode, new: &'a Znode },
 }
 
-/// Returns the changes that turn `from` into `to`, in an order in which they can be applied: the
-/// deletions with children first, the updates that free space in a quota, and then the others depth
-/// first. No change lowers a counter.
+/// Returns the changes that turn `from` into `to`: the deletions with children first, and then the
+/// others depth first.
 pub fn changes<'a>(from: &'a Subtree, to: &'a Subtree) -> Vec<Change<'a>> {
-    // No request changes the kind of a znode, so it is created again, with its descendants.
+    // No request changes the kind of a znode, so it was created again, with its descendants.
     let mut deleted = BTreeSet::new();
     for (at, old) in from {
         if to.get(at).is_none_or(|new| new.lifetime != old.lifetime)
@@ -108,8 +94,6 @@ pub fn changes<'a>(from: &'a Subtree, to: &'a Subtree) -> Vec<Change<'a>> {
         changes.push(Change { path, action });
     }
     changes[deleted.len()..].sort_by(|one, other| one.path.split('/').cmp(other.path.split('/')));
-    let shrinks = |it: &Change| matches!(it.action, Action::Update { old, new } if new.data.len() < old.data.len());
-    changes[deleted.len()..].sort_by_key(|it| !shrinks(it));
     changes
 }
 
@@ -152,6 +136,9 @@ impl fmt::Display for Change<'_> {
             Action::Update { old, new } => write!(f, " ({})", differences(old, new).join(", ")),
             Action::Delete { old: znode } | Action::Create { new: znode } => match znode.lifetime {
                 Lifetime::Persistent => Ok(()),
+                Lifetime::Ephemeral => {
+                    write!(f, " (ephemeral of session {})", znode.stat.ephemeral_owner)
+                }
                 lifetime => write!(f, " ({})", kind_name(lifetime)),
             },
         }

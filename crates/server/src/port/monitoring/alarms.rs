@@ -75,7 +75,7 @@ impl AlarmInputs<'_> {
             && let seconds @ ..MIN_HISTORY_SECONDS = self.now.as_secs() as i64 - start.time / 1000
         {
             let text = format!(
-                "the disk holds only the last {} of changes, so an undo may be impossible; enlarge \
+                "the disk holds only the last {} of changes, so earlier states are lost; enlarge \
                  the volume, or raise history.diskPercent",
                 duration(seconds.max(0))
             );

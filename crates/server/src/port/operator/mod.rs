@@ -15,7 +15,7 @@ pub(crate) use output::{Parts, spawn_writer};
 use super::ClientPort;
 use super::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch, audit};
 use super::connection::frames::Frames;
-use keepright_client::operator::{Command, Failure, FailureKind, Greeting, Settings, frame};
+use keepright_client::operator::{Command, Failure, FailureKind, Greeting, frame};
 use keepright_storage::Layout;
 use keepright_storage::backup::{self, Source};
 use keepright_types::Zxid;
@@ -157,7 +157,7 @@ async fn authorize(
         Command::Changes { path, .. } => ("readChanges", path.as_str(), true),
         Command::Subtree { path, .. } => ("readPast", path.as_str(), true),
         Command::Writers => ("readWriters", "/", false),
-        Command::Settings => ("readSettings", "/", false),
+        Command::Members => ("readMembers", "/", false),
         Command::Purge { .. } => ("purgeHistory", "/", false),
         Command::Shed { .. } => ("shedConnections", "/", false),
     };
@@ -210,7 +210,7 @@ async fn run(
             return history::subtree(port, history::scope(path, &depth)?, &at, parts).await;
         }
         Command::Writers => serde_json::to_vec(&writers::all(port)),
-        Command::Settings => serde_json::to_vec(&settings(port).await?),
+        Command::Members => serde_json::to_vec(&members(port).await?),
         Command::Purge { through } => {
             serde_json::to_vec(&history::purge(port, Zxid(through)).await?.0)
         }
@@ -246,19 +246,14 @@ async fn send_backup(
     (sent.await).inspect_err(|error| tracing::warn!(%client, %error, "cannot send backup"))
 }
 
-async fn settings(port: &ClientPort) -> Result<Settings, Failure> {
+/// Returns the ids of all members, including those of a reconfiguration in progress.
+async fn members(port: &ClientPort) -> Result<Vec<u64>, Failure> {
     let quorum = port.status().await.ok_or_else(history::not_serving)?.quorum;
     let lists = [&quorum.membership]
         .into_iter()
         .chain(&quorum.next_membership);
     let members = lists.flat_map(|it| it.voters.iter().chain(it.observers.iter()));
-    let limit = quorum.capacities.limit;
-    Ok(Settings {
-        members: members.map(|it| it.0).collect(),
-        enforces_quotas: port.config.service.enforce_quota,
-        has_ttl: port.config.service.extended_types,
-        free_bytes: limit.map(|it| it.data_bytes.saturating_sub(quorum.logical_size)),
-    })
+    Ok(members.map(|it| it.0).collect())
 }
 
 impl ClientPort {

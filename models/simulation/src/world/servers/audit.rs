@@ -152,7 +152,7 @@ impl World<'_> {
         self.check_past(&layout, directory.was_corrupt)
     }
 
-    /// Checks that the earlier states which an undo would read are the committed ones.
+    /// Checks that the earlier states which an export would read are the committed ones.
     fn check_past(&self, layout: &Layout, was_corrupt: bool) -> Result<(), Box<dyn Error>> {
         let last = self.oracle.last();
         let past = Past::open(layout, last)?;

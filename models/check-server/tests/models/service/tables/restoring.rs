@@ -1,4 +1,4 @@
-//! Compares the operations of an undo with the sequential specification, in random histories.
+//! Compares the operations of an import with the sequential specification, in random histories.
 
 use super::Verdict;
 use crate::service::alone::{Alone, Reload};
