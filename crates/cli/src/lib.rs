@@ -86,7 +86,7 @@ enum Command {
     /// Show the busiest sessions and subtrees.
     #[command(after_help = tenants::top::HELP)]
     Top(tenants::top::Options),
-    /// Limit the rate, the watches and the ephemerals of an identity or a subtree.
+    /// Limit the request rate of an identity or a subtree.
     #[command(subcommand)]
     Limit(tenants::limit::Command),
     /// End the session of a client, and delete its ephemerals.

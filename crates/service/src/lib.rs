@@ -319,7 +319,6 @@ impl Service {
         self.clean_up(env);
         self.restore_watches(env);
         self.deliver_events(env);
-        self.watches.count_subtrees(&mut env.budget);
         self.watches.remove_closed(&mut env.budget);
     }
 

@@ -11,6 +11,7 @@
 pub(crate) mod backlog;
 mod delivery;
 pub(crate) mod events;
+mod memory;
 pub(crate) mod restore;
 pub(crate) mod table;
 

@@ -24,7 +24,7 @@ pub enum Feature {
     Growth,
     /// The machines have so little memory and disk space that a client fills them.
     Limited,
-    /// The operator limits the ephemerals and ends sessions.
+    /// The operator ends the sessions of clients.
     Tenants,
 }
 

@@ -47,13 +47,9 @@ def test_an_operator_finds_limits_and_ends_a_session(servers, cleanup):
     noisy.create("/noisy/state", ephemeral=True, makepath=True)
     noisy.get("/noisy", watch=print)
 
-    limit = ["limit", "set", host, "digest:batch", "--writes=2", "--watches=1", "--ephemerals=1"]
+    limit = ["limit", "set", host, "digest:batch", "--writes=2"]
     assert is_denied(servers, *limit)
-    assert re.search(r"digest:batch +- +2 +- +1 +1", operate(servers, *limit))
-    with pytest.raises(OperationTimeoutError):
-        noisy.create("/noisy/second", ephemeral=True)
-    with pytest.raises(OperationTimeoutError):
-        noisy.get("/noisy/state", watch=print)
+    assert re.search(r"digest:batch +- +2 +-$", operate(servers, *limit))
 
     # At this rate, twenty writes take longer than the session timeout.
     writes = [noisy.set_async("/noisy/state", bytes(1000)) for _ in range(500)]
@@ -96,22 +92,6 @@ def test_a_rate_delays_a_request_of_its_tenant_before_it_is_served(servers, clea
         superuser.set("/", b"")
     assert superuser.exists("/storm").version == 100
     assert write.get(60).version == 101
-
-
-@pytest.mark.settings(*SETTINGS)
-def test_a_limit_on_watches_stops_only_the_connection_that_leaks(servers, cleanup):
-    leaker, other = (cleanup.enter_context(connected(servers.host(1))) for _ in range(2))
-    other.create("/app/value", b"1", makepath=True)
-    values = []
-    other.DataWatch("/app/value", lambda data, _: values.append(data))
-    for number in range(300):
-        leaker.exists(f"/app/{number}", watch=id)
-    operate(servers, "limit", "set", servers.host(1), "/app", "--watches=200")
-    with pytest.raises(OperationTimeoutError):
-        leaker.exists("/app/more", watch=id)
-    for value in [b"2", b"3"]:
-        other.set("/app/value", value)
-        eventually(lambda value=value: values[-1] == value, "the cache has the value")
 
 
 def test_clients_keep_their_sessions_when_connections_are_shed(start_servers, cleanup):

@@ -127,8 +127,7 @@ pub fn failure(failure: &RequestError, path: &str) -> anyhow::Error {
         ErrorCode::ReconfigDisabled => anyhow!("KeeperErrorCode = Reconfig is disabled"),
         ErrorCode::QuotaExceeded => anyhow!("KeeperErrorCode = Quota has exceeded for {path}"),
         ErrorCode::OperationTimeout => anyhow!(
-            "KeeperErrorCode = OperationTimeout for {path}: the ensemble is full, or a limit applies; \
-             see `keepright status` and `keepright limit list`"
+            "KeeperErrorCode = OperationTimeout for {path}: the ensemble is full; see `keepright status`"
         ),
         code => anyhow!("KeeperErrorCode = {code:?} for {path}"),
     }

@@ -12,13 +12,13 @@ use serde_json::Value;
 
 const HELP: &str = "\
 The limits apply at once, and the tenant's other limits stay. All clients of a tenant share its
-limits. A rate delays requests. Too many watches or ephemerals fail with OperationTimeout.
+limits. A limit delays requests, and never rejects one.
 
 The command needs the credentials of a superuser.
 
 Examples:
   keepright limit set one.example.org /storm --writes 200 --auth super.txt
-  keepright limit set one.example.org ip:10.1.0.0/16 --watches 50000 --auth super.txt";
+  keepright limit set one.example.org ip:10.1.0.0/16 --requests 5000 --auth super.txt";
 
 #[derive(clap::Subcommand)]
 pub enum Command {
@@ -57,12 +57,6 @@ pub struct Values {
     /// The bytes of writes per second on each server.
     #[arg(long, value_name = "N")]
     write_bytes: Option<u64>,
-    /// The watches on each server.
-    #[arg(long, value_name = "N")]
-    watches: Option<u64>,
-    /// The ephemeral znodes in the ensemble.
-    #[arg(long, value_name = "N")]
-    ephemerals: Option<u64>,
 }
 
 /// Makes the change, if there is one, and prints all limits.
@@ -70,13 +64,7 @@ pub fn run(command: &Command, global: &Global) -> Result<()> {
     let limits = match command {
         Command::List(hosts) => global.login()?.run(&hosts.or(global).servers, read)?.0,
         Command::Set { target, values } => change(target, global, &|limits| {
-            let values = [
-                values.requests,
-                values.writes,
-                values.write_bytes,
-                values.watches,
-                values.ephemerals,
-            ];
+            let values = [values.requests, values.writes, values.write_bytes];
             let given = Resource::ALL
                 .into_iter()
                 .zip(values)
@@ -101,7 +89,7 @@ pub fn run(command: &Command, global: &Global) -> Result<()> {
     };
     if global.json {
         let tenants = limits.0.iter().map(|(tenant, own)| {
-            let names = ["requests", "writes", "write_bytes", "watches", "ephemerals"];
+            let names = ["requests", "writes", "write_bytes"];
             let values = Resource::ALL.map(|it| own.get(&it));
             (
                 tenant.to_string(),
@@ -114,25 +102,10 @@ pub fn run(command: &Command, global: &Global) -> Result<()> {
         outln!("there are no limits");
         return Ok(());
     }
-    let header = [
-        "TENANT",
-        "REQUESTS/S",
-        "WRITES/S",
-        "WRITE BYTES/S",
-        "WATCHES",
-        "EPHEMERALS",
-    ];
+    let header = ["TENANT", "REQUESTS/S", "WRITES/S", "WRITE BYTES/S"];
     let rows = limits.0.iter().map(|(tenant, own)| {
-        let [requests, writes, bytes, watches, ephemerals] =
-            Resource::ALL.map(|it| cell(own.get(&it)));
-        [
-            tenant.to_string(),
-            requests,
-            writes,
-            bytes,
-            watches,
-            ephemerals,
-        ]
+        let [requests, writes, bytes] = Resource::ALL.map(|it| cell(own.get(&it)));
+        [tenant.to_string(), requests, writes, bytes]
     });
     outln!("{}", format_table(header, rows));
     Ok(())

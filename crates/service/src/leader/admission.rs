@@ -22,17 +22,13 @@ use std::net::{IpAddr, Ipv4Addr};
 const SMALL_WRITE_BYTES: u64 = 256;
 
 impl LeaderState {
-    /// Returns the transaction if it stays within the limits of its tenants and of the ensemble.
+    /// Returns the transaction if it stays within the limits of the ensemble.
     pub(super) fn admit(
         &mut self,
         zxid: Zxid,
         requester: Requester,
         body: TxnBody,
     ) -> Result<TxnBody, ErrorCode> {
-        let Requester { session, auth, .. } = requester;
-        if !self.ephemerals.admits(&self.tree, session, auth, &body) {
-            return Err(REFUSED);
-        }
         let fits = match body {
             // The operator must be able to limit the client that has filled the ensemble.
             TxnBody::Create { ref path, .. } | TxnBody::SetData { ref path, .. }

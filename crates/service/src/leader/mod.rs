@@ -40,7 +40,6 @@ use crate::sessions::end::REVOKED;
 use crate::sessions::secret::Secret;
 use crate::sessions::tracker::{self, Expiry};
 use crate::state::{LastTransactions, Service};
-use crate::tenants::ephemerals::Ephemerals;
 use crate::{Config, Env, PeerMsg};
 use keepright_types::persistent::OrdMap;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -79,7 +78,6 @@ impl LeaderState {
             began,
             must_initialize: Secret::of(&tree).is_none(),
             builds: service.builds.clone(),
-            ephemerals: Ephemerals::new(&tree),
             tree,
             shared: None,
             limit: Capacity::UNLIMITED,
@@ -226,9 +224,6 @@ impl LeaderState {
         clock: &Clock,
         moves: &Moves,
     ) -> Option<Txn> {
-        if !self.ephemerals.count(&mut env.budget, &self.tree) {
-            return None;
-        }
         let config = env.config;
         let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);
@@ -305,7 +300,6 @@ impl LeaderState {
     /// Applies a proposed transaction, from the service or from Zab, to the leader's tree.
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
         let count = self.quota_count.take();
-        self.ephemerals.on_proposed(&self.tree, txn);
         if txn.body == TxnBody::Activate {
             // A quorum of the new members need not know of any earlier renewal.
             self.inherited = Inherited::default();

@@ -10,7 +10,6 @@ use crate::requests::{classify::Submission, forward::Inbox};
 use crate::sessions::shares::Shares;
 use crate::sessions::tracker::Expiry;
 use crate::state::LastTransactions;
-use crate::tenants::ephemerals::Ephemerals;
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
@@ -54,8 +53,6 @@ pub struct LeaderState {
     pub(super) owners: OrdMap<SessionId, Owner>,
     /// The last proposed transaction of each session.
     pub(super) last_transactions: LastTransactions,
-    /// The ephemerals of the tenants that have a limit.
-    pub(super) ephemerals: Ephemerals,
     /// The sessions of each client address.
     pub(super) shares: Shares,
     /// The time that each session has left.

@@ -339,7 +339,7 @@ impl Service {
             return;
         }
         let read = match read {
-            Read::Request(request) if !self.admits_watches(env, id, auth, &request) => {
+            Read::Request(request) if !self.admits_watches(id, &request) => {
                 Read::Decided(Err(REFUSED))
             }
             Read::Request(request) if !work::allows_read(&self.tree, &request) => {

@@ -281,36 +281,6 @@ fn large_multi_read_is_built_off_the_loop_and_sets_its_watches() {
 }
 
 #[test]
-fn new_limit_is_counted_in_slices() {
-    let watch: fn(&str) -> Request = |path| exists(path, true);
-    for (resource, add) in [
-        ("watches", watch),
-        ("ephemerals", |path| create(path, CreateMode::Ephemeral)),
-    ] {
-        let mut server = Server::new(|_| {});
-        let auth = ClientInput::Auth {
-            xid: -4,
-            auth_ids: vec![AuthId::superuser()],
-            result: Ok(Response::Empty),
-        };
-        server.run(Input::Client(FIRST, auth));
-        server.send([create("/a", CreateMode::Persistent), add("/ab")]);
-        server.send((0..MANY).map(|number| add(&format!("/a/{number}"))));
-        server.slices = 0;
-        let limits = format!("{resource}={} /a", MANY + 2).into_bytes();
-        let request = create(crate::tenants::LIMITS_PATH, CreateMode::Persistent);
-        server.send([with_data(request, limits.into())]);
-        let rejected = ["/a/x", "/a/y", "/a/z"].map(|path| {
-            server.send([add(path)]);
-            matches!(server.outputs.last(), Some(ClientOutput::Reply { reply, .. })
-                if reply.result == Err(ErrorCode::OperationTimeout))
-        });
-        assert_eq!(rejected, [false, false, true], "{resource}");
-        assert_eq!(server.slices, MANY / BUDGET, "{resource}");
-    }
-}
-
-#[test]
 fn only_a_small_set_watches_runs_in_the_step_that_receives_it() {
     for (count, slices) in [(SLICE, 0), (MANY, 1)] {
         let mut server = Server::new(|_| {});

@@ -3,8 +3,6 @@
 use super::*;
 use crate::tenants::LIMITS_PATH;
 
-const EXCEEDED: Result<Response, ErrorCode> = Err(ErrorCode::OperationTimeout);
-
 /// Returns an ensemble with `/a`. A superuser and two clients of the user `anna` use its follower.
 fn start() -> (Harness, [Client; 3]) {
     let mut harness = Harness::new(2);
@@ -102,83 +100,6 @@ fn operator_ends_a_global_or_local_session() {
         let again = harness.handshake(2, 5, target.resumption());
         harness.settle();
         assert_eq!(harness.receive(again), rejection());
-    }
-}
-
-#[test]
-fn ephemerals_of_a_tenant_are_limited_across_its_sessions() {
-    for tenant in ["/a", "digest:anna"] {
-        let (mut harness, [operator, first, second]) = start();
-        harness.call(&first, 1, ephemeral("/a/1")).unwrap();
-        set_limits(&mut harness, &operator, &format!("ephemerals=2 {tenant}")).unwrap();
-        harness.call(&second, 1, ephemeral("/a/2")).unwrap();
-        assert_eq!(harness.call(&second, 1, ephemeral("/a/3")), EXCEEDED);
-        harness.call(&operator, 1, ephemeral("/ab")).unwrap();
-        harness
-            .call(&second, 1, create("/a/p", CreateMode::Persistent))
-            .unwrap();
-
-        let growth = vec![delete("/a/p"), ephemeral("/a/3")];
-        let results = [None, Some(ErrorCode::OperationTimeout)].map(MultiResult::Error);
-        assert_eq!(
-            harness.call(&second, 1, Request::Multi(growth)),
-            Ok(Response::Multi(results.into()))
-        );
-        let exchange = vec![
-            ephemeral("/a/x"),
-            delete("/a/x"),
-            ephemeral("/a/3"),
-            delete("/a/2"),
-        ];
-        harness.call(&second, 1, Request::Multi(exchange)).unwrap();
-        harness.call(&operator, 1, delete("/a/3")).unwrap();
-        harness.send(first.id, 1, Request::CloseSession);
-        harness.settle();
-        let paths = ["/a/4", "/a/5", "/a/6"];
-        let results = paths.map(|it| harness.call(&second, 1, ephemeral(it)).is_ok());
-        assert_eq!(results, [true, true, false]);
-        set_limits(&mut harness, &operator, &format!("ephemerals=3 {tenant}")).unwrap();
-        let results = ["/a/6", "/a/7"].map(|it| harness.call(&second, 1, ephemeral(it)).is_ok());
-        assert_eq!(results, [true, false]);
-    }
-}
-
-#[test]
-fn watches_of_a_tenant_are_limited_across_its_connections() {
-    for tenant in ["/a", "digest:anna"] {
-        let (mut harness, [operator, first, second]) = start();
-        let admits = |harness: &mut Harness, client: &Client, path: &str| {
-            harness.call(client, 1, exists(path, true)) != EXCEEDED
-        };
-        assert!(admits(&mut harness, &first, "/a/1"));
-        set_limits(&mut harness, &operator, &format!("watches=2 {tenant}")).unwrap();
-        assert!(admits(&mut harness, &second, "/a/2"));
-        assert!(!admits(&mut harness, &second, "/a/3"));
-        assert!(admits(&mut harness, &second, "/a/2"), "the watch exists");
-        assert!(admits(&mut harness, &operator, "/ab"));
-        for request in [
-            Request::MultiRead(vec![get("/a", true)]),
-            Request::AddWatch {
-                path: "/a".into(),
-                mode: 1,
-            },
-        ] {
-            assert_eq!(harness.call(&second, 1, request), EXCEEDED);
-        }
-        harness.call(&second, 1, get("/a", false)).unwrap();
-
-        harness
-            .call(&operator, 1, create("/a/1", CreateMode::Persistent))
-            .unwrap();
-        assert_eq!(harness.receive(first.id).len(), 1);
-        assert!(admits(&mut harness, &first, "/a/3"), "a watch has fired");
-        assert!(!admits(&mut harness, &second, "/a/4"));
-        harness.send(first.id, 1, Request::CloseSession);
-        harness.settle();
-        assert!(admits(&mut harness, &second, "/a/4"));
-        assert!(!admits(&mut harness, &second, "/a/5"));
-        set_limits(&mut harness, &operator, "").unwrap();
-        assert!(admits(&mut harness, &second, "/a/5"));
     }
 }
 

@@ -4,7 +4,6 @@
 
 use crate::capacity::is_within_share;
 use crate::jobs::{Budget, Job, cost};
-use crate::tenants::{Tenant, counts::Counts};
 use keepright_types::persistent::{OrdMap, OrdSet};
 use keepright_wire::znode::{TreeEvent, TreeEventKind, path};
 use stateright::actor::Id;
@@ -93,18 +92,6 @@ pub struct Watches {
     count: usize,
     path_count: usize,
     bytes: u64,
-    /// The watches of the tenants that have a limit.
-    pub(crate) tenants: Counts<Id>,
-    uncounted: Vec<Uncounted>,
-}
-
-/// The watches of one kind from the time at which a subtree got its limit.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Uncounted {
-    subtree: Tenant,
-    by_path: OrdMap<Arc<str>, Watchers>,
-    /// The count continues at this path.
-    next: Arc<str>,
 }
 
 /// The watches of one connection, and their memory.
@@ -135,7 +122,6 @@ impl Watches {
         self.count += 1;
         own.bytes += size_of_watch(&path);
         self.bytes += size_of_watch(&path);
-        self.tenants.apply((connection, &path, 1));
         let by_path = &mut self.by_kind[kind as usize];
         match by_path.get_mut(&path) {
             Some(watchers) => watchers.insert(connection),
@@ -168,7 +154,6 @@ impl Watches {
             self.closed.remove(&connection);
         }
         self.count -= 1;
-        self.tenants.apply((connection, &key.0, -1));
         let (path, kind) = key;
         let by_path = &mut self.by_kind[*kind as usize];
         if !by_path
@@ -183,8 +168,6 @@ impl Watches {
 
     /// Marks the watches of a connection for [`Self::remove_closed`].
     pub(crate) fn close(&mut self, connection: Id) {
-        let own = self.count_of(connection);
-        self.tenants.remove_owner(connection, own);
         if self.by_connection.contains_key(&connection) {
             self.closed.insert(connection);
         }
@@ -273,39 +256,6 @@ impl Watches {
     /// Returns the number of connections that have watches.
     pub fn connection_count(&self) -> usize {
         self.by_connection.len()
-    }
-
-    /// Starts to count the existing watches of a subtree. Later changes count as they occur.
-    pub(crate) fn start_count(&mut self, subtree: &Tenant) {
-        self.uncounted.retain(|it| it.subtree != *subtree);
-        self.uncounted
-            .extend(self.by_kind.iter().map(|by_path| Uncounted {
-                subtree: subtree.clone(),
-                by_path: by_path.clone(),
-                next: subtree.to_string().into(),
-            }));
-    }
-
-    /// Runs a slice of the counts that have been started.
-    pub(crate) fn count_subtrees(&mut self, budget: &mut Budget) {
-        while let Some(Uncounted {
-            subtree,
-            by_path,
-            next,
-        }) = self.uncounted.last_mut()
-        {
-            let root = subtree.to_string();
-            let rest = by_path.range(next.clone()..);
-            for (path, watchers) in rest.take_while(|(path, _)| path.starts_with(&root)) {
-                if !budget.take(Job::Watches, cost::ENTRY) {
-                    return next.clone_from(path);
-                }
-                if subtree.has_path(path) {
-                    self.tenants.add_items(subtree, watchers.len());
-                }
-            }
-            self.uncounted.pop();
-        }
     }
 
     /// Returns the number of watches of one connection.

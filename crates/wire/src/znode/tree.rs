@@ -148,21 +148,6 @@ impl Tree {
         self.owned.get(&session).map_or(0, |paths| paths.len())
     }
 
-    /// Iterates over the ephemeral znodes in the order of their owners and paths, from `first` on.
-    pub fn ephemerals_from(
-        &self,
-        first: (SessionId, Arc<str>),
-    ) -> impl Iterator<Item = (SessionId, &Arc<str>)> {
-        let owners = self.owned.range(first.0..);
-        let of_sessions = owners.filter(|(owner, _)| is_session(**owner));
-        of_sessions.flat_map(move |(&owner, paths)| {
-            let start = (owner == first.0).then(|| first.1.clone());
-            paths
-                .range(start.unwrap_or_default()..)
-                .map(move |path| (owner, path))
-        })
-    }
-
     /// Iterates over sessions that own ephemeral znodes but are not open. keepright never produces
     /// such a tree, but ZooKeeper does if it writes a snapshot while a session is being opened.
     pub fn owners_without_session(&self) -> impl Iterator<Item = SessionId> {

@@ -4,10 +4,9 @@
 //! wrong decision of the leader therefore shows as a difference.
 
 use keepright_server_models::reference::{Caller, Change, Features, ReferenceTree};
-use keepright_service::tenants::LIMITS_PATH;
 use keepright_types::Zxid;
 use keepright_types::small::VecMap;
-use keepright_wire::jute::{CreateMode, KeeperWrite, Request, Response};
+use keepright_wire::jute::{KeeperWrite, Request, Response};
 use keepright_wire::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
@@ -47,8 +46,7 @@ impl Specification {
         if !matches!(
             request,
             Request::Reconfig(_) | Request::MoveLeader { .. } | Request::EndSession { .. }
-        ) && request.path() != Some(LIMITS_PATH)
-        {
+        ) {
             self.requests
                 .insert((caller.session, xid), (caller, request.clone()));
         }
@@ -80,17 +78,6 @@ impl Specification {
         match self.requests.remove(&(txn.session, txn.cxid)) {
             Some((_, request))
                 if self.is_limited && is_rejected(txn) && needs_space(tree, &request) => {}
-            Some((_, request))
-                if is_rejected(txn)
-                    && ephemerals_left(tree, &request).is_some_and(|it| it <= 0) => {}
-            Some((_, request))
-                if matches!(txn.body, TxnBody::Create { .. })
-                    && ephemerals_left(tree, &request).is_some_and(|it| it < 0) =>
-            {
-                return Err(format!(
-                    "the ephemeral of {zxid} exceeds the operator's limit"
-                ));
-            }
             Some((caller, request)) => {
                 self.results.insert(zxid, self.tree.write(caller, &request));
             }
@@ -125,23 +112,6 @@ pub fn is_rejected(txn: &Txn) -> bool {
         TxnBody::FailedMulti(errors) => errors.contains(&full),
         body => *body == TxnBody::Error(full),
     }
-}
-
-/// If a request creates an ephemeral and the root has a limit on them, returns its unused part.
-fn ephemerals_left(tree: &Tree, request: &Request) -> Option<i64> {
-    let Request::Create {
-        mode: CreateMode::Ephemeral | CreateMode::EphemeralSequential,
-        ..
-    } = request
-    else {
-        return None;
-    };
-    let node = tree.node(LIMITS_PATH)?;
-    let rest = str::from_utf8(&node.data)
-        .ok()?
-        .strip_prefix("ephemerals=")?;
-    let limit: i64 = rest.strip_suffix(" /")?.parse().ok()?;
-    Some(limit - tree.ephemeral_count() as i64)
 }
 
 /// Returns false for the writes of a cleanup: those that delete znodes, or at least half of a

@@ -14,7 +14,6 @@ use keepright_engine::explore::display::svg::Mark;
 use keepright_server::runtime::Event;
 use keepright_service::Input;
 use keepright_service::capacity::{REFUSED, Resources};
-use keepright_service::tenants::LIMITS_PATH;
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::DiskSpace;
 use keepright_wire::jute::Request;
@@ -107,9 +106,7 @@ impl World<'_> {
             // A subtree that was created within the reserve has no share of its own.
             let at_creation = tree.node(LOCKS).and_then(|it| self.oracle.tree(it.czxid));
             let has_share = at_creation.is_some_and(|it| it.logical_size() < UNRESERVED_BYTES);
-            let limits = tree.node(LIMITS_PATH);
-            let is_limited = limits.is_some_and(|it| it.data.starts_with(b"ephemerals="));
-            if error == Some(REFUSED) && has_share && !is_limited {
+            if error == Some(REFUSED) && has_share {
                 let problem = format!("the leader has refused a lock at {zxid}");
                 self.fail(Promise::Capacity.violation(problem));
             } else if error.is_none() && self.oracle.last_rejection + millis(1000) > self.now {

@@ -1,13 +1,10 @@
-//! An operator who limits the ephemerals and ends sessions while the faults of the plan occur.
+//! An operator who ends sessions while the faults of the plan occur.
 //!
-//! The sequential specification checks the limit, and the promise `sessions` covers an ended
-//! session.
+//! The promise `sessions` covers an ended session.
 
 use super::{World, millis};
-use crate::promises::client::persistent_create;
 use crate::user::ADMINISTRATOR;
 use keepright_engine::explore::display::svg::Mark;
-use keepright_service::tenants::LIMITS_PATH;
 use keepright_types::rng::Rng;
 use keepright_wire::jute::Request;
 use keepright_wire::znode::SessionId;
@@ -47,39 +44,14 @@ impl World<'_> {
             .users
             .get(1 + self.machines.len() + rng.below(6) as usize);
         let session = user.map(|it| it.client.session());
-        let path = LIMITS_PATH.to_owned();
-        let (requests, action) = match session.filter(|it| tree.sessions().contains_key(it)) {
-            Some(session) => {
-                tenants.ended.push(session);
-                (
-                    vec![Request::EndSession { session }],
-                    format!("ends session {session}"),
-                )
-            }
-            None if rng.one_in(4) => (
-                vec![Request::Delete { path, version: -1 }],
-                "removes the limit".to_owned(),
-            ),
-            None => {
-                let limit = format!("ephemerals={} /", rng.below(6));
-                let action = format!("sets the limit {limit}");
-                let create = persistent_create(path.clone(), 0);
-                let data = limit.into_bytes().into();
-                (
-                    vec![
-                        create,
-                        Request::SetData {
-                            path,
-                            data,
-                            version: -1,
-                        },
-                    ],
-                    action,
-                )
-            }
+        let Some(session) = session.filter(|it| tree.sessions().contains_key(it)) else {
+            return;
         };
-        self.note(None, Mark::Fault, |_| format!("the operator {action}"));
-        self.users[ADMINISTRATOR].client.burst = requests;
+        tenants.ended.push(session);
+        self.note(None, Mark::Fault, |_| {
+            format!("the operator ends session {session}")
+        });
+        self.users[ADMINISTRATOR].client.burst = vec![Request::EndSession { session }];
         self.let_client_act(ADMINISTRATOR);
         self.users[ADMINISTRATOR].client.burst.clear();
     }

@@ -86,7 +86,7 @@ impl RateLimits {
     fn replace(&self, version: u64, limits: &Limits, now: Instant) {
         let mut buckets = self.buckets.lock();
         buckets.clear();
-        for resource in Resource::RATES {
+        for resource in Resource::ALL {
             buckets.extend(limits.on(resource).map(|(tenant, per_second)| {
                 Arc::new(Bucket {
                     tenant: tenant.clone(),

@@ -1,11 +1,16 @@
-//! The limits of all tenants, and their text format.
+//! The limits on the rates of a *tenant*, which is an identity or a subtree.
+//!
+//! The limits are the data of one znode, so all servers have the same ones, and a change needs no
+//! restart. Each client port enforces them.
 //!
 //! Each line has the limits and then the tenant, whose name may contain spaces:
 //!
 //! ```text
-//! requests=500,watches=10000 /storm
-//! ephemerals=100 digest:batch
+//! requests=500,writes=100 /storm
+//! write-bytes=10000 digest:batch
 //! ```
+//!
+//! Spec: `spec/service/tenants.md`. Deviations from ZooKeeper: D290 in `spec/deviations.toml`.
 
 use keepright_types::Zxid;
 use keepright_wire::znode::{Acl, AuthId, Identities, Perms, Tree, acl, path};
@@ -40,10 +45,6 @@ pub enum Resource {
     Writes,
     /// Bytes of writes per second on one server.
     WriteBytes,
-    /// Watches on one server.
-    Watches,
-    /// Ephemeral znodes in the ensemble.
-    Ephemerals,
 }
 
 /// The reason why a text is not a valid tenant or list of limits.
@@ -82,7 +83,7 @@ impl Limits {
         {
             let (limits, tenant) = line.split_once(' ').ok_or_else(|| {
                 InvalidLimits(format!(
-                    "{line:?} must have the form `requests=10,watches=20 /app`"
+                    "{line:?} must have the form `requests=10,writes=5 /app`"
                 ))
             })?;
             let limits: Result<Vec<_>, _> = limits.split(',').map(parse_limit).collect();
@@ -106,7 +107,7 @@ fn parse_limit(text: &str) -> Result<(Resource, u64), InvalidLimits> {
     let (name, number) = text.split_once('=').unwrap_or_default();
     let resource = Resource::ALL.into_iter().find(|it| it.name() == name);
     match resource.zip(number.parse().ok()) {
-        Some((resource, 0)) if Resource::RATES.contains(&resource) => Err(InvalidLimits(format!(
+        Some((_, 0)) => Err(InvalidLimits(format!(
             "the limit on {name} is a rate, and must be at least 1"
         ))),
         Some(limit) => Ok(limit),
@@ -134,15 +135,7 @@ impl Display for Limits {
 
 impl Resource {
     /// All resources.
-    pub const ALL: [Self; 5] = [
-        Self::Requests,
-        Self::Writes,
-        Self::WriteBytes,
-        Self::Watches,
-        Self::Ephemerals,
-    ];
-    /// The resources that are limited per second.
-    pub const RATES: [Self; 3] = [Self::Requests, Self::Writes, Self::WriteBytes];
+    pub const ALL: [Self; 3] = [Self::Requests, Self::Writes, Self::WriteBytes];
 
     /// Returns the name in the text format.
     pub fn name(self) -> &'static str {
@@ -150,8 +143,6 @@ impl Resource {
             Self::Requests => "requests",
             Self::Writes => "writes",
             Self::WriteBytes => "write-bytes",
-            Self::Watches => "watches",
-            Self::Ephemerals => "ephemerals",
         }
     }
 }
@@ -215,13 +206,13 @@ mod tests {
 
     #[test]
     fn only_valid_limits_are_parsed() {
-        let text = "requests=5,watches=0 /a b\nwrite-bytes=7 x509:CN=A B,O=C\n";
+        let text = "requests=5,writes=2 /a b\nwrite-bytes=7 x509:CN=A B,O=C\n";
         assert_eq!(Limits::parse(text.as_bytes()).unwrap().to_string(), text);
         let many = String::from_iter((0..=MAX_TENANTS).map(|it| format!("writes=1 /{it}\n")));
         for text in [
             "/a",
             "writes=0 /a",
-            "reads=1 /a",
+            "watches=1 /a",
             "writes=1 /a/",
             "writes=1 ip:1.2",
             "writes=1 auth:",
