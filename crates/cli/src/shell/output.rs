@@ -127,7 +127,8 @@ pub fn failure(failure: &RequestError, path: &str) -> anyhow::Error {
         ErrorCode::ReconfigDisabled => anyhow!("KeeperErrorCode = Reconfig is disabled"),
         ErrorCode::QuotaExceeded => anyhow!("KeeperErrorCode = Quota has exceeded for {path}"),
         ErrorCode::OperationTimeout => anyhow!(
-            "KeeperErrorCode = OperationTimeout for {path}: the ensemble is full; see `keepright status`"
+            "KeeperErrorCode = OperationTimeout for {path}: the ensemble is full; see \
+             `keepright status`"
         ),
         code => anyhow!("KeeperErrorCode = {code:?} for {path}"),
     }

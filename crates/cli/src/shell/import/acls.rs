@@ -2,7 +2,7 @@
 //!
 //! A znode is *unfinished* if the import must write it again after its creation. Its ACL then has
 //! the exported entries, a marker, and possibly entries for the importing user. The marker lets a
-//! later run tell such a znode from one that another client has written.
+//! later run distinguish such a znode from one that another client has written.
 
 use crate::shell::transfer::is_masked;
 use keepright_wire::znode::{Acl, AuthId, Identities, Perms, acl};

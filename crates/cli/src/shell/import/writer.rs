@@ -80,8 +80,8 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Returns the steps that lead from `present` to `wanted`. Those that free space in a quota come
-    /// first, and the others follow depth first.
+    /// Returns the steps that lead from `present` to `wanted`. Those that free space in a quota
+    /// come first, and the others follow depth first.
     pub fn plan<'b>(&self, present: &Subtree, wanted: &'b Subtree) -> Result<Vec<Step<'b>>> {
         let mut new_children = BTreeMap::<&str, i32>::new();
         let missing = wanted.keys().filter(|at| !present.contains_key(*at));
@@ -271,7 +271,7 @@ pub fn is_large(znode: &Znode) -> bool {
     logged_bytes(znode) > MAX_MULTI_BYTES
 }
 
-/// Returns the bytes of data in a transaction that creates a znode. Raising its version repeats them.
+/// Returns the bytes of data that the creation of a znode logs. Raising its version repeats them.
 fn logged_bytes(znode: &Znode) -> usize {
     znode.data.len() * if znode.version > 0 { 2 } else { 1 }
 }
