@@ -17,13 +17,6 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has different data than its leader and does not serve clients"
           runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
-      - alert: KeeprightDiffersFromZooKeeper
-        expr: alarm{kind="zookeeper_tree"} == 1
-        for: 5m
-        labels: {severity: critical}
-        annotations:
-          summary: "{{ $labels.instance }} may have different data than its ZooKeeper leader"
-          runbook_url: docs/src/operators/alerts.md#keeprightdiffersfromzookeeper
       - alert: KeeprightServerGone
         expr: up{job=~"keepright.*"} == 0
         for: 2m

@@ -100,7 +100,6 @@ tests:
       - {series: 'peers_in_clear{job="keepright", instance="a"}', values: 1x400}
       - {series: 'zxid_counter{job="keepright", instance="a"}', values: 3900000000x400}
       - {series: 'alarm{job="keepright", instance="a", kind="digest_mismatch"}', values: 1x400}
-      - {series: 'alarm{job="keepright", instance="a", kind="zookeeper_tree"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="corruption"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="snapshot"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="certificate"}', values: 1x400}
@@ -120,13 +119,6 @@ tests:
             exp_annotations:
               summary: a has different data than its leader and does not serve clients
               runbook_url: docs/src/operators/alerts.md#keeprightdigestdiffers
-      - alertname: KeeprightDiffersFromZooKeeper
-        eval_time: 6m
-        exp_alerts:
-          - exp_labels: {job: keepright, instance: a, kind: zookeeper_tree, severity: critical}
-            exp_annotations:
-              summary: a may have different data than its ZooKeeper leader
-              runbook_url: docs/src/operators/alerts.md#keeprightdiffersfromzookeeper
       - alertname: KeeprightSlowDisk
         eval_time: 11m
         exp_alerts:

@@ -49,7 +49,7 @@ metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetr
 metricsProvider.httpPort=7000
 {{- /* Other values of these keys would be valid, but would break the probes, jobs or volumes. */}}
 {{- $reserved := list "dataDir" "dataLogDir" "dynamicConfigFile" "bootstrapWait" "shutdownWaitMs"
-  "reconfigEnabled" "standaloneEnabled" "ensembleKeyFile" "superDigestAuthFile" "zookeeperPeers"
+  "reconfigEnabled" "standaloneEnabled" "ensembleKeyFile" "superDigestAuthFile"
   "clientPort" "clientPortAddress" "leaderServes" "admin.enableServer" "admin.serverAddress"
   "admin.serverPort" "admin.forceHttps" "metricsProvider.className" "metricsProvider.httpPort" }}
 {{- range $key, $value := .Values.config }}
