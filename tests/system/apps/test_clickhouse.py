@@ -47,8 +47,8 @@ class Replica:
         self.http, tcp, interserver = free_ports(3)
         os.makedirs(self.home)
         nodes = "".join(
-            f"<node><host>127.0.0.1</host><port>{port}</port></node>"
-            for port in servers.client_ports.values()
+            "<node><host>{}</host><port>{}</port></node>".format(*servers.host(sid).split(":"))
+            for sid in servers.ids
         )
         with open(os.path.join(self.home, "config.xml"), "w") as file:
             file.write(

@@ -27,8 +27,8 @@ from harness.process import background, output
 
 HERE = Path(__file__).resolve().parent
 TUTORIAL = ROOT / "docs/src/operators/tour.md"
-# This page needs ZooKeeper, so migration/test_runbook.py runs it.
-RUNBOOK = ROOT / "docs/src/operators/migration.md"
+# This page needs ZooKeeper, so replacement/test_runbook.py runs it.
+RUNBOOK = ROOT / "docs/src/operators/zookeeper.md"
 # These pages need Kubernetes, so the tests in cluster/ run them.
 KUBERNETES = [ROOT / f"docs/src/operators/{it}.md" for it in ("kubernetes", "statefulset")]
 # The book adds the help of a program to each of these pages.
@@ -41,6 +41,7 @@ SKIPPED = {
     r"^check prove\b": "needs a solver; .ci/run runs it",
     r"^keepright end-session\b": "needs the id of a session; see servers/test_tenants.py",
     r"^keepright history .*--follow": "never ends; see crates/cli/tests/server/history.rs",
+    r"--preflight\b": "needs ZooKeeper; see replacement/test_preflight.py",
     r"^docker\b": "needs Docker; see deploy/test_release.py",
     r"^kubectl\b": "needs a cluster",
 }
@@ -59,8 +60,6 @@ MUST_FINISH = r"--(save|results|checkpoint|resume|hosts)\b|^check-server (merge|
 REPLACEMENTS = {
     r"(?<= )/(backup|etc|tmp|usr|var)/": r"\1/",
     r"^(keepright (status|shell))$": r"\1 one",
-    # The ensemble has never run ZooKeeper, so no rollback is safe.
-    r"^(keepright migrate status [^ ]+)$": r"\1 --finalize",
     r"nc localhost": "nc one",
     r"(?<=[ /])(one|collector)(\.example\.org)?\b(?!\.)": "127.0.0.11",
     r",two\b": ",127.0.0.12",

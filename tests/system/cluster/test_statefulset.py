@@ -1,4 +1,4 @@
-"""Migrates a StatefulSet of real ZooKeeper servers with the book's commands, while a client writes."""
+"""Replaces a StatefulSet of ZooKeeper servers with the book's commands, while a client writes."""
 
 import os
 import shutil
@@ -16,7 +16,7 @@ PROCEDURE = [
     ("Replacing the servers", "keepright"),
     ("Returning to ZooKeeper", "ZooKeeper"),
     ("Replacing the servers", "keepright"),
-    ("Finalizing", "keepright"),
+    ("Protecting later rollouts", "keepright"),
 ]
 
 
@@ -33,7 +33,7 @@ def build_image(classpath):
         ctr --namespace k8s.io images import image.tar""")
 
 
-def test_migration_rollback_and_finalization(keepright, classpath, cleanup):
+def test_replacement_rollback_and_second_attempt(keepright, classpath, cleanup):
     build_image(classpath)
     run("strip", "-o", "keepright", keepright)
     manifest = Path(__file__).with_name("zookeeper.yaml").read_text()

@@ -29,11 +29,11 @@ def pytest_addoption(parser):
     add("--book", type=path, help="the result of `cargo xtask book` (default: build it)")
     add("--other", type=path, help="the keepright to upgrade to (default: the same one)")
     add("--screenshots", type=path, help="a directory in which the browser saves screenshots")
-    add("--record", action="store_true", help="rewrite the recorded packets or data directories")
+    add("--record", action="store_true", help="rewrite the recorded data directories")
     add("--seed", type=int, help="the seed of random faults or requests")
     add("--minutes", type=float, help="the duration of a soak test")
-    add("--rounds", type=int, help="the rounds of kills, corruption, migrations or random requests")
-    add("--znodes", type=int, help="the size of a migrated tree")
+    add("--rounds", type=int, help="the rounds of kills, corruption or random requests")
+    add("--znodes", type=int, help="the size of a tree that moves to or from ZooKeeper")
     add("--burners", type=int, default=2 * os.cpu_count(), help="the busy processes of an overload")
     add(
         "--longest-pause",

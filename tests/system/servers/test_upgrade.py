@@ -170,23 +170,6 @@ def test_builds_with_different_formats(next_keepright, keepright, servers):
         replace(servers, new, writer)
 
 
-@pytest.mark.ci
-def test_only_the_command_finalizes_a_migration(start_servers):
-    lines = [SUPERUSER, "zookeeperPeers=true"]
-    servers = start_servers(lines)
-    lines.pop()
-    servers.stop(*servers.ids)
-    servers.start_all()
-    servers.wait_serving()
-    assert "is in a migration" in as_superuser(servers, "upgrade", "finalize").stderr
-    with connected(servers.hosts) as client:
-        client.create("/lock", ephemeral=True)
-        done = as_superuser(servers, "migrate", "finalize")
-        assert done.returncode == 0, done.stderr
-        eventually(lambda: versions(servers) == versions(servers, "latest"), "the version rises")
-        assert client.exists("/lock")
-
-
 def record_directories(keepright):
     """Archive the directories of an ensemble with the latest version, with snapshots and logs."""
     with Ensemble(keepright, 3, ["snapCount=20"]).running() as servers:

@@ -13,7 +13,7 @@ import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException.BadVersionException;
 import org.apache.zookeeper.data.Stat;
 
-/** The Curator clients of the migration test. `Load` in test_migration.py describes their work. */
+/** The Curator clients of these tests. `Load` in load.py describes their work. */
 public class Load {
     static final String COUNTER = "/load/curator-counter";
     static final String LOCK = "/load/curator-lock";

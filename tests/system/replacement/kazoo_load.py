@@ -1,4 +1,4 @@
-"""The kazoo clients of the migration test. `Load` in test_migration.py describes their work."""
+"""The kazoo clients of these tests. `Load` in load.py describes their work."""
 
 import os
 import random
