@@ -152,14 +152,16 @@ def test_subtrees_are_recreated_during_snapshots(keepright, zookeeper, release, 
             break
     print(f"ZooKeeper {release} has written {len(snapshots)} fuzzy snapshots")
     expected = read_tree(servers.host(1), "/jobs")
-    logs = shutil.copytree(servers.files(1), "logs", ignore=shutil.ignore_patterns("snapshot.*"))
+    # With the epoch files of a member, a server would refuse to start alone.
+    others = shutil.ignore_patterns("snapshot.*", "*Epoch")
+    logs = shutil.copytree(servers.files(1), "logs", ignore=others)
     servers.replace_all(KEEPRIGHT)
     servers.wait_healthy()
     for sid in servers.ids:
         assert read_tree(servers.host(sid), "/jobs") == expected
 
     for snapshot in snapshots:
-        alone = Ensemble(keepright, 1, lines)
+        alone = Ensemble(keepright, 1, [*lines, "maxSessionTimeout=60000"])
         shutil.copy(snapshot, shutil.copytree(logs, Path(alone.home(1), "version-2")))
         with alone.running():
             assert read_tree(alone.hosts, "/jobs") == expected, snapshot

@@ -58,6 +58,7 @@ def test_sasl_between_servers_is_reported_before_zookeeper_stops(keepright, zook
 def test_each_check_finds_its_problem(keepright, zookeeper):
     lines = tls_settings(TLS / "server.pem", TLS / "ca.pem")
     servers = Hosts(keepright, zookeeper, "ZZZ", lines, java=["-Djute.maxbuffer=2000000"]).started()
+    servers.write("before")
     # A keepright server responds to the UDP check.
     for sid in [1, 2]:
         servers.replace(sid, KEEPRIGHT)
@@ -116,19 +117,21 @@ def test_snapshots_without_logs_start_unless_logs_are_likely(keepright):
         (2, ["currentEpoch"], False),
         (2, ["currentEpoch", "keepright.nologs"], True),
     ]:
-        server = Ensemble(keepright, 1)
-        directory = Path(server.home(1), "version-2")
-        directory.mkdir(parents=True)
-        for snapshot in snapshots[-count:]:
-            shutil.copy(snapshot, directory)
-        for name in others:
-            (directory / name).write_text("1")
+        # Only the member of an ensemble has an epoch file.
+        servers = Ensemble(keepright, 2 if others else 1)
+        for sid in servers.ids:
+            directory = Path(servers.home(sid), "version-2")
+            directory.mkdir(parents=True)
+            for snapshot in snapshots[-count:]:
+                shutil.copy(snapshot, directory)
+            for name in others:
+                (directory / name).write_text("1")
         if starts:
-            with server.running(), connected(server.hosts) as session:
+            with servers.running(), connected(servers.hosts) as session:
                 assert session.get("/")[0] == b"kept"
         else:
-            server.start(1)
-            assert server.processes[1].wait(60) == 1 and "set dataLogDir" in server.log(1)
+            servers.start(1)
+            assert servers.processes[1].wait(60) == 1 and "set dataLogDir" in servers.log(1)
 
 
 def test_udp_must_work_in_both_directions(keepright, zookeeper):
