@@ -56,7 +56,7 @@ public class Load {
         session = CuratorFrameworkFactory.builder()
             .connectString(hosts)
             .ensembleTracker(false)
-            .sessionTimeoutMs(30_000)
+            .sessionTimeoutMs(120_000)
             .retryPolicy(new RetryForever(10))
             .build();
         session.getConnectionStateListenable().addListener((client, state) -> {

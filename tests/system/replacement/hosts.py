@@ -18,7 +18,7 @@ SETTINGS = [
     "tickTime=1000",
     "initLimit=20",
     "syncLimit=10",
-    "maxSessionTimeout=60000",
+    "maxSessionTimeout=120000",
     "maxClientCnxns=0",
     "preAllocSize=256",
     "admin.enableServer=false",
@@ -163,7 +163,7 @@ class Hosts(Ensemble):
         return next((it for it in kinds if 2 * kinds.count(it) > len(self.voters)), None)
 
     def wait_serving(self, limit=LIMIT_S):
-        """Wait until all servers respond, and only the majority's kind serves. Return the leader."""
+        """Wait until all servers respond, and only the majority serves. Return the leader."""
 
         def is_settled(sid):
             try:
@@ -182,6 +182,10 @@ class Hosts(Ensemble):
         # Each four-letter command starts a thread in ZooKeeper, so the interval is long.
         eventually(are_settled, f"the majority of {self} serves in {self.dir}", limit, 0.4)
         return self.leader()
+
+    def preflight(self, sid, *options, wait=30):
+        command = [self.binary, "config", "check", self.config(sid), "--preflight"]
+        return attempt(*self.network.inside(sid), *command, f"--wait={wait}", *options)
 
     def status(self):
         return attempt(self.binary, "status", ",".join(map(self.host, self.processes)))

@@ -22,12 +22,12 @@ Progress = namedtuple("Progress", "writes locks longest_ms")
 
 
 class Load:
-    """Two kazoo sessions and optionally two Curator sessions, which last for the whole run.
+    """Two kazoo sessions and optionally two Curator sessions, which last for the whole test.
 
-    Each session has an ephemeral znode, and two threads. One creates numbered sequential znodes, and
-    repeats a write until it is acknowledged. The other takes its library's lock, and increments the
-    version of a counter. A client exits if its session expires or if the counter changes under it.
-    A further kazoo session only reads.
+    Each session has an ephemeral znode, and two threads. One creates numbered sequential znodes,
+    and repeats a write until it is acknowledged. The other takes its library's lock, and increments
+    the version of a counter. A client exits if its session expires or if the counter changes under
+    it. A further kazoo session only reads.
     """
 
     def __init__(self, servers, pause_ms=50, curator=False):
@@ -73,14 +73,13 @@ class Load:
         return longest
 
     def replace(self, order, kind):
-        """Replace these servers, with writes after each. Return the longest write in ms."""
+        """Replace these servers, with writes after each. Print the pauses."""
         pauses = []
         for sid in order:
             self.servers.replace(sid, kind)
             if self.servers.serving_kind():
                 pauses.append(self.wait_for_progress())
         print(f"{self.servers}: the longest writes of the steps took {pauses} ms")
-        return max(pauses)
 
     def check(self):
         """Stop the clients, and check their results on every server."""

@@ -28,12 +28,23 @@ def test_name_beyond_ascii(keepright, zookeeper, charset):
             session.create("/café/日-", sequence=True, makepath=True)
     names = []
     # The second KEEPRIGHT is a restart.
-    for kind in [KEEPRIGHT, KEEPRIGHT, ZOOKEEPER, KEEPRIGHT]:
+    for kind in [KEEPRIGHT, KEEPRIGHT, ZOOKEEPER]:
         for sid in servers.leader_last():
             servers.replace(sid, kind)
             names.append(f"é日-{len(names)}")
             servers.write(names[-1])
         servers.check_written(*names)
+    if charset == "GBK":
+        # keepright cannot compute these digests, which now differ from the start of an epoch. The
+        # preflight check reports that, and the book's remedy is a resynchronization.
+        for sid in servers.leader_last():
+            result = servers.preflight(sid, wait=0)
+            assert result.returncode == 1 and "digest mismatch" in result.stdout, result.stdout
+            servers.stop(sid)
+            shutil.rmtree(servers.files(sid))
+            servers.started()
+    servers.replace_all(KEEPRIGHT)
+    servers.check_written(*names)
 
 
 def create_container_with_plain_opcode(session):

@@ -20,11 +20,6 @@ def expect(result, code, pattern):
     assert result.returncode == code and re.search(pattern, result.stdout), result.stdout
 
 
-def preflight(servers, sid, *options, wait=30):
-    command = [servers.binary, "config", "check", servers.config(sid), "--preflight"]
-    return attempt(*servers.network.inside(sid), *command, f"--wait={wait}", *options)
-
-
 def drop(match):
     hook = "type filter hook forward priority 0"
     run("/usr/sbin/nft", f"table inet t {{ chain c {{ {hook}; {match} drop; }}; }}")
@@ -45,11 +40,11 @@ def test_sasl_between_servers_is_reported_before_zookeeper_stops(keepright, zook
     lines = ["fips-mode=false", *(f"quorum.auth.{key}=true" for key in keys)]
     java = ["-Djava.security.auth.login.config=jaas"]
     servers = Hosts(keepright, zookeeper, "ZZZ", lines, java=java).started()
-    expect(preflight(servers, 1), 1, "FAILED +configuration.*SASL between servers")
+    expect(servers.preflight(1), 1, "FAILED +configuration.*SASL between servers")
     run(keepright, "keygen", "ensemble.key")
     for sid in servers.ids:
         servers.configure(sid, "ensembleKeyFile=ensemble.key")
-    expect(preflight(servers, 1, wait=0), 1, "ok +configuration")
+    expect(servers.preflight(1, wait=0), 1, "ok +configuration")
     servers.write("before")
     servers.replace_all(KEEPRIGHT)
     servers.check_written("before")
@@ -62,18 +57,18 @@ def test_each_check_finds_its_problem(keepright, zookeeper):
     # A keepright server responds to the UDP check.
     for sid in [1, 2]:
         servers.replace(sid, KEEPRIGHT)
-    expect(preflight(servers, 3), 1, "FAILED +Java process.*jute.maxbuffer")
+    expect(servers.preflight(3), 1, "FAILED +Java process.*jute.maxbuffer")
     servers.configure(3, "jute.maxbuffer=2000000")
-    expect(preflight(servers, 3), 0, "Ready")
+    expect(servers.preflight(3), 0, "Ready")
 
     untrusted = f"-Dssl.quorum.keyStore.location={TLS / 'untrusted.pem'}"
-    expect(preflight(servers, 3, untrusted), 1, "FAILED +certificates.*untrusted.pem")
+    expect(servers.preflight(3, untrusted), 1, "FAILED +certificates.*untrusted.pem")
 
     drop("udp dport 2888")
-    expect(preflight(servers, 3, wait=1), 4, "UNKNOWN +UDP +server 1")
+    expect(servers.preflight(3, wait=1), 4, "UNKNOWN +UDP +server 1")
 
     Path(servers.home(3), "version-2/currentEpoch").write_text("corrupt")
-    expect(preflight(servers, 3, wait=1), 1, "FAILED +recovery.*currentEpoch")
+    expect(servers.preflight(3, wait=1), 1, "FAILED +recovery.*currentEpoch")
 
 
 def test_a_forgotten_log_directory_stops_the_start(keepright, zookeeper):
@@ -84,9 +79,9 @@ def test_a_forgotten_log_directory_stops_the_start(keepright, zookeeper):
     servers.started()
     servers.config(1).write_text(forgotten)
     # No transaction can be missing before the first write.
-    expect(preflight(servers, 1, wait=0), 4, "warning +recovery.*set dataLogDir")
+    expect(servers.preflight(1, wait=0), 4, "warning +recovery.*set dataLogDir")
     servers.write("before")
-    expect(preflight(servers, 1, wait=0), 1, "FAILED +recovery.*set dataLogDir")
+    expect(servers.preflight(1, wait=0), 1, "FAILED +recovery.*set dataLogDir")
     servers.stop(1)
     before = files(servers, 1)
     for options in [[], [f"-D{line}-misspelled"]]:
@@ -138,7 +133,7 @@ def test_udp_must_work_in_both_directions(keepright, zookeeper):
     servers = Hosts(keepright, zookeeper, "ZZ")
     drop(f"ip daddr {servers.network.address(1)} udp dport 2888")
     with ThreadPoolExecutor(2) as pool:
-        first, second = pool.map(lambda sid: preflight(servers, sid, wait=5), servers.ids)
+        first, second = pool.map(lambda sid: servers.preflight(sid, wait=5), servers.ids)
     assert re.search("FAILED +UDP +no probe of server 2", first.stdout), first.stdout
     assert re.search("UNKNOWN +UDP +server 1", second.stdout), second.stdout
 
@@ -149,7 +144,7 @@ def test_a_check_or_a_start_beside_zookeeper_changes_nothing(keepright, zookeepe
         session.create("/kept/before", makepath=True)
         for sid in servers.ids:
             before = files(servers, sid)
-            expect(preflight(servers, sid, wait=1), 4, "ok +recovery")
+            expect(servers.preflight(sid, wait=1), 4, "ok +recovery")
             expect(attempt(*servers.command_of(sid, KEEPRIGHT), timeout=60), 1, "java")
             assert files(servers, sid) == before
         session.create("/kept/after")

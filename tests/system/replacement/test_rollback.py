@@ -11,6 +11,7 @@ from harness.clients import connect, connected
 from harness.process import eventually
 
 pytestmark = pytest.mark.namespaces
+SETTINGS = ["extendedTypesEnabled=true", "znode.container.checkIntervalMs=500"]
 
 
 class CreateContainer(Create2):
@@ -57,8 +58,7 @@ def write_as_a_client_of_3_5(session):
 @pytest.mark.parametrize("source", ["log", "snapshot"])
 @pytest.mark.parametrize("release", RELEASES)
 def test_each_kind_of_write_survives(keepright, zookeeper, release, source):
-    lines = ["extendedTypesEnabled=true", "znode.container.checkIntervalMs=500"]
-    lines += ["snapCount=100"] if source == "snapshot" else []
+    lines = SETTINGS + (["snapCount=100"] if source == "snapshot" else [])
     servers = Hosts(keepright, zookeeper, "KKK", lines).started()
     with connected(servers.hosts) as session:
         write_as_a_client_of_3_4(session)
@@ -72,6 +72,19 @@ def test_each_kind_of_write_survives(keepright, zookeeper, release, source):
     servers.replace_all(ZOOKEEPER)
     for sid in servers.ids:
         assert read_tree(servers.host(sid), "/app") == expected
+
+
+@pytest.mark.parametrize("release", ["3.4"])
+def test_3_4_rejects_a_log_with_later_features(keepright, zookeeper):
+    servers = Hosts(keepright, zookeeper, "KKK", SETTINGS).started()
+    with connected(servers.host(1)) as session:
+        session.create("/app")
+        write_as_a_client_of_3_5(session)
+    servers.stop(1)
+    servers.start(1, ZOOKEEPER)
+    assert servers.processes[1].wait(LIMIT_S) == 1 and "Unsupported Txn" in servers.log(1)
+    servers.start(1, KEEPRIGHT)
+    servers.wait_healthy()
 
 
 def test_end_of_a_session_with_many_ephemerals(keepright, zookeeper):

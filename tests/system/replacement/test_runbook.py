@@ -86,5 +86,5 @@ def test_a_waiting_server_explains_what_it_waits_for(keepright, zookeeper, lines
     phrase = "a quorum of keepright servers"
     eventually(lambda: f"waiting for {phrase}" in servers.log(1), "the log explains", LIMIT_S)
     status = servers.status()
-    print(servers.log(1)[-1500:], status.stdout)
+    print(status.stdout)
     assert status.returncode == 1 and "ZooKeeper" in status.stdout and phrase in status.stdout
