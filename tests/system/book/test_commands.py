@@ -177,7 +177,7 @@ def pages():
     return sorted(found + HELP_PAGES, key=lambda page: (page.parent.name != "reference", page))
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 @pytest.mark.usefixtures("check", "check_server")
 @pytest.mark.parametrize("page", pages(), ids=lambda page: str(page.relative_to(ROOT)))
 def test_page(page, keepright, options):

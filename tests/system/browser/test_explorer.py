@@ -9,7 +9,7 @@ import pytest
 from harness.ensemble import free_ports
 from harness.process import eventually, output
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 
 @pytest.fixture

@@ -81,9 +81,9 @@ def wait_for(browser, selector, text):
     browser.until(IS_IDLE, tries=1200)
 
 
-# The build of the WebAssembly module takes too long for CI.
+# The build of the WebAssembly module takes too long for a quick test.
 @pytest.mark.parametrize(
-    "origin", [pytest.param("served", marks=pytest.mark.ci), "static"], indirect=True
+    "origin", [pytest.param("served", marks=pytest.mark.quick), "static"], indirect=True
 )
 def test_lessons(browser, origin):
     for number, lesson in enumerate(LESSONS, 1):

@@ -6,7 +6,7 @@ import pytest
 
 from harness.ensemble import free_ports
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 (PORT,) = free_ports(1)
 PAGE = f"http://localhost:{PORT}/"

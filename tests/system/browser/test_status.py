@@ -138,7 +138,7 @@ class WithClientAddresses(Ensemble):
         return f"{super().location(sid)};{self.host(sid)}"
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 def test_znode_browser_and_status_page(browser, start_servers, keepright):
     ports = free_ports(3)
     lines = [*PRODUCTION_SETTINGS, "admin.enableServer=true"]

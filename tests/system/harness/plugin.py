@@ -59,7 +59,7 @@ def pytest_collection_modifyitems(config, items):
     # All tests together take hours.
     has_paths = config.args_source == config.ArgsSource.ARGS
     if not (has_paths or config.option.markexpr or config.option.keyword):
-        config.option.markexpr = "ci"
+        config.option.markexpr = "quick"
 
 
 def pytest_runtest_setup(item):

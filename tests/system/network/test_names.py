@@ -7,7 +7,7 @@ import pytest
 from harness.network import IDS, MovableEnsemble, Server, whole
 from harness.process import eventually, run
 
-pytestmark = [pytest.mark.ci, pytest.mark.namespaces]
+pytestmark = [pytest.mark.quick, pytest.mark.namespaces]
 
 
 # The time limit in seconds. It is far below the minute after which every name is resolved again.

@@ -37,7 +37,7 @@ def longest_gap(writers, since, window):
 @pytest.mark.timing
 @pytest.mark.namespaces
 @pytest.mark.parametrize(
-    "graphs", [pytest.param(TYPICAL, marks=pytest.mark.ci), range(64)], ids=["typical", "all"]
+    "graphs", [pytest.param(TYPICAL, marks=pytest.mark.quick), range(64)], ids=["typical", "all"]
 )
 def test_only_a_quorum_has_a_leader_and_its_writes_resume(keepright, tmp_path, options, graphs):
     wrong = []

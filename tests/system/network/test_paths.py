@@ -8,7 +8,7 @@ import pytest
 from harness.network import IDS, MovableEnsemble, Server, Writer, whole
 from harness.process import eventually, run
 
-pytestmark = [pytest.mark.ci, pytest.mark.namespaces]
+pytestmark = [pytest.mark.quick, pytest.mark.namespaces]
 
 
 class Ensemble(MovableEnsemble):

@@ -16,7 +16,7 @@ from harness.process import eventually
 WHITELIST = "4lw.commands.whitelist=srvr"
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 def test_the_procedures_include_all_commands():
     assert set(runbook.sections()) == {runbook.FUNCTIONS}.union(*runbook.PROCEDURES.values())
 

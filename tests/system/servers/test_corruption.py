@@ -24,7 +24,7 @@ from harness.corruption import (
 from harness.ensemble import Ensemble
 from harness.process import eventually
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 
 def tool(servers, *words):

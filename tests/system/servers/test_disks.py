@@ -19,7 +19,7 @@ from harness.clients import close, connect
 from harness.ensemble import Ensemble
 from harness.process import eventually
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 
 class Disks(Ensemble):

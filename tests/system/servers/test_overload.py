@@ -17,7 +17,7 @@ from harness.memory import MIB, Confined, create, pipeline, set_data
 from harness.process import attempt, eventually, sh
 from harness.runaway import SMALL_MEMORY, filled
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 VALUE = bytes(50_000)
 

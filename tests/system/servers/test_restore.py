@@ -16,7 +16,7 @@ from harness.clients import connected
 from harness.ensemble import SUPERUSER, Ensemble, free_ports
 from harness.process import eventually, run
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 
 def download(port, credentials):

@@ -20,7 +20,7 @@ from harness.ensemble import Ensemble
 from harness.process import eventually
 
 # The tests share an ensemble and a session, so that the failures hit servers with a history.
-pytestmark = [pytest.mark.ci, pytest.mark.xdist_group("session")]
+pytestmark = [pytest.mark.quick, pytest.mark.xdist_group("session")]
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ from kazoo.security import make_digest_acl
 from harness.clients import connected
 from harness.process import attempt, eventually, output
 
-pytestmark = pytest.mark.ci
+pytestmark = pytest.mark.quick
 
 SUPERUSER = "digest super:test"
 SETTINGS = [

@@ -126,7 +126,7 @@ def assert_does_not_start(ensemble, sid, binary, error):
     ensemble.wait_serving()
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 @pytest.mark.timing
 def test_upgrade_and_rollback_under_load(servers, keepright, options):
     with checked_load(servers) as writer:
@@ -134,7 +134,7 @@ def test_upgrade_and_rollback_under_load(servers, keepright, options):
             replace(servers, successor, writer)
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 def test_example_of_a_new_version_matches_the_source():
     assert edited_sources(VERSIONS / "next.toml")
 
@@ -182,7 +182,7 @@ def record_directories(keepright):
             archive.add(data(servers, sid), data(servers, sid).relative_to(servers.dir))
 
 
-@pytest.mark.ci
+@pytest.mark.quick
 def test_recorded_directories(keepright, options):
     if options.record:
         record_directories(keepright)
