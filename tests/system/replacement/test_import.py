@@ -34,15 +34,16 @@ def test_name_beyond_ascii(keepright, zookeeper, charset):
             names.append(f"é日-{len(names)}")
             servers.write(names[-1])
         servers.check_written(*names)
-    if charset == "GBK":
-        # keepright cannot compute these digests, which now differ from the start of an epoch. The
-        # preflight check reports that, and the book's remedy is a resynchronization.
-        for sid in servers.leader_last():
-            result = servers.preflight(sid, wait=0)
-            assert result.returncode == 1 and "digest mismatch" in result.stdout, result.stdout
-            servers.stop(sid)
-            shutil.rmtree(servers.files(sid))
-            servers.started()
+    # keepright cannot compute digests in GBK, which now differ from the start of an epoch. The
+    # preflight check reports that, and the book's remedy is a resynchronization.
+    results = {sid: servers.preflight(sid, wait=0) for sid in servers.leader_last()}
+    failed = [sid for sid, result in results.items() if result.returncode == 1]
+    assert bool(failed) == (charset == "GBK")
+    for sid in failed:
+        assert "digest mismatch" in results[sid].stdout, results[sid].stdout
+        servers.stop(sid)
+        shutil.rmtree(servers.files(sid))
+        servers.started()
     servers.replace_all(KEEPRIGHT)
     servers.check_written(*names)
 
