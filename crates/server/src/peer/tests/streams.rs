@@ -198,6 +198,8 @@ fn stream_takes_one_window_of_a_transfer_at_a_time() {
 #[test]
 fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
     let mut net = Net::empty().connect();
+    // The window and these chunks together are smaller than the snapshot.
+    net.host(1).max_encoded_chunks = 2;
     net.host(1).send(PEER, &snapshot(200));
     let job = net.host(1).take_encodings().remove(0);
     let thread = std::thread::spawn(|| job.run(|| ()));
