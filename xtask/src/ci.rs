@@ -27,7 +27,13 @@ const STEPS: &[Step] = &[
         checker(sh, options, "check-server", &[])
     }),
     Step::new("proof", |sh, options| {
-        checker(sh, options, "check", &["prove", "--solver=z3"])
+        // The limit is in real time, and the solver has a low priority.
+        checker(
+            sh,
+            options,
+            "check",
+            &["prove", "--solver=z3", "--timeout=900"],
+        )
     }),
     Step::new("simulation", |sh, options| {
         let seed = tools::seed_of_commit(sh)?;

@@ -7,7 +7,7 @@ use super::state::LeaderState;
 use crate::payload::internal_txn;
 use crate::reconfig::EnsembleStatus;
 use crate::requests::prepare::Requester;
-use crate::sessions::secret::{self};
+use crate::sessions::secret;
 use crate::{Config, Env, version};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;

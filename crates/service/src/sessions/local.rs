@@ -15,7 +15,7 @@ use crate::leader::NO_CXID;
 use crate::requests::classify::{Disposition, Read, Write};
 use crate::requests::connection::{Attachment, Connection, Handshake, SessionStage};
 use crate::sessions::secret::Secret;
-use crate::sessions::tracker::{self};
+use crate::sessions::tracker;
 use crate::state::Local;
 pub use crate::state::LocalSessions;
 use crate::{ClientOutput, Env, Service};

@@ -5,7 +5,7 @@ use crate::service::alone::{Alone, Reload, connection, new_session, txn};
 use keepright_server_models::service::oracle::{BelievedRole, LEARNERS, Oracle};
 use keepright_server_models::service::script::Op;
 use keepright_service::replication::skip_to_recovered;
-use keepright_service::sessions::secret::{self};
+use keepright_service::sessions::secret;
 use keepright_service::{ClientInput, ClientOutput, Effect, Env, PeerMsg, Service};
 use keepright_types::{Epoch, ServerId};
 use keepright_wire::jute::{ConnectRequest, CreateMode, KeeperList, KeeperRead, Kinds, Request};
