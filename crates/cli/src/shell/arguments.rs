@@ -203,6 +203,7 @@ pub struct Import {
     /// Ignore the exported ACLs. Existing znodes keep theirs, and new ones are open to all clients.
     #[arg(long)]
     pub no_acl: bool,
+    /// The path at which the root of the export is imported.
     pub path: String,
     /// The file to read. - is standard input.
     #[arg(default_value = "-")]

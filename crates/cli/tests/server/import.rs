@@ -359,7 +359,7 @@ fn repeating_an_import_completes_it_after_any_of_its_writes() {
     let partly_hidden = (operator.shell("export /a"), operator.read());
     for auth in [file("keepright.auth"), file("ann")] {
         for (options, mistake, (export, (contents, counters))) in [
-            ("", "deleteall /a", &partly_hidden),
+            ("", "deleteall /a", &readable),
             ("--keep-existing", "deleteall /a", &partly_hidden),
             ("--overwrite", "deleteall /a\ncreate /a public", &readable),
         ] {
@@ -422,6 +422,11 @@ fn an_import_replaces_an_acl_only_on_request() {
     let export = operator.shell("export /a");
     operator.shell("setAcl /a digest:ann:hash:r");
     let protected = operator.read();
+    let (_, error, code) = run(
+        &["shell", &operator.host, "import", "/a"],
+        &operator.shell("export /a"),
+    );
+    assert!(code == 1 && error.contains("not compared"), "{error}");
     for (options, code) in [("", 1), ("--keep-existing", 0), ("--overwrite --no-acl", 0)] {
         assert_eq!(operator.import(options, &export).2, code);
         assert_eq!(operator.read(), protected, "{options}");

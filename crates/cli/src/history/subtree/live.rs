@@ -115,13 +115,13 @@ impl<F: Fn(&RequestError, &str) -> anyhow::Error> Reader<'_, F> {
 }
 
 /// Returns whether the servers understand `probe`, which must change nothing. ZooKeeper does not
-/// have keepright's own operations, and keepright rejects them while ZooKeeper may lead.
+/// have keepright's own operations.
 pub fn supports(session: &Session, probe: &Request) -> Result<bool> {
-    use ErrorCode::{MarshallingError, ReconfigDisabled, Unimplemented};
+    use ErrorCode::{MarshallingError, Unimplemented};
     // Some servers close the connection without a response, but so does one that fails.
     for _ in 0..3 {
         match session.call(probe.clone()) {
-            Err(RequestError::Rejected(MarshallingError | ReconfigDisabled | Unimplemented)) => {
+            Err(RequestError::Rejected(MarshallingError | Unimplemented)) => {
                 break;
             }
             Ok(_) | Err(RequestError::Rejected(_)) => return Ok(true),

@@ -43,11 +43,30 @@ pub(super) fn parse_export(input: &[u8], root: &str, ignores_acls: bool) -> Resu
     Ok(records)
 }
 
+const FIELDS: [&str; 8] = [
+    "path",
+    "acl",
+    "data",
+    "data_base64",
+    "kind",
+    "ttl_ms",
+    "sequence",
+    "version",
+];
+
 fn parse_record(line: &[u8], ignores_acls: bool) -> Result<(String, Znode)> {
     let json: Value = serde_json::from_slice(line).map_err(|_| anyhow!("invalid JSON"))?;
     let at = json["path"].as_str();
     let at = at.ok_or_else(|| anyhow!("the field path is missing"))?;
     path::validate(at)?;
+    // A misspelled field would otherwise import a znode without its data or its ACL.
+    for name in json.as_object().iter().flat_map(|it| it.keys()) {
+        ensure!(
+            FIELDS.contains(&name.as_str()),
+            "the field {name:?} is unknown; use {}",
+            FIELDS.join(", ")
+        );
+    }
     let data = match (&json["data"], &json["data_base64"]) {
         (Value::Null, Value::Null) => Data::NULL,
         (Value::String(text), Value::Null) => text.clone().into_bytes().into(),
@@ -112,6 +131,7 @@ mod tests {
         for (line, problem) in [
             ("{", "invalid JSON"),
             ("{}", "path is missing"),
+            (r#"{"path":"/a","dta":""}"#, "is unknown"),
             (r#"{"path":"/"}"#, "appears twice"),
             (r#"{"path":"/a/b"}"#, "the parent of /a/b"),
             (r#"{"path":"/../a"}"#, "must not contain"),

@@ -52,10 +52,11 @@ impl Shell {
                 self.list_of(&unreadable)
             );
             ensure!(
-                !options.overwrite,
-                "{problem}; repeat the command as a superuser"
+                options.keep_existing,
+                "{problem}; all others are complete, so repeat the command as a superuser, or with \
+                 --keep-existing"
             );
-            errln!("warning: {problem}");
+            errln!("warning: {problem}; an import by another user may have left them unfinished");
         }
 
         let created = wanted.len() - present.len();
@@ -74,7 +75,14 @@ impl Shell {
             );
         }
         let path = &options.path;
-        let json = json!({"path": path, "created": created, "replaced": replaced, "kept": kept});
+        let unreadable = Vec::from_iter(unreadable.iter().map(|at| self.client_path(at)));
+        let json = json!({
+            "path": path,
+            "created": created,
+            "replaced": replaced,
+            "kept": kept,
+            "unreadable": unreadable,
+        });
         Ok(Output::new(text, json))
     }
 
