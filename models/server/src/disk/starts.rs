@@ -122,6 +122,8 @@ impl Model {
     pub(crate) fn run_zookeeper(&self, files: &mut FileSystem, view: &mut View) {
         view.accepted.0 += 1;
         view.history.pop();
+        // The recorded epochs may no longer describe the history.
+        view.lineage = keepright_zab::Lineage::default().with_ensemble(view.lineage.ensemble());
         self.add_log(files, &view.history, &[]);
         self.set_epoch(files, "acceptedEpoch", view.accepted);
     }
