@@ -73,7 +73,11 @@ pub fn data_warnings(config: &Config) -> Result<Vec<String>, crate::RunError> {
         return Ok(Vec::new());
     };
     crate::check_data(config, &trial.storage)?;
-    Ok(capacity_warnings(&layout, Some(config), trial.logical_size))
+    Ok(capacity_warnings(
+        &layout,
+        Some(config),
+        trial.tree.logical_size(),
+    ))
 }
 
 /// Returns a warning for each resource whose capacity a tree of `logical_size` bytes nearly fills or

@@ -38,9 +38,18 @@ pub enum RunError {
     #[error(
         "{0} belongs to a member of an ensemble, but the configuration lists no other voter; restore \
          the server.N lines (nothing was changed). To make this a single server on purpose, stop the \
-         other members permanently, and run `keepright restore --config zoo.cfg`"
+         other members permanently, and run `keepright restore --config zoo.cfg`, which ends all \
+         sessions"
     )]
     MemberAlone(PathBuf),
+    /// The same may be true of a directory from ZooKeeper, and this file does not rule it out.
+    #[error(
+        "ZooKeeper has used this directory as a member of an ensemble, but the configuration lists \
+         no other voter; restore the server.N lines (nothing was changed). If this server was the \
+         only voter, create the empty file {0}. Otherwise, to make it a single server on purpose, \
+         stop all members, and run `keepright restore --config zoo.cfg`, which ends all sessions"
+    )]
+    ImportAlone(PathBuf),
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),

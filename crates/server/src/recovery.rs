@@ -27,6 +27,9 @@ use tokio::sync::mpsc::UnboundedSender;
 /// Departs from ZooKeeper: D189 in `spec/deviations.toml`.
 const MAX_REPLAY_BYTES: usize = 256 << 20;
 
+/// The file in `dataDir` with which an operator confirms that ZooKeeper had no other voter.
+const SOLE_VOTER_FILE: &str = "keepright.solevoter";
+
 /// The queue for the log writer's events, each with the time at which it occurred.
 type LogEvents = UnboundedSender<TimedLogEvent>;
 
@@ -92,11 +95,17 @@ pub fn check_data(config: &Config, storage: &Storage<ZooKeeper>) -> Result<(), c
     // Alone, a member would start an epoch without its quorum. That epoch would win the next
     // discovery, and erase what the other members have committed meanwhile.
     let may_start = is_complete || on_corruption(config) == OnCorruption::Repair;
-    if may_start
-        && config.membership().voters == ServerSet::of(config.my_id)
-        && omits_voters(config, storage)
-    {
+    if !may_start || config.membership().voters != ServerSet::of(config.my_id) {
+        return Ok(());
+    }
+    if omits_voters(config, storage) {
         return Err(crate::RunError::MemberAlone(config.data_dir.clone()));
+    }
+    // ZooKeeper does not log an edit of its server lines, so its data does not show the voters.
+    let is_imported = storage.lineage.last().is_none() && storage.disk_state == DiskState::Intact;
+    let confirmation = config.data_dir.join(SOLE_VOTER_FILE);
+    if is_imported && Layout::from(config).has_current_epoch() && !confirmation.exists() {
+        return Err(crate::RunError::ImportAlone(confirmation));
     }
     Ok(())
 }
@@ -112,16 +121,12 @@ fn omits_voters(config: &Config, storage: &Storage<ZooKeeper>) -> bool {
     let snapshot = history.snapshot();
     let later = history.after(snapshot.zxid).map(|it| &it.txn);
     let listed = ZooKeeper::leaders_membership(&snapshot.state, later);
-    if let Some(epoch) = storage.lineage.last() {
+    storage.lineage.last().is_some_and(|epoch| {
         // A standalone server has no fixed id, so only a listed observer is recognized by its id.
         let is_learner =
             |it: Membership| it.voters == epoch.voters && it.observers.contains(config.my_id);
-        return epoch.voters.len() > 1 || listed.is_some_and(is_learner);
-    }
-    // ZooKeeper has written this history. Its files do not always list the members.
-    storage.disk_state == DiskState::Intact
-        && Layout::from(config).has_current_epoch()
-        && listed.map_or(config.is_standalone(), |it| it.voters.len() > 1)
+        epoch.voters.len() > 1 || listed.is_some_and(is_learner)
+    })
 }
 
 /// Returns whether a server with this configuration can fetch missing transactions from its peers.

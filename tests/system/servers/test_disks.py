@@ -89,7 +89,7 @@ def test_a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(disks,
     servers.alone.add(1)
     servers.start(1)
     eventually(lambda: "lists no other voter" in servers.log(1), "server 1 refuses to start")
-    servers.stop(1)
+    assert servers.processes.pop(1).wait(30) == 1
     config = os.path.join(servers.home(1), "zoo.cfg")
     subprocess.run([servers.binary, "restore", "--config", config, "--yes"], check=True)
     servers.start(1)

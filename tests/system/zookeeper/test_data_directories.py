@@ -60,6 +60,7 @@ class Server:
         self.port, peer, election = free_ports(3)
         with open(os.path.join(self.home, "myid"), "w") as file:
             file.write("1\n")
+        open(os.path.join(self.home, "keepright.solevoter"), "w").close()
         config = os.path.join(self.home, "zoo.cfg")
         with open(config, "w") as file:
             file.write(

@@ -93,6 +93,33 @@ fn a_member_starts_alone_only_after_a_restore() {
     }
 }
 
+/// The list in the tree names one voter, but the ensemble may have grown since.
+#[test]
+fn a_sole_voter_of_zookeeper_needs_a_confirmation() {
+    let mut server = Server::start_in(
+        member_dir(1),
+        &format!(
+            "standaloneEnabled=false\nserver.1=127.0.0.1:{}:1\n",
+            free_port()
+        ),
+    );
+    assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+    server.kill();
+    let dir = server.dir.path();
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        fs::write(dir.join("version-2").join(name), "9").unwrap();
+    }
+    let check = keepright()
+        .args(["config", "check", "zoo.cfg"])
+        .current_dir(dir)
+        .output();
+    assert_eq!(check.unwrap().status.code(), Some(2));
+    assert_fails_without_a_change(dir, "server --config zoo.cfg", "keepright.solevoter");
+    fs::write(dir.join("keepright.solevoter"), "").unwrap();
+    server.start_again();
+    assert!(server.client().ask(&get("/kept")).result.is_ok());
+}
+
 #[test]
 fn a_start_that_cannot_bind_a_port_changes_nothing() {
     let server = stopped();

@@ -242,7 +242,7 @@ fn explain_waiting(servers: &mut [ServerStatus]) {
             };
             server.note.get_or_insert(format!(
                 "{subject} waits for a quorum of {other} servers, because it cannot join those that \
-                 run {serving}; complete or reverse the replacement"
+                 run {serving}; its log has the details"
             ));
         }
     }

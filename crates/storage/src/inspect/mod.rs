@@ -70,10 +70,10 @@ pub struct Report {
 /// The result of a [`trial_recovery`].
 #[derive(Debug)]
 pub struct Trial {
+    /// The tree after the last transaction.
+    pub tree: Tree,
     /// The state from which a server would start.
     pub storage: keepright_zab::Storage<ZooKeeper>,
-    /// The [logical size](Tree::logical_size) of the tree after that transaction.
-    pub logical_size: u64,
     /// The warnings that a start would log.
     pub warnings: Vec<String>,
 }
@@ -155,7 +155,7 @@ pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, 
         pairing::examine(layout)?;
         let found = examine_complete::<ZooKeeper, _>(layout, codec)?;
         Ok(Trial {
-            logical_size: logical_size(&found),
+            tree: final_tree(&found),
             warnings: found.warnings,
             storage: found.storage,
         })
@@ -163,14 +163,14 @@ pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, 
     (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))
 }
 
-fn logical_size(found: &Recovered<ZooKeeper>) -> u64 {
+fn final_tree(found: &Recovered<ZooKeeper>) -> Tree {
     let history = &found.storage.history;
     let mut end = (found.end.as_ref().unwrap_or(history.snapshot())).clone();
     for entry in history.after(end.zxid) {
         // A transaction that a fuzzy snapshot already includes may fail, and then changes nothing.
         let _ = end.state.apply_unwatched(entry.zxid, &entry.txn);
     }
-    end.state.logical_size()
+    end.state
 }
 
 /// Measures the space for the files of a server that may use at most `max_bytes` of each volume.
@@ -431,5 +431,5 @@ fn start(layout: &Layout) -> Result<(String, u64), StorageError> {
     if found.storage.disk_state == keepright_zab::DiskState::Wiped {
         text += "; the disk counts as wiped until a leader has synchronized it";
     }
-    Ok((text, logical_size(&found)))
+    Ok((text, final_tree(&found).logical_size()))
 }

@@ -14,6 +14,7 @@ use crate::options::Global;
 use keepright_server::config::{Config, Credentials};
 use keepright_server::config_check;
 use keepright_server::peer::identity::Identity;
+use keepright_service::tenants::LIMITS_PATH;
 use keepright_storage::{Layout, ZooKeeperCodec, ZooKeeperProcess};
 use keepright_types::ServerId;
 use keepright_wire::members::PeerAddress;
@@ -148,9 +149,13 @@ fn recovery(config: &Config) -> Vec<Finding> {
             }
             let last = trial.storage.history.last_zxid();
             let of_size =
-                config_check::capacity_warnings(&layout, Some(config), trial.logical_size);
+                config_check::capacity_warnings(&layout, Some(config), trial.tree.logical_size());
             let warnings = warning.into_iter().chain(trial.warnings).chain(of_size);
-            let mut all = findings(Outcome::Warning, warnings);
+            // ZooKeeper does not reserve this znode for the superuser.
+            let limits = trial.tree.contains(LIMITS_PATH).then(|| {
+                format!("keepright will apply the rate limits in {LIMITS_PATH}; check its data")
+            });
+            let mut all = findings(Outcome::Warning, warnings.chain(limits));
             all.push((
                 Outcome::Passed,
                 format!("the data is readable up to zxid {:#x}", last.0),
