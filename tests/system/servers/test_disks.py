@@ -118,7 +118,7 @@ def test_a_server_that_ran_standalone_is_rejected_until_its_data_is_reset(disks,
     output = subprocess.run(
         [servers.binary, "reset-data", servers.home(1)], check=True, capture_output=True, text=True
     )
-    assert "version-2.aside-1" in output.stdout, output.stdout
+    assert "version-2.aside-2" in output.stdout, output.stdout
     servers.start(1)
     servers.wait_serving()
     assert servers.names(1) == expected
