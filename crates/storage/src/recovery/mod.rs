@@ -358,8 +358,8 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         let logs = files[first..].to_vec();
         found.repairs.push(Repair::Merge(logs, bounds));
     } else if let Some((_, path)) = files.last().cloned()
-// The log of a replacement is already durable.
-&& !found.metadata.is_replacing
+        // The log of a replacement is already durable.
+        && !found.metadata.is_replacing
     {
         found.repairs.push(match log.unflushed {
             Some(tail) => Repair::Seal(path, tail),
