@@ -40,12 +40,15 @@ def sections():
 def sudo(servers, sid, command):
     running = servers.kinds[sid] if sid in servers.processes else None
     match command:
-        case ["systemctl", "disable", "--now", name] if SERVICES[name] == running:
+        # With `--now`, these would not affect a service that has only an init script.
+        case ["systemctl", "enable" | "disable", name] if name in SERVICES:
+            pass
+        case ["systemctl", "stop", name] if SERVICES[name] == running:
             servers.stop(sid)
-        case ["systemctl", "enable", "--now", "zookeeper"] if not running:
+        case ["systemctl", "start", "zookeeper"] if not running:
             servers.start(sid, ZOOKEEPER)
         # The unit has Type=notify, so a blocking start would wait for a quorum.
-        case ["systemctl", "enable", "--now", "--no-block", "keepright"] if not running:
+        case ["systemctl", "start", "--no-block", "keepright"] if not running:
             servers.start(sid, KEEPRIGHT)
         case _:
             raise AssertionError(f"unexpected on server {sid} of {servers}: {command}")
