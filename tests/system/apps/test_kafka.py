@@ -308,6 +308,14 @@ def test_deleted_topics_are_brought_back(keepright, start_servers):
             for path in reversed(deleted):
                 bring_back([keepright, *options], path, session)
 
+        # The controller has lost its watch on the topics, and needs a new session to create one.
+        owner = survivors.client.exists("/controller").ephemeralOwner
+        run(keepright, "end-session", hex(owner % 2**64), *options)
+        paths = ["/brokers/ids/1", "/brokers/ids/2", "/controller"]
+        eventually(lambda: all(survivors.owners(paths).values()), "the broker is back", LIMIT)
+        traffic.ask("start", "^started$")
+        check_contents(survivors, traffic)
+
         # After a restart, the brokers know only what the znodes contain.
         for process in processes.values():
             process.terminate()
