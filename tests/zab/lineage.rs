@@ -3,6 +3,7 @@
 //! Spec: `spec/extensions/lineage.md`.
 
 use crate::cluster::{Cluster, config, s, voters, z};
+use keepright_properties::transaction::NOOP;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
@@ -62,14 +63,11 @@ fn start(cluster: &mut Cluster, ids: &[u64]) {
     }
 }
 
+/// Returns the transactions of a server, apart from no-ops.
 fn has(cluster: &Cluster, id: u64) -> Vec<u8> {
-    let storage = cluster.state(s(id)).storage();
-    storage
-        .history
-        .entries()
-        .iter()
-        .map(|entry| entry.txn)
-        .collect()
+    let entries = cluster.state(s(id)).storage().history.entries();
+    let txns = entries.iter().map(|entry| entry.txn);
+    txns.filter(|txn| *txn != NOOP).collect()
 }
 
 fn leads(cluster: &Cluster, among: &[u64]) -> bool {
@@ -175,20 +173,16 @@ fn recovering_voter_counts_after_a_later_commit_without_it() {
         begin(&mut cluster, id, 1, 3, &[1, 2, 3], &[11]);
     }
     start(&mut cluster, &[1, 2, 3]);
-    cluster.until("all servers have the writes", |cluster| {
-        [1, 2, 3].iter().all(|id| has(cluster, *id) == [11])
-    });
-    let disk_state = |cluster: &Cluster| cluster.state(s(2)).storage().disk_state;
-    cluster.run_ms(2_000);
-    assert_eq!(
-        disk_state(&cluster),
-        DiskState::Wiped,
-        "nothing was proposed since server 2 joined"
-    );
-    assert!(cluster.write(12));
+    let storage = |cluster: &Cluster| cluster.state(s(2)).storage().clone();
+    cluster.until("server 2 has the writes", |cluster| has(cluster, 2) == [11]);
+    assert_ne!(storage(&cluster).disk_state, DiskState::Intact);
     cluster.until("server 2 counts toward quorums", |cluster| {
-        disk_state(cluster) == DiskState::Intact
+        storage(cluster).disk_state == DiskState::Intact
     });
+    // No client writes, so the leader has proposed a no-op.
+    let leader = cluster.state(cluster.leader().expect("there is a leader"));
+    let last = leader.storage().history.entries().last().expect("an entry");
+    assert_eq!((last.txn, last.zxid), (NOOP, leader.committed()));
 }
 
 #[test]
@@ -243,12 +237,13 @@ fn promoted_observer_keeps_its_earlier_promise() {
     cluster.until("all serve in an epoch that it can accept", |cluster| {
         cluster.all_serve() && cluster.state(s(4)).epoch() > Some(Epoch(9))
     });
+    let entries = cluster.state(s(4)).storage().history.entries();
+    let promotion = entries.iter().find(|it| it.txn == voters(&[1, 2, 3, 4]));
+    let promotion = promotion.expect("server 4 has its vote").zxid;
     let early = cluster.sent.iter().filter(|(_, envelope)| {
-        let gives = voters(&[1, 2, 3, 4]);
-        let has_vote = has(&cluster, 4).contains(&gives);
         let of_old = matches!(envelope.message, Message::Ack(keepright_zab::Ack { epoch, zxid, .. })
-            if epoch < Epoch(9) && zxid >= z(1, 3));
-        has_vote && envelope.src == s(4) && of_old
+            if epoch < Epoch(9) && zxid >= promotion);
+        envelope.src == s(4) && of_old
     });
     assert_eq!(
         early.count(),
@@ -408,14 +403,15 @@ fn lineage_records_the_zxid_that_each_epoch_extends() {
     cluster.until("all servers have the writes", |cluster| {
         [1, 2, 3].iter().all(|id| has(cluster, *id) == [1])
     });
-    // A server that joined after the first proposal counts once the second is committed.
-    assert!(cluster.write(2));
+
     cluster.until("all disks are intact", |cluster| {
         let disk_state = |id| cluster.state(s(id)).storage().disk_state;
         [1, 2, 3]
             .iter()
             .all(|id| disk_state(*id) == DiskState::Intact)
     });
+    cluster.run_ms(1_000);
+    let last = cluster.state(leader).committed();
     cluster.crash(leader, 0);
     cluster.until("a new leader is established", |cluster| {
         cluster.leader().is_some_and(|other| other != leader)
@@ -433,7 +429,6 @@ fn lineage_records_the_zxid_that_each_epoch_extends() {
             )
         })
         .collect();
-    let last = z(1, 2);
     assert_eq!(known[0], (Epoch(1), leader, Zxid::ZERO));
     assert_eq!((known[1].1, known[1].2), (next, last));
 }

@@ -20,7 +20,6 @@ mod invariants;
 mod leader_transfer;
 mod lineage;
 mod links;
-mod obsolete;
 mod peer_timers;
 mod progress;
 mod random;

@@ -1,8 +1,7 @@
 //! A random walk through the states of an ensemble, without a clock.
 //!
 //! Any enabled step may happen next, and every message that was ever sent may arrive again. The
-//! walk goes deeper than the checker, but is not exhaustive. It never removes a message, because
-//! `obsolete.rs` uses it to test which messages may be removed.
+//! walk goes deeper than the checker, but is not exhaustive.
 //!
 //! Spec: `spec/verification/zab-models.md`.
 
@@ -12,7 +11,6 @@ use crate::cluster::{
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
 use keepright_properties::Mutant;
-use keepright_properties::obsolete::FaultModel;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::ServerId;
 use keepright_zab::{Config, DiskHealth, Elections, FlowControl, Message, Msg, Role, Timer};
@@ -27,7 +25,15 @@ pub struct Walk {
     /// Whether the walk includes reconfigurations.
     reconfigures: bool,
     /// The faults that may still occur.
-    pub faults: FaultModel,
+    faults: Faults,
+}
+
+/// The kinds of faults that a walk may choose.
+struct Faults {
+    compacts: bool,
+    crashes: bool,
+    steps_down: bool,
+    drops_learners: bool,
 }
 
 impl Walk {
@@ -93,13 +99,11 @@ impl Walk {
             written: 0,
             paused: None,
             reconfigures,
-            faults: FaultModel {
+            faults: Faults {
                 compacts: random.chance(50),
                 crashes: true,
                 steps_down: true,
                 drops_learners: random.chance(50),
-                reconfigures,
-                wipes_disks: false,
             },
             random,
         }

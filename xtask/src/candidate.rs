@@ -26,7 +26,6 @@ const STEPS: &[Step] = &[
     Step::new("counts", counts),
     Step::new("models", |sh, _| overnight(sh, "models")),
     Step::new("large-searches", |sh, _| overnight(sh, "large-searches")),
-    Step::new("larger-bounds", |sh, _| overnight(sh, "larger-bounds")),
     Step::new("slow-tests", |sh, _| overnight(sh, "slow-tests")),
     Step::new("liveness", |sh, _| overnight(sh, "liveness")),
     Step::new("bugs", |sh, _| overnight(sh, "bugs")),

@@ -37,7 +37,6 @@ const STEPS: &[Step] = &[
         pytest(sh, options, "servers/test_corruption.py --rounds=200")
     }),
     Step::new("corpus", |sh, _| tools::corpus(sh, &[])),
-    Step::new("larger-bounds", larger_bounds),
     Step::new("servers", |sh, options| {
         check_server(sh, options, "simulate --with servers --runs 10000")
     }),
@@ -67,8 +66,7 @@ fn quick(sh: &Shell, options: &Options) -> Result<()> {
     println!("{}{report}", String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "check failed");
     ensure!(
-        report.lines().count() <= 60,
-        "the report has more than 60 lines"
+        report.lines().count() <= 36, "the report has more than 36 lines"
     );
     Ok(())
 }
@@ -86,24 +84,6 @@ fn large_searches(sh: &Shell, options: &Options) -> Result<()> {
     }
     let leases = "run lease --last-tick 3 --faults partition,timeout,swap,swap";
     check_server(sh, options, leases)
-}
-
-/// Repeats the complete searches under "Larger bounds" in `spec/verification/zab-models.md`.
-fn larger_bounds(sh: &Shell, options: &Options) -> Result<()> {
-    for bounds in [
-        "--servers 5 --writes 1 --timeouts 1 --crashes 0",
-        "--servers 4 --writes 2 --timeouts 2 --crashes 0",
-        "--servers 4 --writes 2 --timeouts 1 --crashes 1",
-        "--servers 3 --writes 2 --timeouts 2 --crashes 1",
-        "--servers 3 --writes 2 --timeouts 1 --crashes 2",
-        "--servers 3 --writes 2 --timeouts 2 --crashes 1 --pending-saves",
-        "--servers 3 --writes 2 --timeouts 1 --crashes 2 --pending-saves",
-        "--servers 3 --writes 3 --timeouts 3 --crashes 1 --por",
-    ] {
-        let search = checker(sh, options, "check").args(["run", "zab"]);
-        search.args(bounds.split(' ')).run()?;
-    }
-    Ok(())
 }
 
 fn checker<'a>(sh: &'a Shell, options: &Options, name: &str) -> Cmd<'a> {

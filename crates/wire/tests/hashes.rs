@@ -22,13 +22,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The external generic types that may appear in a hashed type.
-const TESTED_TYPES: [&str; 11] = [
+const TESTED_TYPES: [&str; 12] = [
     "Arc",
     "BTreeMap",
     "BTreeSet",
     "Box",
     "Cow", // It hashes its content, like `Box`.
     "Option",
+    "Range", // It hashes its two ends.
     "Result",
     "SmallVec",
     "Vec",

@@ -85,7 +85,7 @@ Exit code: 0 if the check passes. 1 if an invariant is violated, if the recorded
 pub const RUN: &str = "\
 Examples:
   check run zab                            search the recorded configurations of one model
-  check run zab --writes 2 --timeouts 2    choose the bounds
+  check run zab --writes 2 --timeouts 1    choose the bounds
   check run zab --writes 1 --crashes 1 --pending-saves
   check run zab --crashes 1 --coverage     show which handlers were exercised
   check run election --max-time 60         stop each search after a minute

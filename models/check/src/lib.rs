@@ -14,6 +14,7 @@ mod files;
 mod help;
 mod limits;
 mod live;
+mod loss;
 mod mutants;
 pub mod plain;
 mod program;
@@ -36,7 +37,7 @@ pub use files::Replay;
 pub use limits::BasicLimits;
 pub use program::{CHECK, Program};
 pub use registry::{ModelOptions, reject_options};
-pub use report::statements::{Outline, Statement};
+pub use report::statements::{Kind, Outline, Statement};
 pub use select::saved_options;
 
 use clap::error::{ContextKind, ContextValue};
@@ -118,8 +119,8 @@ fn exit_with(error: &clap::Error) -> ! {
     std::process::exit(error.exit_code())
 }
 
-/// Model checker for keepright's replication protocol, Zab. It searches every reachable state
-/// of small ensembles that run the server's protocol code, with crashes, restarts, and lost,
+/// Model checker for keepright's replication protocol, Zab. Within stated bounds, it searches the
+/// runs of small ensembles that run the server's protocol code, with crashes, restarts, and lost,
 /// duplicated, delayed and reordered messages. Without a command, it runs a quick suite
 #[derive(Parser)]
 #[command(name = "check", version, after_help = help::CHECK, max_term_width = 100, args_conflicts_with_subcommands = true)]

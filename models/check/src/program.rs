@@ -16,10 +16,10 @@ pub struct Program {
     pub name: &'static str,
     /// Returns the program's own models, in the order in which it searches them.
     pub models: fn() -> Vec<Entry>,
-    /// The searches that run without arguments, as the report names them. Each is a recorded
-    /// configuration. Together they must reach the witness of every invariant that they check,
-    /// except for those of the teaching protocols.
-    pub default_searches: &'static [&'static str],
+    /// The searches that run without arguments, as the report names them, each with its usual
+    /// number of states. Each is a recorded configuration. Together they must reach the witness of
+    /// every invariant that they check.
+    pub default_searches: &'static [(&'static str, usize)],
     /// The sentences of the default report.
     pub outline: Outline,
     /// Adds the program's commands, options and help to those of this library.
@@ -41,33 +41,49 @@ pub static CHECK: Program = Program {
         all
     },
     default_searches: &[
-        // The real election, flow control and batches, as in a server.
-        "production (3,1,0,1) por",
-        "production (3,1,0,0) link failures 1 batches por",
-        "production (2,1,1,0) link failures 1 batches pending por",
-        "production (2,1,0,1) link failures 1 batches pending por",
-        "production (2,2,0,0) link failures 1 batches unreduced",
-        "fresh (2,1,0,1) link failures 1 batches",
-        // An oracle elects the leaders, which leaves time for more epochs and faults.
-        "zab (3,2,1,1)",
-        "zab (3,1,1,0) disk errors 1 pending por",
-        "zab (3,2,1,0) snapshots 1",
-        "zab (2,2,1,0) snapshots 1 reconfigure 2=1",
-        "reconfig (3,1,1,0) observers 1 reconfigure 1=2,3,4",
-        "bootstrap (2,1,0,0) wipes 2",
-        "bootstrap (2,6,0,0) wipes 1 counter 2",
-        // The election ends from arbitrary roles and votes.
-        "convergence (3) membership changes 1",
-        "convergence (3) faulty disks 1",
-        // The teaching protocols.
-        "primary_backup servers 3, writes 2, crashes 1",
-        "two_phase servers 3, writes 2, timeouts 2, crashes 1",
-        "three_phase servers 3, writes 2, timeouts 3, crashes 1, timely",
-        "scheme_one proposers 2, acceptors 1, crashes 2",
-        "scheme_two proposers 3, acceptors 1, crashes 1",
-        "paxos proposers 2, acceptors 3",
-        "multi_paxos servers 3, writes 1, timeouts 2, crashes 1",
-        "raft servers 3, writes 1, timeouts 2, crashes 1",
+        // Cheap searches come first, so that most edits fail within a second.
+        ("lifecycle long (3) observers 1 deviations 0", 11),
+        ("lifecycle long (5) deviations 0", 11),
+        ("election (3,0,0,1)", 1_003),
+        ("zab (2,2,0,0) snapshots 1 weights 2", 767),
+        ("zab (2,2,0,0) counter 3 batches", 507),
+        ("zab (1,2,0,0) observers 1 snapshots 1 batches", 12_783),
+        ("zab (3,1,1,0)", 11_101),
+        ("zab (3,1,0,1)", 11_270),
+        ("zab (2,2,0,0) outages 1 pending", 7_483),
+        ("zab (3,1,0,0) observers 1 wipes 1", 17_997),
+        ("zab (2,2,1,0) snapshots 1 reconfigure 2=1", 8_463),
+        ("zab (2,1,1,0) reconfigure 1=2,3 por", 24_467),
+        ("zab (5,1,0,0)", 3_983),
+        ("zab (3,1,0,0) disk errors 1 pending", 42_608),
+        (
+            "progress (1,2,0,0) observers 1 link failures 1 snapshots 1",
+            53_318,
+        ),
+        ("joining (2,1,0,0) reconfigure 1=1,2,3 por", 40_286),
+        ("production (2,2,0,0) link failures 1 batches", 3_339),
+        ("fresh (2,1,0,1) link failures 1 batches", 3_340),
+        ("bootstrap (2,1,0,0) wipes 2", 3_467),
+        ("alone (3,0,0,0) wipes 1 por", 37_844),
+        ("repair (3,2,0,0) corruptions 1 empty 2 swaps 2", 8_313),
+        ("repair (2,2,1,0) corruptions 2 snapshots 1 late 1", 20_233),
+        ("reconfig (3,1,1,0) observers 1 reconfigure 1=2,3,4", 12_114),
+        // The configuration that ships.
+        ("lifecycle priority (3) deviations 1", 1_956),
+        ("lifecycle growth (1) deviations 1", 2_092),
+        ("lifecycle rollover (3) deviations 1", 3_913),
+        ("lifecycle backlog (3) deviations 1", 6_000),
+        ("lifecycle handover (3) deviations 1", 6_494),
+        ("lifecycle short (5) deviations 1", 3_901),
+        ("lifecycle long (3) observers 1 deviations 1", 10_432),
+        // The failover of the lessons: the leader is lost, and both followers time out.
+        ("zab (3,1,2,0) por", 591_219),
+        ("zab (3,2,1,0) snapshots 1 por", 338_258),
+        ("replaced (3,0,1,0) wipes 1 por", 334_824),
+        ("bootstrap (2,6,0,0) wipes 1 counter 2", 145_693),
+        ("production (3,0,0,1) por", 60_045),
+        ("convergence (3) faulty disks 1", 560),
+        ("convergence (3) membership changes 1", 2_264),
     ],
     outline: statements::OF_ZAB,
     extend: |command| command,

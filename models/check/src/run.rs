@@ -3,9 +3,12 @@
 use super::select::Plan;
 use crate::error::Result;
 use crate::report::json;
+use crate::{loss, program};
 use clap::ValueEnum;
 use keepright_engine::explore::coverage::Coverage;
 use keepright_engine::explore::display::conclusion::{Conclusion, Verdict};
+use keepright_engine::explore::display::style::wrapped;
+use keepright_engine::explore::display::table::grouped;
 use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::output::{OutputFiles, OutputOptions};
 use keepright_engine::explore::run::{Run, interrupted};
@@ -14,6 +17,7 @@ use keepright_engine::explore::trace::TraceReport;
 use keepright_engine::search::engine::{End, Limits};
 use keepright_platform::console;
 use keepright_platform::{errln, outln};
+use keepright_properties::refinement;
 use keepright_protocols::claims;
 use keepright_zab_models::bounded::coverage;
 use serde_json::Value;
@@ -93,7 +97,7 @@ pub fn run_all(
     files: &OutputFiles,
 ) -> Result<Results> {
     let planned = plan.runs.len();
-    let runs = search_all(plan.runs, engine, limits, format);
+    let runs = search_all(plan.runs, &plan.usual_states, engine, limits, format);
     let mut conclusion = summary::conclusion(&runs, planned, plan.witnesses);
     let mut claims = Vec::new();
     if conclusion.is_passed() && !plan.claims.is_empty() {
@@ -129,6 +133,10 @@ pub fn run_all(
         && let Some(counterexample) = counterexample
     {
         counterexample.print();
+        if counterexample.trace.invariant.as_deref() == Some(refinement::ID) && program::is_check()
+        {
+            loss::print(&counterexample.trace, limits);
+        }
         outln!("docs/src/protocol/counterexamples.md explains how to read the steps.\n");
     }
     if format == Format::Tables {
@@ -146,10 +154,18 @@ pub fn run_all(
     })
 }
 
+/// The multiple of its usual size at which a search counts as endless. Harmless changes to the
+/// protocol add fewer states.
+const MAX_GROWTH: usize = 10;
+
+/// The number of states that even the smallest search may reach.
+const MIN_LIMIT: usize = 100_000;
+
 /// Searches the models in order, and prints each row when it is known. Stops after a violation, a
-/// failed search or an interrupt.
+/// failed search, an interrupt, or the second search that far exceeds its `usual_states`.
 fn search_all(
     models: Vec<Box<dyn Exploration>>,
+    usual_states: &[usize],
     engine: Engine,
     limits: Limits,
     format: Format,
@@ -159,12 +175,33 @@ fn search_all(
         outln!("{}\n{}", summary::BOUNDS_LEGEND, table.header());
     }
     let mut runs = Vec::new();
-    for model in models {
+    let planned = models.len();
+    let mut overgrown = 0;
+    for (index, model) in models.into_iter().enumerate() {
+        let usual = usual_states
+            .get(index)
+            .filter(|_| limits.max_states.is_none());
+        let most = usual.map(|usual| MIN_LIMIT.max(MAX_GROWTH * usual));
+        let limits = Limits {
+            max_states: limits.max_states.or(most),
+            ..limits
+        };
         let run = match engine {
-            Engine::Check => model.run(limits),
+            Engine::Check => {
+                let run = model.run(limits, &format!("[{}/{planned}] ", index + 1));
+                let is_overgrown = most.is_some_and(|most| run.outcome.distinct >= most);
+                if let Some(usual) =
+                    usual.filter(|_| is_overgrown && run.outcome.end == End::Stopped)
+                {
+                    overgrown += 1;
+                    errln!("\n{}", wrapped("", 0, &advice(&*model, &run, *usual)));
+                }
+                run
+            }
             Engine::Stateright => model.erased().run_by_stateright(limits),
         };
-        let must_stop = matches!(run.outcome.end, End::Violation | End::Failed) || interrupted();
+        let has_failed = matches!(run.outcome.end, End::Violation | End::Failed);
+        let must_stop = has_failed || overgrown > 1 || interrupted();
         match format {
             Format::Tables => outln!("{}", table.row(summary::row(&run))),
             Format::Json => errln!("{}", summary::line(&run)),
@@ -176,6 +213,26 @@ fn search_all(
         }
     }
     runs
+}
+
+/// Explains why a search was stopped, and what to do about it.
+fn advice(model: &dyn Exploration, run: &Run, usual: usize) -> String {
+    let field = model
+        .field_that_grows()
+        .map_or(String::new(), |(path, count)| {
+            format!(" The field with the most values is {path}, with at least {count}.")
+        });
+    format!(
+        "The search {} {} usually has {} states, and was stopped at {}. It never ends if a server's \
+         state or a message counts without a limit, or if elections repeat without a fault.{field} \
+         Give such a counter a limit in Config. To search without this check, run: {} run {}",
+        run.name,
+        run.bounds,
+        grouped(usual),
+        grouped(run.outcome.distinct),
+        program::current().name,
+        model.command()
+    )
 }
 
 /// Returns a verdict that passes if every kind of input had an effect in some state.

@@ -6,6 +6,7 @@ use crate::{program, redirect};
 use clap::{Args, Command};
 use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::flags::Flags;
+use keepright_engine::explore::registry::Configuration;
 use keepright_engine::explore::summary::Witnesses;
 use keepright_engine::explore::trace::Trace;
 use keepright_protocols::claims::Claimed;
@@ -15,6 +16,8 @@ use keepright_zab_models::mutants::cases;
 /// The searches to run and the known weaknesses to look for.
 pub struct Plan {
     pub runs: Vec<Box<dyn Exploration>>,
+    /// The number of states of each run with the unmodified code, if that is recorded.
+    pub usual_states: Vec<usize>,
     pub claims: Vec<Claimed>,
     /// Whether to print the counterexample of each claim.
     pub print_claim_traces: bool,
@@ -71,6 +74,7 @@ impl Plan {
     pub fn of_runs(runs: Vec<Box<dyn Exploration>>, has_recorded_bounds: bool) -> Self {
         Self {
             runs,
+            usual_states: Vec::new(),
             claims: Vec::new(),
             print_claim_traces: false,
             witnesses: if has_recorded_bounds {
@@ -112,11 +116,14 @@ pub fn model_of(trace: &Trace) -> Result<Box<dyn Exploration>> {
             "replay FILE",
         )));
     }
+    Ok(registry::find(&trace.model)?.reopen(&configuration_of(trace)?, trace)?)
+}
+
+/// Returns the model of the registry that `trace` names, with its bounds.
+pub fn configuration_of(trace: &Trace) -> Result<Configuration> {
     let saved: ModelOptions = saved_options(trace)?;
-    let model = registry::find(&trace.model)?;
-    let configuration = model.configure(&saved.flags)?;
-    let configuration = configuration.ok_or_else(|| Error::usage("the trace has no bounds"))?;
-    Ok(model.reopen(&configuration, trace)?)
+    let configuration = registry::find(&trace.model)?.configure(&saved.flags)?;
+    configuration.ok_or_else(|| Error::usage("the trace has no bounds"))
 }
 
 /// Parses the bounds of a trace, which are stored as command-line options.

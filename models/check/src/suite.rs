@@ -10,6 +10,7 @@ use crate::report::overview::{self, Overview};
 use clap::Args;
 use keepright_engine::explore::display::conclusion::{Conclusion, Verdict};
 use keepright_engine::explore::output::OutputOptions;
+use keepright_engine::explore::registry::Configuration;
 use keepright_platform::outln;
 use keepright_zab_models::liveness::report::{self, Detail};
 
@@ -46,7 +47,7 @@ impl Suite {
             default_plan()
         };
         if format == Format::Overview {
-            outln!("{}", overview::INTRODUCTION);
+            outln!("{}", overview::introduction(plan.runs.len()));
         }
         let planned = Vec::from_iter(plan.runs.iter().map(|model| model.model_info()));
         let mut results = run::run_all(plan, Engine::Check, limits, format, &self.output.files)?;
@@ -94,15 +95,25 @@ impl Suite {
     }
 }
 
+/// Returns the configurations of the program's default searches, in order.
+pub fn default_configurations() -> impl Iterator<Item = Configuration> {
+    program::current()
+        .default_searches
+        .iter()
+        .map(|(heading, _)| {
+            let mut recorded = registry::own().iter().flat_map(|model| &model.recorded);
+            let found = recorded.find(|it| it.to_string() == *heading).cloned();
+            found.unwrap_or_else(|| panic!("{heading} is not a recorded configuration"))
+        })
+}
+
 /// Plans the program's default searches.
 pub fn default_plan() -> Plan {
-    let build = |heading: &&str| {
-        let mut recorded = registry::own().iter().flat_map(|model| &model.recorded);
-        let found = recorded.find(|it| it.to_string() == *heading);
-        let found = found.unwrap_or_else(|| panic!("{heading} is not a recorded configuration"));
-        found.unmodified()
-    };
-    let runs = program::current().default_searches.iter().map(build);
-    // `Overview::untested` requires the witnesses, and accepts one from any model.
-    Plan::of_runs(runs.collect(), false)
+    let runs = default_configurations().map(|it| it.unmodified());
+    let searches = program::current().default_searches.iter();
+    Plan {
+        usual_states: searches.map(|(_, states)| *states).collect(),
+        // `Overview::untested` requires the witnesses, and accepts one from any model.
+        ..Plan::of_runs(runs.collect(), false)
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::registry::{self, find_mutant};
-use crate::report::overview::describe_bounds;
+use crate::report::overview::largest_bounds;
 use crate::{Cli, Command, bugs, files, mutants, program, redirect, select, suite};
 use clap::{FromArgMatches as _, Subcommand as _};
 use keepright_engine::explore::checked::{Checked, ModelInfo};
@@ -80,14 +80,25 @@ pub fn assert_valid(example: &str) {
 pub fn assert_suite_is_consistent() {
     let outline = &program::current().outline;
     let planned = Vec::from_iter(suite::default_plan().runs.iter().map(|it| it.model_info()));
-    for statement in outline.statements() {
-        let info = planned.iter().find(|it| it.name == statement.model);
-        let text = describe_bounds(info.expect(statement.text));
+    for id in outline.statements.iter().flat_map(|it| it.invariants) {
+        let mut checked = planned.iter().flat_map(|it| &it.invariants);
+        assert!(checked.any(|it| it.id == *id), "{id}");
+    }
+    for model in registry::own() {
+        let has_kind = outline
+            .kinds
+            .iter()
+            .any(|it| it.models.contains(&model.name()));
+        assert_eq!(
+            has_kind,
+            model.description.subject.is_some(),
+            "{}",
+            model.name()
+        );
+    }
+    for info in &planned {
+        let text = largest_bounds([info].into_iter()).unwrap_or_default();
         assert!(text.contains(" server") || text.contains(" disk"), "{text}");
-        let model = registry::find(statement.model).expect(statement.text);
-        for id in statement.invariants {
-            model.invariant(id).expect(statement.text);
-        }
     }
     assert_valid(outline.example);
 }

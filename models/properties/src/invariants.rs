@@ -600,10 +600,15 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
 }
 
 impl Writes {
-    /// Returns those of [`all`] whose ids are in `ids`. This function is not generic, so the
-    /// invariants are compiled for this payload only once.
+    /// Returns [`all`]. This function is not generic, so the invariants are compiled for this
+    /// payload only once.
+    pub fn all_invariants() -> Vec<Invariant<Self>> {
+        all()
+    }
+
+    /// Returns those of [`all`] whose ids are in `ids`.
     pub fn invariants(ids: &[&str]) -> Vec<Invariant<Self>> {
-        let mut all = all();
+        let mut all = Self::all_invariants();
         all.retain(|invariant| ids.contains(&invariant.id));
         all
     }

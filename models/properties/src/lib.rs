@@ -1,5 +1,5 @@
 //! The parts of the protocol's verification that depend on its data types: invariants, mutants,
-//! torn saves and state reductions, and the simulated server that the models share. [`proof`] has
+//! torn saves and symmetry, and the simulated server that the models share. [`proof`] has
 //! the abstract specification and its proof.
 //!
 //! The model checker, the simulator and the tests use this crate. No server depends on it.
@@ -9,7 +9,6 @@
 pub mod corruption;
 pub mod invariants;
 mod mutants;
-pub mod obsolete;
 mod process;
 pub mod proof;
 pub mod refinement;
@@ -28,7 +27,6 @@ pub use transaction::Writes;
 /// The traits that add verification methods to the protocol's types.
 pub mod prelude {
     pub use crate::mutants::Mutated as _;
-    pub use crate::obsolete::Obsolescence as _;
     pub use crate::symmetry::Rename as _;
     pub use crate::view::WithHistory as _;
 }

@@ -1,9 +1,9 @@
 //! Renaming of servers, for symmetry reduction.
 //!
 //! If elections are external, no handler depends on the order of server ids. A state then behaves
-//! like any copy with permuted ids, and the checker visits only one of them. The renaming must
-//! reach every id in a value; a test compares the steps of both states. It omits statuses, because
-//! servers with external elections send none.
+//! like any copy with permuted ids, and the checker visits only one of them. The search verifies
+//! this for each step, and so also detects an id that the renaming misses. The patterns below list
+//! every field, so that a new field of the state does not compile until it is considered here.
 //!
 //! Spec: `spec/verification/zab-models.md`.
 
@@ -13,8 +13,8 @@ use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{EpochId, ServerId};
 use keepright_zab::lineage::Reason;
+use keepright_zab::{Broadcast, EnsembleId, Follower, Report, State, Storage};
 use keepright_zab::{Divergence, EpochRecord, Leader, Lineage, Message, Payload, Role, Stage};
-use keepright_zab::{EnsembleId, State, Storage};
 
 /// A function that returns the new id of each server.
 pub type Names<'a> = &'a dyn Fn(ServerId) -> ServerId;
@@ -57,47 +57,115 @@ impl Rename for Record<u8> {
 
 impl<P: Payload> Rename for State<P> {
     fn rename(&mut self, names: Names<'_>) {
-        match &mut self.role {
+        let Self {
+            storage,
+            role,
+            diverged,
+            links,
+            transferring,
+            congested,
+            // These fields have no ids.
+            durable: _,
+            pending: _,
+            committed: _,
+            service_declines: _,
+            disk_health: _,
+            // These fields have ids only with features that no symmetric model enables.
+            search: _,
+            election: _,
+            inflow: _,
+            repair: _,
+        } = self;
+        match role {
             Role::Looking => {}
-            Role::Following(follower) => follower.leader = names(follower.leader),
+            Role::Following(Follower {
+                leader,
+                epoch: _,
+                promised: _,
+                leader_summary: _,
+                serving: _,
+            }) => *leader = names(*leader),
             Role::Leading(leader) => leader.rename(names),
         }
-        self.storage.rename(names);
-        rename_keys(&mut self.diverged, names);
-        for diverged in self.diverged.values_mut() {
+        storage.rename(names);
+        rename_keys(diverged, names);
+        for diverged in diverged.values_mut() {
             diverged.divergence.rename(names);
         }
-        self.links.iter_mut().for_each(|links| links.rename(names));
-        self.transferring.rename(names);
-        self.congested.rename(names);
+        links.iter_mut().for_each(|links| links.rename(names));
+        transferring.rename(names);
+        congested.rename(names);
     }
 }
 
 impl<P: Payload> Rename for Storage<P> {
     fn rename(&mut self, names: Names<'_>) {
-        self.lineage.rename(names);
+        let Self {
+            lineage,
+            accepted_epoch: _,
+            current_epoch: _,
+            history: _,
+            disk_state: _,
+            disk_id: _,
+            incarnation: _,
+            corruption: _,
+        } = self;
+        lineage.rename(names);
     }
 }
 
 impl<P: Payload> Rename for Leader<P> {
     fn rename(&mut self, names: Names<'_>) {
-        self.active.rename(names);
-        self.own_lineage.rename(names);
-        match &mut self.stage {
-            Stage::Discovery { .. } => {}
-            Stage::NewEpoch { reports, .. } => {
+        let Self {
+            active,
+            own_lineage,
+            stage,
+            after: _,
+            serving: _,
+            own_summary: _,
+        } = self;
+        active.rename(names);
+        own_lineage.rename(names);
+        match stage {
+            Stage::Discovery { highest: _ } => {}
+            Stage::NewEpoch { reports, epoch: _ } => {
                 rename_keys(reports, names);
-                for report in reports.values_mut() {
-                    report.lineage.rename(names);
-                }
+                reports.values_mut().for_each(|it| it.rename(names));
             }
-            Stage::Broadcast(broadcast) => {
-                rename_keys(&mut broadcast.progress, names);
-                rename_keys(&mut broadcast.acked, names);
-                rename_keys(&mut broadcast.recovering, names);
-                rename_keys(&mut broadcast.incarnations, names);
+            Stage::Broadcast(Broadcast {
+                progress,
+                acked,
+                recovering,
+                incarnations,
+                unconfirmed,
+                epoch: _,
+                initial: _,
+                disks_changed_after: _,
+                established: _,
+            }) => {
+                rename_keys(progress, names);
+                rename_keys(acked, names);
+                rename_keys(recovering, names);
+                rename_keys(incarnations, names);
+                unconfirmed.rename(names);
             }
         }
+    }
+}
+
+impl<P: Payload> Rename for Report<P> {
+    fn rename(&mut self, names: Names<'_>) {
+        let Self {
+            lineage,
+            promised: _,
+            current_epoch: _,
+            last_zxid: _,
+            disk_state: _,
+            disk_id: _,
+            incarnation: _,
+            newer: _,
+        } = self;
+        lineage.rename(names);
     }
 }
 

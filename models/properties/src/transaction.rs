@@ -29,6 +29,10 @@ impl Payload for Writes {
         Some(ACTIVATE)
     }
 
+    fn noop() -> Option<u8> {
+        Some(NOOP)
+    }
+
     fn membership(snapshot: &Self::Snapshot) -> Option<Membership> {
         let is_proposal = |entry: &&Entry<u8>| is_change(entry.txn) && entry.txn != ACTIVATE;
         let last = snapshot.iter().rev().find(is_proposal)?;
@@ -44,6 +48,9 @@ impl Writes {
         mutant.actor(config)
     }
 }
+
+/// The transaction that changes nothing.
+pub const NOOP: u8 = 0;
 
 /// The transaction that activates the proposed membership.
 pub const ACTIVATE: u8 = 0x80;
@@ -76,6 +83,7 @@ pub fn voters(txn: u8) -> ServerSet {
 /// Returns the name of a transaction in traces.
 pub fn name(txn: u8) -> String {
     match txn {
+        NOOP => "no-op".to_owned(),
         ACTIVATE => "activate".to_owned(),
         _ if is_change(txn) => {
             let ids = voters(txn).iter().map(|sid| sid.to_string());

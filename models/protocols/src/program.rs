@@ -247,7 +247,7 @@ impl Kind {
 fn search(models: Vec<Box<dyn Exploration>>, report: impl Fn(&Run)) -> Vec<Run> {
     let mut runs = Vec::new();
     for model in models {
-        let run = model.run(limits());
+        let run = model.run(limits(), "");
         report(&run);
         let must_stop = run.outcome.end != End::Complete || interrupted();
         runs.push(run);

@@ -4,6 +4,7 @@ use crate::bounded::bounds::{Bounds, BoundsError};
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::Environment;
 use crate::convergence::ElectionModel;
+use crate::lifecycle::LifecycleModel;
 use crate::liveness::convergence;
 use crate::repair::RepairModel;
 use crate::{bugs, mutants};
@@ -18,7 +19,11 @@ use keepright_properties::{Mutant, Writes};
 pub fn entries() -> Vec<Entry> {
     let bounded = catalogue::ALL.iter().map(|it| Entry::of(BoundedModel(it)));
     bounded
-        .chain([Entry::of(ElectionModel), Entry::of(RepairModel)])
+        .chain([
+            Entry::of(LifecycleModel),
+            Entry::of(ElectionModel),
+            Entry::of(RepairModel),
+        ])
         .collect()
 }
 

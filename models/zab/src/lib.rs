@@ -1,12 +1,14 @@
 //! The models of Zab, and the checks that run on them.
 //!
-//! The models run the production Zab actor in small ensembles and search every interleaving of
-//! messages and faults. Start with [`bounded`], on which the other modules build.
+//! The models run the production Zab actor in small ensembles. The complete searches are in
+//! [`bounded`], on which the other modules build. `lifecycle` has the delay-bounded search of the
+//! configuration that ships.
 
 pub mod bounded;
 pub mod bugs;
 mod convergence;
 mod definition;
+mod lifecycle;
 pub mod liveness;
 pub mod mutants;
 pub mod playground;

@@ -74,11 +74,6 @@ impl Cluster {
         })
     }
 
-    /// Returns all messages that were sent, oldest first.
-    pub fn messages(&self) -> impl Iterator<Item = &Envelope> {
-        self.recent_messages(usize::MAX)
-    }
-
     /// Returns the last `count` messages that were sent, oldest first.
     pub fn recent_messages(&self, count: usize) -> impl Iterator<Item = &Envelope> {
         let recent = &self.sent[self.sent.len().saturating_sub(count)..];

@@ -15,7 +15,11 @@ const LIMITS: Limits = Limits::none_in_tests(2);
 fn small_protocols_are_safe_with_every_witness() {
     for kind in ALL.iter().filter(|kind| !kind.info.name.ends_with("paxos")) {
         let name = kind.info.name;
-        let runs: Vec<Run> = kind.runs(None).iter().map(|run| run.run(LIMITS)).collect();
+        let runs: Vec<Run> = kind
+            .runs(None)
+            .iter()
+            .map(|run| run.run(LIMITS, ""))
+            .collect();
         let verdicts = summary::invariant_table(&runs);
         assert!(
             summary::conclusion(&runs, runs.len(), Witnesses::Required).is_passed(),

@@ -81,7 +81,7 @@ fn of_protocol(kind: &Kind, limits: Limits) -> Row {
     let name = kind.info.name;
     let bounds = kind.info.bounds[0];
     errln!("{name} {bounds}");
-    let run = kind.runs(Some(bounds))[0].run(limits);
+    let run = kind.runs(Some(bounds))[0].run(limits, "");
     let claims = kind.claims(None);
     let found = claims::try_all(&claims, limits);
     let verdicts = PROPERTIES.map(|(category, _)| {
@@ -105,7 +105,7 @@ fn of_protocol(kind: &Kind, limits: Limits) -> Row {
 
 fn of_zab(limits: Limits) -> Row {
     errln!("{}", zab::NAME);
-    let run = zab::exploration(&PROPERTIES.map(|(category, _)| category)).run(limits);
+    let run = zab::exploration(&PROPERTIES.map(|(category, _)| category)).run(limits, "");
     let (first, next) = zab::measure();
     let needs_majority = !zab::commits_without(2);
     let verdicts = PROPERTIES.map(|(category, _)| match category {

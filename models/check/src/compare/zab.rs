@@ -106,7 +106,6 @@ impl Execution {
     fn new(bounds: Bounds) -> Self {
         let spec = catalogue::find(NAME).expect("zab is in the catalogue");
         let setting = Setting {
-            keeps_obsolete: true,
             symmetry: false,
             ..spec.setting
         };

@@ -168,7 +168,12 @@ pub fn text(filter: &Filter) -> String {
         let scenarios = model.description.scenarios.iter();
         let selected = scenarios.filter(|(name, about)| filter.matches(&[&title, name, about]));
         let lines = selected.map(|(name, about)| line(name, about));
-        let heading = format!("Scenarios ({program} run {} --scenario NAME)", model.name());
+        let option = if model.name() == "lifecycle" {
+            "life"
+        } else {
+            "scenario"
+        };
+        let heading = format!("Scenarios ({program} run {} --{option} NAME)", model.name());
         section(&heading, lines.collect());
     }
 
@@ -212,7 +217,7 @@ mod tests {
         assert!(bug.contains("zk4643: ") && !bug.contains("Models"), "{bug}");
         let model = list("zab");
         assert!(
-            model.contains("(3,2,1,1)") && model.contains("  committed_survives: "),
+            model.contains("(3,2,1,1) por") && model.contains("  committed_survives: "),
             "{model}"
         );
         let invariants = list("invariants");

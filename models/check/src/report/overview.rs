@@ -5,28 +5,29 @@
 
 use super::statements::Statement;
 use crate::program::{self, Program};
-use keepright_engine::explore;
+
 use keepright_engine::explore::checked::{InvariantIds, ModelInfo};
 use keepright_engine::explore::display::conclusion::Conclusion;
 use keepright_engine::explore::display::style::{Palette, wrapped};
-use keepright_engine::explore::display::table::{align_right, counted, grouped, seconds, table_of};
+use keepright_engine::explore::display::table::{align_right, grouped, seconds, table_of};
 use keepright_engine::explore::run::Run;
 use keepright_engine::explore::summary;
 use keepright_engine::search::engine::End;
 use keepright_platform::outln;
 
-/// The text that precedes the searches.
-pub const INTRODUCTION: &str = "\
-Searching every reachable state of small ensembles that run the server's code.
-Messages can be lost, duplicated, delayed and reordered. Other events have bounds.";
+/// Returns the text that precedes the searches.
+pub fn introduction(searches: usize) -> String {
+    format!("Running {searches} bounded searches of small ensembles with the server's code.")
+}
 
-/// The column at which the text of a statement begins.
-const INDENT: usize = 15;
+/// The result of a statement that the searches have tested and not violated.
+const HOLDS: &str = "holds";
 
 /// The options that count something, each with its noun in the singular and in the plural.
 const COUNTS: &[(&str, &str, &str)] = &[
     ("servers", "server", "servers"),
     ("observers", "observer", "observers"),
+    ("deviations", "deviation", "deviations"),
     ("devices", "disk", "disks"),
     ("writes", "write", "writes"),
     ("timeouts", "timeout", "timeouts"),
@@ -39,11 +40,12 @@ const COUNTS: &[(&str, &str, &str)] = &[
     ),
     ("faulty-disks", "faulty disk", "faulty disks"),
     ("wipes", "lost disk", "lost disks"),
+    ("corruptions", "corrupt disk", "corrupt disks"),
+    ("swaps", "swapped disk", "swapped disks"),
     ("disk-errors", "disk error", "disk errors"),
     ("link-failures", "link failure", "link failures"),
     ("partitions", "partition", "partitions"),
     ("snapshots", "snapshot", "snapshots"),
-    ("max-epoch", "epoch", "epochs"),
     ("elections", "election", "elections"),
     ("reconnects", "reconnect", "reconnects"),
     ("expirations", "expiry", "expiries"),
@@ -61,7 +63,9 @@ impl Overview<'_> {
     /// Prints one row for each model.
     pub fn print_models(&self) {
         let mut table = table_of(&["model", "subject", "searches", "states", "time"]);
-        for runs in self.runs.chunk_by(|run, next| run.name == next.name) {
+        let mut runs = Vec::from_iter(self.runs);
+        runs.sort_by_key(|run| self.runs.iter().position(|first| first.name == run.name));
+        for runs in runs.chunk_by(|run, next| run.name == next.name) {
             let outcomes = || runs.iter().map(|run| &run.outcome);
             let model = crate::registry::find(runs[0].name).ok();
             let subject = model.and_then(|model| model.description.subject);
@@ -82,23 +86,23 @@ impl Overview<'_> {
     pub fn print_statements(&self) {
         let outline = &program::current().outline;
         if let Some(run) = self.runs.iter().find(|run| run.violation().is_some()) {
-            for statement in outline.statements() {
+            for statement in outline.statements {
                 if statement.invariants.iter().any(|id| run.found(id)) {
                     print_row("VIOLATED", statement.text);
                 }
             }
             return;
         }
-        for (heading, statements) in outline.sections {
-            print_heading(heading);
-            statements.iter().for_each(|it| self.print_statement(it));
+        outln!();
+        for statement in outline.statements {
+            print_row(self.evaluate(statement), statement.text);
         }
     }
 
     /// Returns the statements, and the invariants of production code, that no search has tested.
     pub fn untested(&self) -> Vec<&'static str> {
-        let statements = program::current().outline.statements();
-        let statements = statements.filter(|it| self.evaluate(it).1.is_none());
+        let statements = program::current().outline.statements.iter();
+        let statements = statements.filter(|it| self.evaluate(it) != HOLDS);
         let runs = || {
             self.runs
                 .iter()
@@ -110,20 +114,10 @@ impl Overview<'_> {
         texts.chain(invariants.map(|ids| ids.id)).collect()
     }
 
-    fn print_statement(&self, statement: &Statement) {
-        let (result, bounds) = self.evaluate(statement);
-        print_row(result, statement.text);
-        if let Some(bounds) = bounds {
-            let line = wrapped(&" ".repeat(INDENT), INDENT, &bounds);
-            outln!("{}", Palette::of_stdout().quiet(&line));
-        }
-    }
-
-    /// Returns the result of a statement that no search has violated and, if it holds, its bounds.
-    /// They are those of one search, because no search combines the maxima of all bounds.
-    fn evaluate(&self, statement: &Statement) -> (&'static str, Option<String>) {
+    /// Returns the result of a statement that no search has violated.
+    fn evaluate(&self, statement: &Statement) -> &'static str {
         let is_needed = |ids: &&InvariantIds| statement.invariants.contains(&ids.id);
-        let mut tested = Vec::new();
+        let mut result = "not tested";
         for (index, info) in self.planned.iter().enumerate() {
             let checked = Vec::from_iter(info.invariants.iter().filter(is_needed));
             if checked.is_empty() {
@@ -131,54 +125,46 @@ impl Overview<'_> {
             }
             let run = self.runs.get(index);
             let Some(run) = run.filter(|run| run.outcome.end == End::Complete) else {
-                return ("incomplete", None);
+                return "incomplete";
             };
             let witnessed = checked.iter().filter(|ids| run.found(ids.witness_id));
             if witnessed.count() == statement.invariants.len() {
-                tested.push((info, run.outcome.distinct));
+                result = HOLDS;
             }
         }
-        let shown = tested
-            .iter()
-            .max_by_key(|(info, states)| (info.name == statement.model, *states));
-        let Some((info, _)) = shown else {
-            return ("not tested", None);
-        };
-        let bounds = describe_bounds(info);
-        let text = match tested.len() {
-            1 => format!("1 search, with {bounds}"),
-            count => format!("{count} searches, such as one with {bounds}"),
-        };
-        ("holds", Some(text))
+        result
     }
 
-    /// Prints the other results and the limits of a suite that has passed. `progress` is the result
-    /// of the further checks of `--all`.
+    /// Prints the bounds and the limits of a suite that has passed. `progress` is the result of the
+    /// further checks of `--all`.
     pub fn print_scope(&self, is_all: bool, progress: Option<&Conclusion>) {
         let Program { name, outline, .. } = program::current();
-        print_heading("Also checked");
-        print_item(outline.also_checked);
+        print_heading(
+            "The largest bounds of each kind of search. No search has all of them at once.",
+        );
+        for kind in outline.kinds {
+            let searches = self
+                .planned
+                .iter()
+                .filter(|it| kind.models.contains(&it.name));
+            if let Some(bounds) = largest_bounds(searches) {
+                print_item(&format!("{}: {bounds}.", kind.text));
+            }
+        }
         if let Some(progress) = progress {
             print_item(&format!("Progress: {}.", progress.reasons().join("; ")));
         }
 
-        print_heading("Not covered by this verdict (spec/verification/zab-models.md)");
-        print_item(
-            "Runs beyond the bounds: a bug that needs one more server, write or fault can be missed.",
-        );
+        print_heading("Not covered by this verdict");
+        let probability = summary::collision_probability(self.runs);
+        print_item(&format!(
+            "Runs beyond the bounds, and states that a hash collision hides (probability \
+             {probability:.0e})."
+        ));
         if !is_all {
             print_item(&format!("{} Run {name} --all.", outline.only_in_all));
         }
         outline.not_covered.iter().copied().for_each(print_item);
-        print_item("Forged messages, and disks that silently lose data that they have flushed.");
-        let differences = self.runs.iter().map(|run| &run.differences);
-        if let Some(summary) = explore::differences::summarize(differences) {
-            print_item(&summary);
-        }
-        let probability = summary::collision_probability(self.runs);
-        print_item(&format!(
-            "A state that a hash collision hides. The probability is {probability:.0e}."
-        ));
         outln!(
             "\nAll searches: {name} --verbose. A counterexample: {}",
             outline.example
@@ -186,36 +172,43 @@ impl Overview<'_> {
     }
 }
 
-/// Lists the numbers of servers, writes and faults of a search in words.
-pub fn describe_bounds(info: &ModelInfo) -> String {
-    let words = Vec::from_iter(info.bounds_as_flags.split(' '));
-    let value = |option: &str| {
-        let pair = words
-            .windows(2)
-            .find(|pair| pair[0].strip_prefix("--") == Some(option));
-        pair.map(|pair| pair[1])
-    };
-    let scenario = value("scenario");
+/// Lists the largest numbers of servers, writes and faults among `searches` in words. Returns
+/// `None` if there is no search.
+pub fn largest_bounds<'a>(searches: impl Iterator<Item = &'a ModelInfo> + Clone) -> Option<String> {
     let mut parts = Vec::new();
-    if scenario.is_some() && value("servers").is_none() {
-        // The scenario determines the number, which its bounds show as in "lease (3)".
-        let servers = info.bounds.split(['(', ')']).nth(1);
-        parts.extend(servers.and_then(|it| Some(counted(it.parse().ok()?, "server"))));
-    }
     for (option, singular, plural) in COUNTS {
-        match value(option) {
-            None | Some("0") => {}
-            Some("1") => parts.push(format!("1 {singular}")),
-            Some(count) => parts.push(format!("{count} {plural}")),
+        match searches.clone().map(|info| count(info, option)).max()? {
+            0 => {}
+            1 => parts.push(format!("1 {singular}")),
+            most => parts.push(format!("{most} {plural}")),
         }
     }
-    parts.extend(value("reconfigure").map(|_| "a membership change".to_owned()));
-    parts.extend(scenario.map(|_| "scripted clients".to_owned()));
-    let last = parts.pop().unwrap_or_default();
-    if parts.is_empty() {
-        return last;
-    }
-    format!("{} and {last}", parts.join(", "))
+    let mut flags = searches.map(|info| &info.bounds_as_flags);
+    let reconfigures = flags.any(|it| it.contains("--reconfigure"));
+    parts.extend(reconfigures.then(|| "a membership change".to_owned()));
+    let last = parts.pop()?;
+    Some(match &parts[..] {
+        [] => last,
+        _ => format!("{} and {last}", parts.join(", ")),
+    })
+}
+
+/// Returns the value of an option of a search, or 0 if it has none.
+fn count(info: &ModelInfo, option: &str) -> usize {
+    let mut words = info.bounds_as_flags.split(' ');
+    let value = words.find(|it| it.strip_prefix("--") == Some(option));
+    let value = value.and_then(|_| words.next());
+    // A scenario determines the number of servers, which its bounds show as in "lease (3)".
+    let implied = || {
+        info.bounds
+            .split(['(', ')'])
+            .nth(1)
+            .filter(|_| option == "servers")
+    };
+    value
+        .or_else(implied)
+        .and_then(|it| it.parse().ok())
+        .unwrap_or(0)
 }
 
 fn print_heading(text: &str) {
@@ -223,8 +216,7 @@ fn print_heading(text: &str) {
 }
 
 fn print_row(result: &str, text: &str) {
-    let start = format!("  {result:<width$}", width = INDENT - 2);
-    outln!("{}", wrapped(&start, INDENT, text));
+    outln!("{}", wrapped(&format!("  {result}  "), 4, text));
 }
 
 fn print_item(text: &str) {
@@ -235,7 +227,7 @@ fn print_item(text: &str) {
 mod tests {
     use super::*;
     use crate::registry;
-    use crate::report::statements::PHASES;
+    use crate::report::statements::OF_ZAB;
     use keepright_engine::search::engine::Limits;
 
     #[test]
@@ -243,18 +235,20 @@ mod tests {
         let mut recorded = registry::find("ensemble").unwrap().recorded.iter();
         let small = recorded.find(|it| it.bounds() == "(2,1,0,0) observers 1");
         let model = small.unwrap().unmodified();
-        let runs = &[model.run(Limits::none(1))];
+        let runs = &[model.run(Limits::none(1), "")];
         let planned = [model.model_info(), model.model_info()];
-        let evaluate = |planned, phase: usize| Overview { planned, runs }.evaluate(&PHASES[phase]);
+        let evaluate =
+            |planned, phase: usize| Overview { planned, runs }.evaluate(&OF_ZAB.statements[phase]);
 
-        let bounds = "1 search, with 2 servers, 1 observer and 1 write".to_owned();
-        assert_eq!(evaluate(&planned[..1], 0), ("holds", Some(bounds)));
+        let bounds = largest_bounds(planned.iter());
+        assert_eq!(bounds.unwrap(), "2 servers, 1 observer and 1 write");
+        assert_eq!(evaluate(&planned[..1], 0), "holds");
         // Without a fault, there is no second epoch.
-        assert_eq!(evaluate(&planned[..1], 1), ("not tested", None));
-        assert_eq!(evaluate(&planned, 0), ("incomplete", None));
+        assert_eq!(evaluate(&planned[..1], 1), "not tested");
+        assert_eq!(evaluate(&planned, 0), "incomplete");
         let planned = &planned[..1];
         let untested = Overview { planned, runs }.untested();
-        assert_eq!(untested[0], PHASES[1].text);
+        assert_eq!(untested[0], OF_ZAB.statements[1].text);
         assert!(untested.contains(&"leadership2") && !untested.contains(&"integrity"));
     }
 }

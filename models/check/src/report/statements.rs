@@ -8,16 +8,22 @@ pub struct Statement {
     pub text: &'static str,
     /// The ids of the invariants.
     pub invariants: &'static [&'static str],
-    /// The model whose bounds the report spells out. Other models can check the statement too.
-    pub model: &'static str,
+}
+
+/// Searches that cover runs in the same way.
+pub struct Kind {
+    /// The runs that such a search covers.
+    pub text: &'static str,
+    /// The names of the models.
+    pub models: &'static [&'static str],
 }
 
 /// The sentences of a program's default report.
 pub struct Outline {
-    /// The statements, under their headings.
-    pub sections: &'static [(&'static str, &'static [Statement])],
-    /// The further subjects of the default searches.
-    pub also_checked: &'static str,
+    /// The statements, in the order of the report.
+    pub statements: &'static [Statement],
+    /// The kinds of searches. The report states the largest bounds of each.
+    pub kinds: &'static [Kind],
     /// What only `--all` covers.
     pub only_in_all: &'static str,
     /// What no search of this program covers.
@@ -26,72 +32,78 @@ pub struct Outline {
     pub example: &'static str,
 }
 
-impl Outline {
-    pub(crate) fn statements(&self) -> impl Iterator<Item = &'static Statement> {
-        self.sections.iter().flat_map(|(_, statements)| *statements)
-    }
-}
-
 pub const OF_ZAB: Outline = Outline {
-    sections: &[
-        ("The four phases of Zab", PHASES),
-        (
-            "Zab's part of the promises to applications (spec/promises.md)",
-            PROMISES,
-        ),
+    statements: &[
+        Statement {
+            text: "Election: a leader has a quorum's votes, and is the best candidate that it knows.",
+            invariants: &["elected_by_quorum", "highest_vote_wins"],
+        },
+        Statement {
+            text: "Discovery: an epoch has at most one leader, which has all committed writes.",
+            invariants: &["leadership2", "leader_completeness"],
+        },
+        Statement {
+            text: "Synchronization: a server adopts its leader's history before it serves clients.",
+            invariants: &["initial_history", "up_to_date"],
+        },
+        Statement {
+            text: "Broadcast: servers deliver only proposed writes, all in the same order.",
+            invariants: &["integrity", "prefix_consistency"],
+        },
+        Statement {
+            text: "Consistency: a committed write stays on a quorum's disks, and survives its leader.",
+            invariants: &["committed_survives"],
+        },
+        Statement {
+            text: "One ensemble: servers that have lost their disks do not start a second ensemble.",
+            invariants: &["one_ensemble_serves"],
+        },
+        Statement {
+            text: "Progress: after the last fault, the election ends, and all members serve and commit.",
+            invariants: &["every_member_serves"],
+        },
+        Statement {
+            text: "Stable leader: an idle ensemble keeps its leader and its followers.",
+            invariants: &["idle_leader_stays"],
+        },
     ],
-    also_checked: "Membership changes, observers and snapshots. For comparison: Paxos, Raft and \
-        other protocols, whose default searches are tiny and do not test all their invariants.",
-    only_in_all: "Progress after faults in the later phases, the repair of corrupt disks, and more \
-        combinations of faults.",
+    kinds: &[
+        Kind {
+            text: "A server's configuration, on one fair schedule with deviations",
+            models: &["lifecycle"],
+        },
+        Kind {
+            text: "Any order of messages, with an oracle as the election and without flow control",
+            models: &["zab", "replaced", "joining", "alone"],
+        },
+        Kind {
+            text: "Any order of messages except statuses, with some features off",
+            models: &[
+                "election",
+                "ensemble",
+                "bootstrap",
+                "strict",
+                "links",
+                "health",
+                "progress",
+                "production",
+                "fresh",
+            ],
+        },
+        Kind {
+            text: "A whole phase in each step",
+            models: &["reconfig", "repair"],
+        },
+        Kind {
+            text: "The election alone, from any roles and votes",
+            models: &["convergence"],
+        },
+    ],
+    only_in_all: "More combinations of faults, and other protocols such as Raft.",
     not_covered: &[
         "Clients, sessions, expiry, events, storage, durability, availability, readiness, capacity, \
-         learners that catch up, and a stable leader. A second program checks or simulates them: \
-         cargo run --bin check-server",
-        "Some orders of statuses. The searches with an oracle allow every result of an election.",
-        "The network transport, threads and real clocks.",
+         and learners that catch up over slow links: cargo run --bin check-server",
+        "The transport, threads, real clocks, forged messages and disks that lose flushed data.",
     ],
     example: "check explore ZOOKEEPER-962",
 };
-
-pub const PHASES: &[Statement] = &[
-    Statement {
-        text: "Election: a leader has the votes of a quorum, and is the best candidate that it knows.",
-        invariants: &["elected_by_quorum", "highest_vote_wins"],
-        model: "production",
-    },
-    Statement {
-        text: "Discovery: an epoch has at most one leader, which has all earlier committed writes.",
-        invariants: &["leadership2", "leader_completeness"],
-        model: "production",
-    },
-    Statement {
-        text: "Synchronization: a server adopts its new leader's history before it serves clients.",
-        invariants: &["initial_history", "up_to_date"],
-        model: "production",
-    },
-    Statement {
-        text: "Broadcast: servers deliver only proposed writes, all in the same order.",
-        invariants: &["integrity", "prefix_consistency"],
-        model: "zab",
-    },
-];
-
-const PROMISES: &[Statement] = &[
-    Statement {
-        text: "Consistency: a committed write stays on a quorum's disks, and survives its leader.",
-        invariants: &["committed_survives"],
-        model: "zab",
-    },
-    Statement {
-        text: "One ensemble: servers that have lost their disks do not start a second ensemble.",
-        invariants: &["one_ensemble_serves"],
-        model: "bootstrap",
-    },
-    Statement {
-        text: "Progress: from any roles and votes, and with any links, the election ends on every \
-            fair run. If a healthy quorum is connected, one server wins and can commit a write.",
-        invariants: &["election_converges"],
-        model: "convergence",
-    },
-];

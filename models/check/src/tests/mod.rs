@@ -18,7 +18,7 @@ fn every_help_example_is_valid() {
 
 #[test]
 fn default_report_states_or_excludes_every_promise() {
-    let mut sentences = Vec::from_iter(CHECK.outline.statements().map(|it| it.text));
+    let mut sentences = Vec::from_iter(CHECK.outline.statements.iter().map(|it| it.text));
     sentences.extend(CHECK.outline.not_covered);
     let text = sentences.concat().to_lowercase().replace(' ', "_");
     let promises =
@@ -72,8 +72,9 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ),
         ("check live paxos --crashes 1", "use check run paxos"),
         ("check live zab --por", "from every state"),
-        ("check run ensemble --por", "for the models zab"),
-        ("check run zab --por --link-failures 1", "--por goes with"),
+        ("check run reconfig --por", "whole phases"),
+        ("check run lifecycle --life lon", "did you mean long?"),
+        ("check run lifecycle --servers 2", "at least 3 --servers"),
         (
             "check run zab --invariant agrement",
             "did you mean agreement?",

@@ -38,13 +38,13 @@ fn trace_of(name: &str) -> Trace {
 
 #[test]
 fn every_mutant_and_every_bug_of_zab_has_a_good_counterexample() {
-    let models = registry::all().iter().filter(|it| is_bounded_zab(it));
+    let models = registry::all().iter().filter(|it| runs_zab(it));
     testing::assert_counterexamples(models.flat_map(Entry::cases).cloned());
 }
 
 #[test]
 fn every_other_mutant_and_every_known_weakness_has_a_good_counterexample() {
-    let models = registry::all().iter().filter(|it| !is_bounded_zab(it));
+    let models = registry::all().iter().filter(|it| !runs_zab(it));
     let mutants = models.flat_map(|model| &model.mutants).cloned();
     let claims = keepright_protocols::ALL
         .iter()
@@ -52,8 +52,8 @@ fn every_other_mutant_and_every_known_weakness_has_a_good_counterexample() {
     testing::assert_counterexamples(mutants.chain(claims.map(|claimed| claimed.case)));
 }
 
-fn is_bounded_zab(model: &Entry) -> bool {
-    catalogue::find(model.name()).is_some()
+fn runs_zab(model: &Entry) -> bool {
+    model.name() == "lifecycle" || catalogue::find(model.name()).is_some()
 }
 
 /// Saves the counterexample of `gap_accepted`, applies `change` to the file, and returns the error
@@ -221,7 +221,9 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
     // The longest bounds of a model make its widest row.
     let models = registry::all().iter().map(|model| model.recorded.iter());
     let recorded = models.filter_map(|all| all.max_by_key(|it| it.bounds().len()));
-    let runs: Vec<Run> = recorded.map(|it| it.unmodified().run(short())).collect();
+    let runs: Vec<Run> = recorded
+        .map(|it| it.unmodified().run(short(), ""))
+        .collect();
     let table = summary::runs();
     assert_narrow(summary::BOUNDS_LEGEND);
     assert_narrow(&table.header());
@@ -263,7 +265,7 @@ fn no_line_of_a_report_is_wider_than_a_terminal() {
 fn vacuous_invariants_fail_only_with_default_bounds() {
     let spec = catalogue::find("zab").expect("the name is known");
     let model: Box<dyn Exploration> = spec.unmodified(Bounds::new(3, 1, 0, 0)).into();
-    let runs = vec![model.run(LIMITS)];
+    let runs = vec![model.run(LIMITS, "")];
     let vacuous = summary::invariant_results(&runs)
         .into_iter()
         .filter(|result| {
@@ -288,7 +290,7 @@ fn the_json_of_a_run_has_everything_that_the_tables_have() {
     let spec = catalogue::find("election").expect("the name is known");
     let bounds = Bounds::new(3, 0, 0, 0);
     let model: Box<dyn Exploration> = spec.unmodified(bounds).into();
-    let runs = vec![model.run(LIMITS)];
+    let runs = vec![model.run(LIMITS, "")];
     let report = parsed(&json::runs(
         &runs,
         1,
@@ -377,6 +379,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "progress",
         "production",
         "fresh",
+        "lifecycle",
         "convergence",
         "repair",
     ]

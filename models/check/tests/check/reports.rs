@@ -179,7 +179,7 @@ fn the_verbose_report_has_one_row_per_model() {
     let (text, _) = check("--max-states 10 --verbose");
     let (searches, text) = text.split_once("  subject  ").expect("a table of models");
     assert!(searches.contains("(3,1,0,1)"), "{searches}");
-    for search in keepright_check::CHECK.default_searches {
+    for (search, _) in keepright_check::CHECK.default_searches {
         let name = search.split(' ').next().expect("a name");
         let rows = text
             .lines()

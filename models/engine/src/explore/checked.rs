@@ -74,6 +74,12 @@ pub trait Checked:
         None
     }
 
+    /// Returns the field of a server that has taken the most distinct values in the search so far,
+    /// and that number, if the model can find it.
+    fn growing_field(&self) -> Option<(String, usize)> {
+        None
+    }
+
     /// Returns text that is printed after the last state of a counterexample to `property`.
     fn epilogue(&self, _last: &Self::State, _property: &str) -> String {
         String::new()

@@ -22,8 +22,8 @@ pub trait Exploration {
     /// Returns the arguments of `check run` that select this model and its bounds.
     fn command(&self) -> String;
 
-    /// Searches the model and reports progress on standard error.
-    fn run(&self, limits: Limits) -> Run;
+    /// Searches the model and reports progress on standard error, after `prefix`.
+    fn run(&self, limits: Limits, prefix: &str) -> Run;
 
     /// Searches a mutant for a violation. `title` labels the progress report. Also returns the
     /// counterexample if one is found and `with_trace` is set, or if the model has panicked.
@@ -33,6 +33,9 @@ pub trait Exploration {
         limits: Limits,
         with_trace: bool,
     ) -> (Outcome, Option<TraceReport>);
+
+    /// See [`Checked::growing_field`].
+    fn field_that_grows(&self) -> Option<(String, usize)>;
 
     /// Also erases the types of the states and the actions.
     fn erased(self: Box<Self>) -> AnyModel;
@@ -109,7 +112,7 @@ impl<M: Checked + Send + 'static> Exploration for M {
         format!("{name} {flags}").trim_end().to_owned()
     }
 
-    fn run(&self, limits: Limits) -> Run {
+    fn run(&self, limits: Limits, prefix: &str) -> Run {
         let checkpoint = limits.checkpoint.map(|checkpoint| CheckpointConfig {
             description: self.command().leak(),
             ..checkpoint
@@ -118,7 +121,8 @@ impl<M: Checked + Send + 'static> Exploration for M {
             checkpoint,
             ..limits
         };
-        let outcome = run::explore(&self.info().heading(), self, limits, &|_, _| {});
+        let title = format!("{prefix}{}", self.info().heading());
+        let outcome = run::explore(&title, self, limits, &|_, _| {});
         Run::of(self, outcome)
     }
 
@@ -139,6 +143,10 @@ impl<M: Checked + Send + 'static> Exploration for M {
         let found = found.filter(|it| with_trace && outcome.has_path(it));
         let trace = found.map(|discovery| run::counterexample(self, &outcome, discovery));
         (outcome, trace)
+    }
+
+    fn field_that_grows(&self) -> Option<(String, usize)> {
+        self.growing_field()
     }
 
     fn erased(self: Box<Self>) -> AnyModel {

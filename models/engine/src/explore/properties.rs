@@ -7,7 +7,7 @@ use super::checked::InvariantIds;
 use stateright::{Model, Property};
 
 /// The maximum number of invariants in one model.
-pub const MAX_INVARIANTS: usize = 31;
+pub const MAX_INVARIANTS: usize = 37;
 
 /// A model whose invariants and witnesses have indices below [`MAX_INVARIANTS`].
 pub trait IndexedProperties: Model {
@@ -22,7 +22,8 @@ type Condition<M> = fn(&M, &<M as Model>::State) -> bool;
 /// Expands to an array with one instance of `$f` per index.
 macro_rules! indexed {
     ($f:ident) => {
-        indexed!($f: 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30)
+        indexed!($f: 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30
+            31 32 33 34 35 36)
     };
     ($f:ident: $($index:literal)*) => { [$($f::<M, $index>),*] };
 }

@@ -191,6 +191,11 @@ impl<T: Hash + Eq> Interner<T> {
         }
     }
 
+    /// Returns the number of values. No other thread may be interning one.
+    pub fn count(&self) -> usize {
+        self.all.count()
+    }
+
     /// Returns the value with the given [`Interned::number`], which must be from this interner.
     #[inline]
     pub fn numbered(&self, number: u32) -> Interned<T> {

@@ -99,6 +99,25 @@ impl<T: Clone + PartialEq> Record<T> {
         }
     }
 
+    /// Returns whether [`Self::observe`] could add anything for this step to a record that has
+    /// already observed the state `before`.
+    pub fn may_change<P: Recorded<Txn = T>>(
+        id: ServerId,
+        before: Option<&State<P>>,
+        after: &State<P>,
+    ) -> bool {
+        // Whether a server serves too early also depends on the other servers' part of the record.
+        let Some(before) = before.filter(|it| it.serving() == after.serving()) else {
+            return true;
+        };
+        let [old, new] = [before, after].map(|state| {
+            let mut record = Self::default();
+            record.observe(id, Some(before), state);
+            record
+        });
+        old != new
+    }
+
     /// Records the learners of a leader that proposes a membership in this step. Only the models
     /// with `strict_reconfig` call this, because the record would multiply the states of the
     /// others.

@@ -12,6 +12,7 @@ mod disks;
 mod execution;
 mod origin;
 mod quorums;
+mod rules;
 mod step;
 #[cfg(test)]
 mod tests;

@@ -102,7 +102,7 @@ impl Definition for Layer {
             Self::Zab => Description {
                 subject: Some("whole servers with clients and elections"),
                 about: "whole servers: the service on Zab, with real elections and clients",
-                shared_options: &["crashes", "partitions", "timeouts", "unreduced"],
+                shared_options: &["crashes", "partitions", "timeouts"],
                 ..shared
             },
         }

@@ -89,8 +89,6 @@ pub struct Scenario {
     /// Whether the search begins when the servers start with empty disks. Otherwise it begins when
     /// they have a leader, the znodes exist, and each client has a session.
     pub starts_empty: bool,
-    /// Whether Zab's obsolete messages are removed from the network.
-    pub drops_obsolete: bool,
     /// Whether a save becomes durable in a later step than the one that requests it.
     pub pending_saves: bool,
     /// Whether a leader can handle further inputs before it acknowledges forwarded writes.
@@ -128,7 +126,6 @@ pub const EMPTY: Scenario = Scenario {
     groups: "",
     configure: |_, _| {},
     starts_empty: false,
-    drops_obsolete: false,
     pending_saves: false,
     batches: false,
     suspects: Suspects::LostLeader,

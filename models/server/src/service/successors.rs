@@ -53,10 +53,8 @@ impl Model {
             }
         }
         self.perform(world, action);
-        match world.scenario.layer {
-            _ if self.bounds.unreduced => {}
-            Layer::Oracle => self.reduce_on_oracle(world),
-            Layer::Zab => self.drop_obsolete(world),
+        if world.scenario.layer == Layer::Oracle && !self.bounds.unreduced {
+            self.reduce_on_oracle(world);
         }
     }
 

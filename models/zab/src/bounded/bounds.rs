@@ -76,7 +76,7 @@ pub struct Bounds {
     /// Vote weight of each server, for example `3,1,0` [default: 1 for every server]
     #[arg(long, default_value_t = Weights::EQUAL, hide_default_value = true)]
     pub weights: Weights,
-    /// Disable all reductions: explore heartbeats, keep obsolete messages, and do not use symmetry
+    /// Do not merge states that differ only in server ids
     #[arg(long, default_value_t = false)]
     pub unreduced: bool,
     /// Use partial-order reduction. Verdicts are unchanged; counterexamples may be longer
@@ -103,15 +103,10 @@ pub enum BoundsError {
     TooManyWeights,
     #[error("--weights must give at least one of the --servers a weight above 0")]
     NoVoter,
-    #[error("--por is only for the models zab, production and fresh")]
+    #[error("--por does not apply to the model reconfig, whose steps are whole phases")]
     PorModel,
     #[error("--late-statuses is only for the models with the real election, such as ensemble")]
     LateStatusesModel,
-    #[error(
-        "--por goes with --servers, --writes, --timeouts, --crashes, --outages, --disk-errors, \
-         --pending-saves and --weights, and with no other bound"
-    )]
-    PorBounds,
     #[error(
         "the model reconfig accepts only --servers, --observers, --writes, --timeouts, \
          --snapshots, --weights and --reconfigure"
@@ -309,22 +304,11 @@ impl Bounds {
     /// # Errors
     /// Returns the first bound that cannot have an effect, or that contradicts another one.
     pub fn validate(self) -> Result<Self, BoundsError> {
-        // The soundness argument for partial-order reduction covers only these bounds.
-        let plain = Self {
-            outages: self.outages,
-            disk_errors: self.disk_errors,
-            pending_saves: self.pending_saves,
-            weights: self.weights,
-            por: true,
-            ..Self::new(self.servers, self.writes, self.timeouts, self.crashes)
-        };
         let is_write = |change: Reconfiguration| {
             let last = self.writes.saturating_sub((change.second != 0).into());
             (1..=last).contains(&change.write)
         };
-        if self.por && self != plain {
-            Err(BoundsError::PorBounds)
-        } else if self.membership().voters.is_empty() {
+        if self.membership().voters.is_empty() {
             Err(BoundsError::NoVoter)
         } else if !self.reconfigure.is_none_or(is_write) {
             Err(BoundsError::ReconfigurationWrite)
@@ -398,7 +382,7 @@ impl Bounds {
         Self { por: true, ..self }
     }
 
-    /// Disables all reductions.
+    /// Disables the symmetry reduction.
     pub const fn without_reductions(mut self) -> Self {
         self.unreduced = true;
         self
@@ -428,8 +412,9 @@ impl Bounds {
         raised.pending_saves |= self.pending_saves;
         raised.late_statuses |= self.late_statuses;
         raised.max_epoch = raised.max_epoch.max(self.max_epoch);
-        raised.unreduced |= self.unreduced;
-        raised.por = self.por; // The reduction omits runs but does not change verdicts.
+        // The reductions omit runs but do not change verdicts.
+        raised.unreduced = self.unreduced;
+        raised.por = self.por;
         raised == self
     }
 

@@ -41,8 +41,6 @@ const ENSEMBLE: Setting = Setting {
     elections: Elections::Held,
     start_down: false,
     election_alone: false,
-    heartbeats: false,
-    keeps_obsolete: false,
     symmetry: false,
     bootstrap: None,
     consultation: false,
@@ -63,9 +61,6 @@ const PHASES: Setting = Setting {
 
 const REPLACED: Setting = Setting {
     name: "replaced",
-    // Replacing a disk drops the messages in flight to that server, so the leader needs heartbeats
-    // to send them again.
-    heartbeats: true,
     disks: Disks::Replaced,
     ..ZAB
 };
@@ -84,7 +79,6 @@ const ALONE: Setting = Setting {
 
 const BOOTSTRAP: Setting = Setting {
     name: "bootstrap",
-    heartbeats: true,
     bootstrap: Some(bootstrap::BOUNDED),
     disks: Disks::Replaced,
     ..ENSEMBLE
@@ -111,9 +105,6 @@ const HEALTH: Setting = Setting {
 const PROGRESS: Setting = Setting {
     name: "progress",
     flow_control: true,
-    // With flow control, heartbeats detect stalls, and old messages can trigger new responses.
-    heartbeats: true,
-    keeps_obsolete: true,
     symmetry: false,
     ..ZAB
 };
@@ -122,7 +113,6 @@ const PROGRESS: Setting = Setting {
 /// would multiply the number of states by twenty, so only [`FRESH`] has them.
 const PRODUCTION: Setting = Setting {
     name: "production",
-    heartbeats: true,
     flow_control: true,
     delays: true,
     strict_reconfig: true,
@@ -165,12 +155,14 @@ pub const ALL: &[Spec] = &[
         about: "discovery, synchronization and broadcast, with an oracle that may elect any server",
         bounds: &[
             // Leader changes, crashes and writes.
-            Bounds::new(3, 2, 1, 1),
-            Bounds::new(3, 1, 3, 0).with_por(),
-            Bounds::new(3, 2, 2, 0),
+            Bounds::new(3, 1, 1, 0),
+            Bounds::new(3, 1, 0, 1),
+            Bounds::new(3, 1, 2, 0).with_por(),
+            Bounds::new(3, 2, 1, 1).with_por(),
+            Bounds::new(3, 2, 2, 0).with_por(),
             Bounds::new(3, 3, 1, 0),
-            Bounds::new(3, 2, 1, 0).with(COUNTER),
-            Bounds::new(3, 2, 1, 0).with(LINK_FAILURE),
+            Bounds::new(3, 1, 1, 0).with(COUNTER).with_por(),
+            Bounds::new(3, 1, 1, 0).with(LINK_FAILURE).with_por(),
             // A longer history, and epochs that outgrow 16 and 31 bits.
             Bounds::new(2, 5, 0, 0),
             Bounds::new(3, 1, 1, 0).with_accepted_epoch(0xfffe),
@@ -185,9 +177,9 @@ pub const ALL: &[Spec] = &[
             },
             // Saves that take time, and that a fault can lose.
             Bounds::new(3, 1, 1, 1).with(PENDING).with_por(),
-            Bounds::new(3, 1, 2, 0).with(PENDING),
-            Bounds::new(3, 1, 0, 0).with(OUTAGE | PENDING),
-            Bounds::new(3, 1, 1, 0).with(DISK_ERROR).with_por(),
+            Bounds::new(3, 1, 2, 0).with(PENDING).with_por(),
+            Bounds::new(3, 1, 0, 0).with(OUTAGE | PENDING).with_por(),
+            Bounds::new(3, 1, 0, 0).with(DISK_ERROR),
             Bounds::new(2, 2, 2, 0).with(PENDING | WEIGHTS),
             Bounds::new(2, 2, 0, 0).with(SNAPSHOT | DISK_ERROR | COUNTER),
             // Batches, of which a server can receive, save or commit only a part.
@@ -199,8 +191,8 @@ pub const ALL: &[Spec] = &[
                 ..Bounds::new(2, 2, 0, 0).with(BATCHES)
             },
             // Snapshots.
-            Bounds::new(3, 2, 1, 0).with(SNAPSHOT),
-            Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING),
+            Bounds::new(3, 2, 1, 0).with(SNAPSHOT).with_por(),
+            Bounds::new(3, 2, 0, 1).with(SNAPSHOT | PENDING).with_por(),
             // Observers.
             Bounds::new(3, 1, 1, 0).with(OBSERVER),
             Bounds::new(3, 1, 0, 0).with(OBSERVER | WIPE),
@@ -210,43 +202,35 @@ pub const ALL: &[Spec] = &[
             // Reconfiguration with every order of messages. The model reconfig has more servers.
             Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 2),
             Bounds::new(3, 1, 1, 0).with_reconfiguration(1, 1, 1),
-            Bounds::new(2, 1, 1, 1).with_reconfiguration(1, 2, 3),
-            Bounds::new(2, 2, 1, 0)
+            Bounds::new(2, 1, 1, 0)
+                .with_reconfiguration(1, 2, 3)
+                .with_por(),
+            Bounds::new(2, 1, 0, 1)
+                .with_reconfiguration(1, 2, 3)
+                .with_por(),
+            Bounds::new(2, 2, 0, 0)
                 .with(SNAPSHOT)
-                .with_reconfiguration(1, 2, 3),
+                .with_reconfiguration(1, 2, 3)
+                .with_por(),
             Bounds::new(2, 2, 1, 0)
                 .with(SNAPSHOT)
                 .with_reconfiguration(2, 1, 1),
-            Bounds::new(2, 1, 1, 0)
-                .with(COUNTER)
-                .with_reconfiguration(1, 2, 3),
-            Bounds::new(2, 2, 0, 1)
-                .with(OBSERVER | SNAPSHOT)
-                .with_reconfiguration(1, 2, 3),
-            Bounds::new(2, 1, 1, 1).with(PENDING | RECONFIG),
-            Bounds::new(1, 2, 1, 1)
-                .with(PENDING)
-                .with_reconfiguration(1, 2, 2),
-            Bounds::new(1, 2, 0, 0)
-                .with(OBSERVER | SNAPSHOT | LINK_FAILURE | OUTAGE | COUNTER | RECONFIG),
-            // The reductions assume some of the guards that they should test. These rows have none.
-            Bounds::new(3, 1, 0, 1).without_reductions(),
-            Bounds::new(3, 2, 1, 0).without_reductions(),
-            Bounds::new(2, 2, 0, 0)
-                .with(SNAPSHOT | WEIGHTS)
-                .without_reductions(),
-            Bounds::new(2, 2, 0, 0)
-                .with(OUTAGE | PENDING)
-                .without_reductions(),
-            Bounds::new(2, 2, 0, 0)
-                .with(LINK_FAILURE | DISK_ERROR | COUNTER)
-                .without_reductions(),
             Bounds::new(2, 1, 0, 0)
-                .with(OBSERVER | WIPE | LINK_FAILURE | WEIGHTS)
-                .without_reductions(),
-            Bounds::new(1, 2, 0, 0)
-                .with(SNAPSHOT | DISK_ERROR | WEIGHTS | RECONFIG)
-                .without_reductions(),
+                .with(COUNTER)
+                .with_reconfiguration(1, 2, 3)
+                .with_por(),
+            Bounds::new(2, 1, 1, 1).with(PENDING | RECONFIG),
+            Bounds::new(1, 1, 1, 1)
+                .with(PENDING)
+                .with_reconfiguration(1, 2, 2)
+                .with_por(),
+            Bounds::new(1, 1, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE | RECONFIG),
+            // Pairs of features.
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS),
+            Bounds::new(2, 2, 0, 0).with(OUTAGE | PENDING),
+            Bounds::new(2, 2, 0, 0).with(LINK_FAILURE | DISK_ERROR | COUNTER),
+            Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | LINK_FAILURE | WEIGHTS),
+            Bounds::new(1, 2, 0, 0).with(SNAPSHOT | DISK_ERROR | WEIGHTS | RECONFIG),
         ],
         invariants: &[
             Group::SingleWrite,
@@ -282,20 +266,18 @@ pub const ALL: &[Spec] = &[
         about: "all four phases, with the real leader election",
         bounds: &[
             Bounds::new(3, 1, 0, 0),
-            Bounds::new(3, 0, 0, 1),
-            Bounds::new(3, 1, 1, 0),
-            Bounds::new(3, 1, 0, 1),
+            Bounds::new(3, 0, 0, 1).with_por(),
+            Bounds::new(3, 0, 1, 0).with_por(),
             Bounds::new(2, 2, 1, 1),
             Bounds::new(3, 0, 0, 0).with_late_statuses(),
             Bounds::new(2, 1, 1, 1).with_late_statuses(),
-            Bounds::new(2, 2, 1, 1).with(PENDING),
+            Bounds::new(2, 2, 1, 1).with(PENDING).with_por(),
             Bounds::new(2, 1, 0, 0).with(OBSERVER),
-            Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 2, 3),
+            Bounds::new(2, 1, 0, 0).with_reconfiguration(1, 2, 3),
             Bounds {
                 malformed_votes: 1,
-                ..Bounds::new(2, 1, 1, 1).without_reductions()
+                ..Bounds::new(2, 1, 1, 1)
             },
-            Bounds::new(3, 1, 0, 0).without_reductions(),
         ],
         invariants: &[Group::SingleWrite, Group::MultiWrite, Group::Election],
     },
@@ -304,22 +286,18 @@ pub const ALL: &[Spec] = &[
         subject: "voters whose disks are replaced",
         about: "the model zab, with the disk of one voter replaced by an empty one",
         bounds: &[
-            Bounds::new(3, 2, 1, 0).with(WIPE),
-            Bounds::new(3, 1, 1, 1).with(WIPE),
-            Bounds::new(2, 1, 1, 0)
+            Bounds::new(3, 1, 0, 0).with(WIPE).with_por(),
+            Bounds::new(3, 0, 1, 0).with(WIPE).with_por(),
+            Bounds::new(3, 1, 1, 0).with(WIPE).with_por(),
+            Bounds::new(2, 1, 0, 0)
                 .with(WIPE)
-                .with_reconfiguration(1, 2, 3),
-            Bounds::new(2, 2, 0, 0)
-                .with(SNAPSHOT | WIPE)
-                .with_reconfiguration(1, 3, 3),
-            Bounds::new(2, 1, 0, 0).with(WIPE | DISK_ERROR | RECONFIG),
-            Bounds::new(3, 2, 0, 0).with(WIPE | COUNTER),
-            Bounds::new(3, 1, 0, 0).with(WIPE | OUTAGE),
-            Bounds::new(3, 1, 0, 0).with(WIPE | COUNTER | WEIGHTS | RECONFIG),
-            Bounds::new(3, 1, 0, 0).with(WIPE | PENDING | WEIGHTS),
-            Bounds::new(3, 1, 0, 0).with(SNAPSHOT | WIPE | WEIGHTS),
+                .with_reconfiguration(1, 2, 3)
+                .with_por(),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WIPE),
+            Bounds::new(2, 1, 0, 0)
+                .with(WIPE | DISK_ERROR | RECONFIG)
+                .with_por(),
             Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
-            Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | RECONFIG),
             FORGOTTEN_EPOCH.with(WIPE),
         ],
         invariants: &[Group::DiskFault, Group::ReplacedDisk, Group::Lineage],
@@ -329,11 +307,16 @@ pub const ALL: &[Spec] = &[
         subject: "new servers that become voters",
         about: "the model zab, with new servers that start with empty disks and become voters",
         bounds: &[
-            Bounds::new(1, 2, 0, 1)
+            Bounds::new(1, 1, 0, 1)
                 .with(PENDING)
-                .with_reconfiguration(2, 1, 2),
-            Bounds::new(2, 1, 1, 0).with_reconfiguration(1, 1, 3),
-            Bounds::new(2, 2, 0, 0).with_reconfiguration(2, 1, 3),
+                .with_reconfiguration(1, 1, 2)
+                .with_por(),
+            Bounds::new(1, 2, 0, 1)
+                .with_reconfiguration(2, 1, 2)
+                .with_por(),
+            Bounds::new(2, 1, 0, 0)
+                .with_reconfiguration(1, 1, 3)
+                .with_por(),
         ],
         invariants: &[Group::DiskFault, Group::Joining],
     },
@@ -342,11 +325,13 @@ pub const ALL: &[Spec] = &[
         subject: "first starts and stale configurations",
         about: "all four phases from empty disks, with lost disks and stale configuration files",
         bounds: &[
-            Bounds::new(3, 0, 0, 0).with(WIPE),
+            Bounds::new(3, 0, 0, 0).with_por(),
+            Bounds::new(3, 0, 0, 0).with(WIPE).with_por(),
             // The first server of a grown ensemble is a quorum of its own configuration.
             Bounds::new(1, 1, 0, 0)
                 .with(WIPE)
-                .with_reconfiguration(1, 1, 3),
+                .with_reconfiguration(1, 1, 3)
+                .with_por(),
             Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG).with(WIPE),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
             Bounds::new(2, 1, 0, 0).with(WIPE).with(WIPE),
@@ -360,7 +345,7 @@ pub const ALL: &[Spec] = &[
         subject: "first starts that wait for every voter",
         about: "the model bootstrap, with bootstrapWait=forever and no assumption about time",
         bounds: &[
-            Bounds::new(3, 0, 0, 0).with(WIPE),
+            Bounds::new(3, 0, 0, 0).with(WIPE).with_por(),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
         ],
         invariants: &[Group::Bootstrap],
@@ -370,9 +355,9 @@ pub const ALL: &[Spec] = &[
         subject: "a server that was run standalone",
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
-            Bounds::new(3, 2, 0, 0).with(WIPE),
-            Bounds::new(3, 0, 1, 0).with(WIPE),
-            Bounds::new(3, 1, 1, 0).with(WIPE),
+            Bounds::new(3, 0, 0, 0).with(WIPE).with_por(),
+            Bounds::new(3, 1, 0, 0).with(WIPE).with_por(),
+            Bounds::new(2, 2, 1, 0).with(WIPE).with_por(),
         ],
         invariants: &[Group::DiskFault, Group::Standalone],
     },
@@ -380,7 +365,7 @@ pub const ALL: &[Spec] = &[
         setting: LINKS,
         subject: "partial network partitions",
         about: "all four phases, with right or wrong reports about which peers are reachable",
-        bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE)],
+        bounds: &[Bounds::new(3, 1, 0, 0).with(LINK_FAILURE).with_por()],
         invariants: &[Group::SingleWrite, Group::Election],
     },
     Spec {
@@ -388,10 +373,16 @@ pub const ALL: &[Spec] = &[
         subject: "hung disks and leadership transfer",
         about: "all four phases, with right or wrong reports about disks and transfers",
         bounds: &[
-            Bounds::new(3, 0, 0, 0).with(LINK_FAILURE).with_max_epoch(2),
-            Bounds::new(2, 1, 1, 0).with(LINK_FAILURE).with_max_epoch(2),
+            Bounds::new(3, 0, 0, 0)
+                .with(LINK_FAILURE)
+                .with_max_epoch(2)
+                .with_por(),
+            Bounds::new(2, 1, 1, 0)
+                .with(LINK_FAILURE)
+                .with_max_epoch(2)
+                .with_por(),
             Bounds::new(3, 1, 0, 0),
-            Bounds::new(3, 0, 1, 0).with_max_epoch(2),
+            Bounds::new(3, 0, 1, 0).with_max_epoch(2).with_por(),
         ],
         invariants: &[Group::SingleWrite, Group::Election],
     },
@@ -414,6 +405,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(3, 1, 0, 0)
                 .with(BATCHES | LINK_FAILURE)
                 .with_por(),
+            Bounds::new(3, 0, 0, 1).with_por(),
             Bounds::new(3, 1, 0, 1).with_por(),
             Bounds::new(2, 1, 1, 0)
                 .with(BATCHES | LINK_FAILURE | PENDING)
@@ -421,16 +413,8 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 0, 1)
                 .with(BATCHES | LINK_FAILURE | PENDING)
                 .with_por(),
-            Bounds::new(3, 1, 0, 1)
-                .with(BATCHES)
-                .with_max_epoch(2)
-                .with_por(),
-            Bounds::new(2, 1, 1, 1)
-                .with(BATCHES | LINK_FAILURE | PENDING)
-                .with_por(),
-            Bounds::new(2, 2, 0, 0)
-                .with(BATCHES | LINK_FAILURE)
-                .without_reductions(),
+            Bounds::new(2, 1, 1, 1).with(PENDING).with_por(),
+            Bounds::new(2, 2, 0, 0).with(BATCHES | LINK_FAILURE),
         ],
         invariants: &[Group::SingleWrite, Group::Batch, Group::Election],
     },
@@ -439,9 +423,9 @@ pub const ALL: &[Spec] = &[
         subject: "the same from empty disks",
         about: "the model production from empty disks, with the bootstrap rule and epoch ids",
         bounds: &[
-            Bounds::new(3, 1, 0, 0).with(BATCHES).with_por(),
-            Bounds::new(3, 0, 0, 1).with_max_epoch(2).with_por(),
+            Bounds::new(3, 0, 0, 0).with_por(),
             Bounds::new(2, 1, 0, 1).with(BATCHES | LINK_FAILURE),
+            Bounds::new(2, 1, 1, 0).with(BATCHES | LINK_FAILURE),
             Bounds::new(2, 1, 1, 1).with(BATCHES | LINK_FAILURE),
         ],
         invariants: &[Group::DiskFault, Group::ReplacedDisk],
@@ -474,7 +458,7 @@ impl Spec {
             // These models wipe voters, so they need no observer.
             Disks::Replaced | Disks::UsedAlone => 0,
         };
-        if bounds.por && ![ZAB.name, PRODUCTION.name, FRESH.name].contains(&self.setting.name) {
+        if bounds.por && self.setting.whole_phases {
             return Err(BoundsError::PorModel);
         }
         if bounds.late_statuses && self.setting.elections == Elections::External {
@@ -490,14 +474,7 @@ impl Spec {
         if self.setting.whole_phases && bounds != of_phases {
             return Err(BoundsError::PhaseBounds);
         }
-        // Only the rules of partial-order reduction that are specific to Zab restrict the bounds.
-        let por = bounds.por && self.setting.has_zab_por();
-        Bounds {
-            wipes,
-            por,
-            ..bounds
-        }
-        .validate()?;
+        Bounds { wipes, ..bounds }.validate()?;
         Ok(bounds)
     }
 

@@ -90,6 +90,10 @@ impl Checked for Environment {
         Some(&self.coverage)
     }
 
+    fn growing_field(&self) -> Option<(String, usize)> {
+        self.most_varied_field()
+    }
+
     fn epilogue(&self, last: &World, property: &str) -> String {
         let liveness = self.liveness.as_ref();
         liveness.map_or_else(String::new, |liveness| {

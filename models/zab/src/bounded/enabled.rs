@@ -195,7 +195,7 @@ impl Environment {
         }
         service_actions(server, state, budget, actions);
         faults::of_server(self, process, budget, server, actions);
-        if self.setting.heartbeats && !bootstrap::is_timed(state) && !is_waiting {
+        if !bootstrap::is_timed(state) && !is_waiting {
             actions.push(Action::Heartbeat(server));
         }
     }

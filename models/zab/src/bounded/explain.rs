@@ -89,7 +89,8 @@ pub fn describe_action(action: &Action) -> String {
     }
 }
 
-fn describe_crash_outcome(left: CrashOutcome) -> String {
+/// Describes the pending saves that survive a crash, as the end of a sentence.
+pub fn describe_crash_outcome(left: CrashOutcome) -> String {
     let CrashOutcome { kept, torn } = left;
     let mut words = match kept {
         0 => String::new(),
@@ -166,25 +167,26 @@ pub fn lines(before: Option<&World>, world: &World) -> Vec<StateLine> {
     world.ids().map(line).collect()
 }
 
-/// Describes the messages that a step added to the network. A message to several servers is listed
-/// once.
+/// Describes the messages that a step added to the network.
 pub fn sent(before: &World, after: &World) -> Vec<String> {
     let old: Vec<_> = before.network().collect();
-    let mut lines = Vec::new();
-    for src in after.ids() {
-        let mut recipients: Vec<(String, String)> = Vec::new();
-        for envelope in after.network().filter(|e| e.src == src && !old.contains(e)) {
-            let dst = envelope.dst;
-            let message = envelope.message.to_string();
-            match recipients.iter_mut().find(|(known, _)| *known == message) {
-                Some((_, to)) => *to += &format!(" and s{dst}"),
-                None => recipients.push((message, format!("s{dst}"))),
-            }
+    let mut new = Vec::from_iter(after.network().filter(|it| !old.contains(it)));
+    new.sort_by_key(|it| it.src);
+    describe_sent(new.iter().map(|it| it.get()))
+}
+
+/// Describes messages. A message from one server to several others is listed once.
+pub fn describe_sent<'a>(envelopes: impl Iterator<Item = &'a Envelope>) -> Vec<String> {
+    let mut lines: Vec<((ServerId, String), String)> = Vec::new();
+    for Envelope { src, dst, message } in envelopes {
+        let key = (*src, message.to_string());
+        match lines.iter_mut().find(|(known, _)| *known == key) {
+            Some((_, to)) => *to += &format!(" and s{dst}"),
+            None => lines.push((key, format!("s{dst}"))),
         }
-        let line = |(message, to)| format!("s{src} to {to}: {message}");
-        lines.extend(recipients.into_iter().map(line));
     }
-    lines
+    let line = |((src, message), to)| format!("s{src} to {to}: {message}");
+    lines.into_iter().map(line).collect()
 }
 
 /// Prints one line per server, the messages in flight, and the remaining budgets.

@@ -21,6 +21,7 @@ pub(crate) mod explain;
 pub(crate) mod faults;
 pub(crate) mod features;
 pub(crate) mod graph;
+mod growth;
 pub mod model;
 pub(crate) mod node;
 mod packed;

@@ -38,13 +38,6 @@ pub struct Setting {
     /// Whether the model covers only the election. Messages of later phases are dropped, and a
     /// second initial state gives the servers different histories.
     pub election_alone: bool,
-    /// Whether heartbeats are actions. Unless a server loses its disk or is added later, a
-    /// heartbeat only repeats messages that are already in the network, so omitting it loses no
-    /// state. A test checks this.
-    pub heartbeats: bool,
-    /// Whether obsolete messages stay in the network. They have no effect, so dropping them changes
-    /// no verdict. A test checks this.
-    pub keeps_obsolete: bool,
     /// Whether states that differ only in server ids count as one state. This needs the election
     /// oracle, because the real election compares ids.
     pub symmetry: bool,
@@ -70,18 +63,6 @@ pub struct Setting {
     /// Whether one action runs a whole phase between a leader and its learners, and no message
     /// outlives it. See `phases.rs`.
     pub whole_phases: bool,
-}
-
-impl Setting {
-    /// Disables all reductions.
-    pub const fn unreduced(self) -> Self {
-        Self {
-            heartbeats: true,
-            keeps_obsolete: true,
-            symmetry: false,
-            ..self
-        }
-    }
 }
 
 /// The faults that can affect the disk of a voter. They use the budget for wipes.
@@ -174,18 +155,9 @@ impl Environment {
         ids: &[&str],
         witnesses: bool,
     ) -> Self {
-        let setting = if bounds.unreduced {
-            setting.unreduced()
-        } else if bounds.batches && !setting.flow_control {
-            // A retransmission can start or end within a batch, so it may be a new message. The
-            // reduction that omits heartbeats assumes that it is only a duplicate. The models with
-            // flow control always have heartbeats.
-            Setting {
-                symmetry: setting.symmetry,
-                ..setting.unreduced()
-            }
-        } else {
-            setting
+        let setting = Setting {
+            symmetry: setting.symmetry && !bounds.unreduced,
+            ..setting
         };
         let mut config = Config {
             bootstrap: setting.bootstrap,
@@ -241,7 +213,7 @@ impl Environment {
         // With the election oracle, only one handler compares ids: among equally recent reports,
         // the leader picks the one from the highest id. Such reports differ at most in their
         // snapshots. With three voters, one report completes the quorum, so the leader has no
-        // choice.
+        // choice. `verify_symmetry` checks this for each step.
         let interchangeable = setting.elections == Elections::External
             && bounds.weights == Weights::EQUAL
             && bounds.reconfigure.is_none()

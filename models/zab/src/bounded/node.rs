@@ -3,40 +3,15 @@
 //! Many global states share each node, so there are far fewer nodes than states. The model computes
 //! the enabled steps and the successors of each node once and caches them.
 
-use super::faults;
-use super::model::{Disks, Environment};
+use super::model::Environment;
 use super::state::{
-    Budget, CachedProcess, Effect, Envelope, Inbox, LocalStep, Node, OwnSteps, RemoteEffect, World,
-    Writes,
+    Budget, CachedProcess, Effect, Inbox, LocalStep, Node, OwnSteps, RemoteEffect, World,
 };
 use super::statuses;
 use keepright_engine::search::intern::{Interned, mix};
 use keepright_engine::search::lossy_cache::Cache;
-use keepright_properties::obsolete::{FaultModel, Peer, Sender};
-use keepright_properties::prelude::*;
 use keepright_types::ServerId;
-use std::hash::Hash;
 use std::sync::OnceLock;
-
-/// The kinds of faults that still have budget. While a fault is possible, fewer messages are
-/// obsolete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct RemainingFaults {
-    crashes: bool,
-    steps_down: bool,
-    wipes: bool,
-}
-
-impl RemainingFaults {
-    /// Returns the kinds of faults that `budget` still allows.
-    pub fn of(budget: Budget) -> Self {
-        Self {
-            crashes: (budget.crashes | budget.outages | budget.disk_errors | budget.wipes) > 0,
-            steps_down: budget.timeouts > 0 || budget.link_failures > 0,
-            wipes: budget.wipes > 0,
-        }
-    }
-}
 
 /// Caches of node transitions for one search.
 #[derive(Default)]
@@ -72,43 +47,20 @@ impl NodeCache {
 
 /// A change that, together with the old node, determines the new node.
 enum Key {
-    /// The server changes to the process with this number, and no further message becomes obsolete.
+    /// The server changes to the process with this number.
     Process(u32),
     /// A step of another server, by the number of its [`Effect`].
     Effect(u32),
 }
 
 impl Key {
-    fn of(self, node: Interned<Node>, rules: RemainingFaults) -> u64 {
-        let flags = [rules.crashes, rules.steps_down, rules.wipes].map(u64::from);
-        let rules = flags[0] << 2 | flags[1] << 1 | flags[2];
+    fn of(self, node: Interned<Node>) -> u64 {
         let (kind, number) = match self {
             Self::Process(number) => (0, number),
             Self::Effect(number) => (1, number),
         };
-        assert!(number < 1 << 27, "too many values for a 27-bit cache key");
-        u64::from(node.number()) << 32 | kind << 31 | rules << 27 | u64::from(number)
-    }
-
-    /// Returns the key for a node that changes to `process` and whose inbox is filtered again. The
-    /// filter depends on the durable state of all senders.
-    #[inline]
-    fn filtered(
-        node: Interned<Node>,
-        process: Interned<CachedProcess>,
-        world: &World,
-        rules: RemainingFaults,
-    ) -> u64 {
-        let own = Self::Process(process.number()).of(node, rules);
-        let sender = |other: &Interned<Node>| {
-            if other.id == node.id {
-                process
-            } else {
-                other.process
-            }
-        };
-        let hashes = world.nodes.iter().map(|other| sender(other).sender_hash);
-        hashes.fold(own, mix)
+        assert!(number < 1 << 31, "too many values for a 31-bit cache key");
+        u64::from(node.number()) << 32 | kind << 31 | u64::from(number)
     }
 }
 
@@ -164,27 +116,19 @@ impl Environment {
     }
 
     /// Appends the changes that a step makes to the nodes of `world`.
-    pub fn edits<'a>(
-        world: &World,
-        step: &'a LocalStep,
-        rules: RemainingFaults,
-        all: &mut Vec<Edit<'a>>,
-    ) {
+    pub fn edits<'a>(world: &World, step: &'a LocalStep, all: &mut Vec<Edit<'a>>) {
         let slot = step.server.0 as usize - 1;
         let node = world.nodes[slot];
-        let own = if step.view_changes {
-            Some(Key::filtered(node, step.after, world, rules))
-        } else {
-            (node.process.number() != step.after_number)
-                .then(|| Key::Process(step.after_number).of(node, rules))
-        };
-        let remote = None;
-        all.extend(own.map(|key| Edit { slot, key, remote }));
+        if node.process.number() != step.after_number {
+            let key = Key::Process(step.after_number).of(node);
+            let remote = None;
+            all.push(Edit { slot, key, remote });
+        }
         for remote in &step.remote_effects {
             let slot = remote.to.0 as usize - 1;
             let node = world.nodes[slot];
             if !remote.is_repetition(&node.inbox) {
-                let key = Key::Effect(remote.number).of(node, rules);
+                let key = Key::Effect(remote.number).of(node);
                 let remote = Some(remote);
                 all.push(Edit { slot, key, remote });
             }
@@ -198,130 +142,23 @@ impl Environment {
         world: &World,
         step: &LocalStep,
         edit: &Edit,
-        rules: RemainingFaults,
     ) -> Interned<Node> {
         let node = world.nodes[edit.slot];
         nodes.next.get(edit.key, || match edit.remote {
-            Some(remote) => self.after_effect(node, remote.effect.get(), rules),
-            None if step.view_changes => self.filtered(node, step.after, world, rules),
-            // The step makes no message obsolete, so the inbox is unchanged.
+            Some(remote) => self.after_effect(node, remote.effect.get()),
             None => self.intern_node(node.id, step.after, Inbox::from_slice(&node.inbox)),
         })
     }
 
-    /// Filters the inbox of a node again, after a budget has run out and made more messages
-    /// obsolete.
-    pub fn refiltered(
-        &self,
-        nodes: &NodeCache,
-        node: Interned<Node>,
-        world: &World,
-        rules: RemainingFaults,
-    ) -> Interned<Node> {
-        let key = Key::filtered(node, node.process, world, rules);
-        let find = || self.filtered(node, node.process, world, rules);
-        nodes.next.get(key, find)
-    }
-
     /// Returns the node after a step of another server.
-    fn after_effect(
-        &self,
-        node: Interned<Node>,
-        effect: &Effect,
-        rules: RemainingFaults,
-    ) -> Interned<Node> {
+    fn after_effect(&self, node: Interned<Node>, effect: &Effect) -> Interned<Node> {
         let mut inbox = Inbox::from_slice(&node.inbox);
-        self.receive(&peer(node.id, &node.process), &mut inbox, effect, rules);
-        self.intern_node(node.id, node.process, inbox)
-    }
-
-    /// Updates the inbox of the server `to` after a step of another server.
-    fn receive(
-        &self,
-        to: &Peer<'_, Writes>,
-        inbox: &mut Inbox,
-        effect: &Effect,
-        rules: RemainingFaults,
-    ) {
-        let Effect { from, sent } = effect;
-        let is_obsolete = |envelope: &Envelope| self.is_obsolete(rules, *from, to, envelope);
-        inbox.retain(|envelope| envelope.src != from.id || !is_obsolete(envelope));
-        for envelope in sent {
+        for envelope in &effect.sent {
             inbox.retain(|earlier| !statuses::replaces(envelope, earlier));
-            let slot = inbox.binary_search_by_key(&envelope.order(), |e| e.order());
-            if let Err(slot) = slot
-                && !is_obsolete(envelope)
-            {
+            if let Err(slot) = inbox.binary_search_by_key(&envelope.order(), |it| it.order()) {
                 inbox.insert(slot, *envelope);
             }
         }
-    }
-
-    /// Returns the node with the server replaced by `process` and obsolete messages removed.
-    #[inline]
-    fn filtered(
-        &self,
-        node: Interned<Node>,
-        process: Interned<CachedProcess>,
-        world: &World,
-        rules: RemainingFaults,
-    ) -> Interned<Node> {
-        let to = peer(node.id, &process);
-        let mut inbox = Inbox::from_slice(&node.inbox);
-        inbox.retain(|envelope| {
-            let from = sender(envelope.src, world.server(envelope.src).get());
-            !self.is_obsolete(rules, from, &to, envelope)
-        });
-        self.intern_node(node.id, process, inbox)
-    }
-
-    /// Returns whether this model drops a message as obsolete.
-    fn is_obsolete(
-        &self,
-        rules: RemainingFaults,
-        from: Sender,
-        to: &Peer<'_, Writes>,
-        envelope: &Envelope,
-    ) -> bool {
-        // The rule assumes that durable data survives, and a wipe breaks that assumption. The
-        // models of the bootstrap rule can still use it, because a wipe drops the message.
-        let wipes = rules.wipes && self.setting.bootstrap.is_none();
-        let may_lose_disk = |id| wipes && faults::may_lose_disk(self, id);
-        if self.setting.keeps_obsolete || may_lose_disk(from.id) || may_lose_disk(to.id) {
-            return false;
-        }
-        let faults = self.faults(rules);
-        self.zab.is_obsolete(from, to, &envelope.message, faults)
-    }
-
-    /// Returns the faults that can still occur, or whose earlier effects can still matter.
-    fn faults(&self, rules: RemainingFaults) -> FaultModel {
-        // A delay uses the budget for link failures, but it ends no role.
-        let drops_learners = self.bounds.link_failures > 0 && !self.setting.delays;
-        FaultModel {
-            compacts: self.bounds.snapshots > 0,
-            drops_learners,
-            reconfigures: self.bounds.reconfigure.is_some(),
-            wipes_disks: self.setting.disks != Disks::Intact,
-            crashes: rules.crashes,
-            steps_down: rules.steps_down && (!self.setting.delays || self.bounds.timeouts > 0),
-        }
-    }
-}
-
-/// Returns the view of a sender that the obsolete-message rule needs.
-pub fn sender(id: ServerId, known: &CachedProcess) -> Sender {
-    Sender {
-        id,
-        durable: known.mark,
-    }
-}
-
-/// Returns the view of a recipient that the obsolete-message rule needs.
-pub(crate) fn peer(id: ServerId, known: &CachedProcess) -> Peer<'_, Writes> {
-    Peer {
-        id,
-        durable: known.mark,
-        state: known.state.as_ref(),
+        self.intern_node(node.id, node.process, inbox)
     }
 }

@@ -2,7 +2,7 @@
 
 use super::model::Environment;
 use super::state::{Node, World, Writes};
-use keepright_engine::explore::properties::{self, IndexedProperties, MAX_INVARIANTS};
+use keepright_engine::explore::properties::{self, IndexedProperties};
 use keepright_engine::search::intern::{Interned, fingerprint, mix};
 use keepright_engine::search::lossy_cache::{Cache, Word};
 use keepright_properties::invariants::{Ensemble, Invariant, Record, Scope, Server};
@@ -11,6 +11,9 @@ use smallvec::SmallVec;
 use stateright::Property;
 use std::cell::Cell;
 use std::num::NonZeroU32;
+
+/// The maximum number of invariants that an [`Evaluation`] can hold.
+const MAX_INVARIANTS: usize = 31;
 
 /// Cached evaluations for one search.
 #[derive(Default)]

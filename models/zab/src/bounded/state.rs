@@ -7,9 +7,8 @@ use super::bounds::Bounds;
 use keepright_engine::search::intern::{Interned, fingerprint};
 use keepright_engine::search::row::Row;
 use keepright_properties::invariants::Record;
-use keepright_properties::obsolete::Sender;
 use keepright_types::ServerId;
-use keepright_zab::{DurableMark, Entry, Role, State};
+use keepright_zab::{Entry, Role, State};
 use smallvec::SmallVec;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
@@ -21,14 +20,10 @@ pub use keepright_properties::{Envelope, Process, Writes};
 /// The steps other than message deliveries that a server can take.
 pub type OwnSteps = SmallVec<[&'static LocalStep; 6]>;
 
-/// A [`Process`] with derived values and a cache of its steps.
+/// A [`Process`] with a cache of its steps.
 pub struct CachedProcess {
     /// The server and its disk.
     pub process: Process,
-    /// A summary of the disk.
-    pub mark: DurableMark,
-    /// The hash of `mark`, which determines whether messages from this server are obsolete.
-    pub sender_hash: u64,
     /// The cached steps, keyed by action.
     pub steps: Row<Option<&'static LocalStep>>,
     /// The cached [`OwnSteps`], keyed by server id and budget.
@@ -37,10 +32,7 @@ pub struct CachedProcess {
 
 impl From<Process> for CachedProcess {
     fn from(process: Process) -> Self {
-        let mark = process.mark();
         Self {
-            mark,
-            sender_hash: fingerprint(&mark),
             process,
             steps: Row::default(),
             own_steps: Row::default(),
@@ -314,12 +306,9 @@ impl Hash for Node {
     }
 }
 
-/// The part of a step that another server can observe: the messages sent to it and the new durable
-/// state of the sender.
+/// The messages that a step sends to one server.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Effect {
-    /// The sender after the step.
-    pub from: Sender,
     /// The messages, in their canonical order.
     pub sent: SmallVec<[Interned<Envelope>; 4]>,
 }
@@ -329,9 +318,6 @@ pub struct Effect {
 pub struct RemoteEffect {
     /// The recipient.
     pub to: ServerId,
-    /// Whether earlier messages of the sender may have become obsolete, because the sender made
-    /// data durable.
-    pub changes_sender: bool,
     /// The interned number of `effect`, stored here to avoid a memory access.
     pub number: u32,
     /// The effect on the recipient.
@@ -345,12 +331,10 @@ impl RemoteEffect {
     pub fn is_repetition(&self, inbox: &[Interned<Envelope>]) -> bool {
         // Both lists are in the canonical order, so one pass is enough.
         let mut known = inbox.iter();
-        !self.changes_sender
-            && self
-                .effect
-                .sent
-                .iter()
-                .all(|sent| known.any(|it| it == sent))
+        self.effect
+            .sent
+            .iter()
+            .all(|sent| known.any(|it| it == sent))
     }
 }
 
@@ -363,8 +347,8 @@ pub struct LocalStep {
     pub server: ServerId,
     /// See [`Action::spends`](super::action::Action::spends).
     pub spends: u64,
-    /// The point at which partial-order reduction takes the step.
-    pub timing: Timing,
+    /// Whether the step changes neither a running server nor a disk. See `por.rs`.
+    pub only_enables: bool,
     /// The server after the step.
     pub after: Interned<CachedProcess>,
     /// The interned number of `after`, stored here to avoid a memory access.
@@ -374,8 +358,6 @@ pub struct LocalStep {
     /// The messages in the order of sending, in a model of whole phases. Other models put them into
     /// `remote_effects`.
     pub sent: Box<[Interned<Envelope>]>,
-    /// Whether the step can change which messages to this server are obsolete.
-    pub view_changes: bool,
     /// See [`Step::sent_before_durable`].
     pub sent_before_durable: bool,
     /// See [`Step::broke_promise`].
@@ -390,16 +372,4 @@ pub struct LocalStep {
     pub is_quiet: bool,
     /// Whether the step can change the ghost record.
     pub updates_record: bool,
-}
-
-/// The point at which partial-order reduction (`por.rs`) schedules a step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Timing {
-    /// Immediately. Every step that was possible before this step is still possible after it.
-    Early,
-    /// Just before the server takes its next role. The step removes the current role and sends no
-    /// messages.
-    Late,
-    /// At every possible point, as without the reduction.
-    Any,
 }

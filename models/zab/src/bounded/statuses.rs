@@ -50,14 +50,28 @@ pub fn restrict(before: Option<&State<Writes>>, step: &mut Step) {
 
 /// Returns whether a server that has sent `old` could wait for a heartbeat to send `new`.
 fn reports_only_progress(old: &Status, new: &Status) -> bool {
-    let announced = |it: &Status| {
-        let is_established = it.is_leading() && it.is_serving;
-        let leader_transfer = (it.successor, it.is_successor);
+    let announced = |status: &Status| {
+        // The pattern lists every field, so that this rule cannot hide a new one.
+        let Status {
+            role,
+            is_serving,
+            successor,
+            is_successor,
+            facts,
+            incarnation: _,
+            sequence: _,
+            vetoes: _,
+            fitness: _,
+            penalty: _,
+            crashed_leaders: _,
+        } = status;
+        let is_established = status.is_leading() && *is_serving;
         (
-            it.role,
+            *role,
             is_established,
-            it.facts.disk_health,
-            leader_transfer,
+            facts.disk_health,
+            *successor,
+            *is_successor,
         )
     };
     !matches!(new.role, PeerRole::Looking(_)) && announced(old) == announced(new)

@@ -6,7 +6,7 @@
 use super::action::Action;
 use super::faults;
 use super::model::{Disks, Environment};
-use super::node::{Edit, NodeCache, RemainingFaults};
+use super::node::{Edit, NodeCache};
 use super::packed;
 use super::properties::EvaluationCache;
 use super::state::{Budget, CachedProcess, HashSums, LocalStep, World};
@@ -99,7 +99,6 @@ impl Environment {
         budget: Budget,
         edits: &[Edit],
     ) -> Option<World> {
-        let rules = RemainingFaults::of(budget);
         let nodes = &memory.nodes;
         let mut next = World {
             // Faster than `clone`, which copies each element.
@@ -107,13 +106,7 @@ impl Environment {
             ..*world
         };
         for edit in edits {
-            next.nodes[edit.slot] = self.edited(nodes, world, step, edit, rules);
-        }
-        if rules != RemainingFaults::of(world.budget) {
-            for slot in 0..next.nodes.len() {
-                let node = next.nodes[slot];
-                next.nodes[slot] = self.refiltered(nodes, node, &next, rules);
-            }
+            next.nodes[edit.slot] = self.edited(nodes, world, step, edit);
         }
         if step.updates_record {
             next.record = self.record_after(memory, world, step);
@@ -131,7 +124,7 @@ impl Environment {
         budget: Budget,
     ) -> Option<World> {
         let mut edits = Vec::new();
-        Self::edits(world, step, RemainingFaults::of(budget), &mut edits);
+        Self::edits(world, step, &mut edits);
         self.after(memory, world, step, budget, &edits)
     }
 
@@ -255,8 +248,8 @@ impl Expand for Environment {
         for (parent, step) in all_steps {
             let first = edits.len();
             let budget = worlds[parent].budget.without(step.spends);
-            let rules = RemainingFaults::of(budget);
-            Self::edits(&worlds[parent], step, rules, &mut edits);
+
+            Self::edits(&worlds[parent], step, &mut edits);
             // Skip steps that only repeat messages in flight. Most steps do.
             if edits.len() > first || step.updates_record || step.spends != 0 {
                 steps.push((parent, step, budget, first..edits.len()));

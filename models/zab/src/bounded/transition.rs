@@ -8,11 +8,11 @@ use super::bounds::Reconfiguration;
 use super::coverage;
 use super::faults;
 use super::model::Environment;
-use super::node::{peer, sender};
 use super::state::{Budget, CachedProcess, Effect, Envelope, LocalStep, Process, RemoteEffect};
-use super::state::{Step, Timing, World, Writes, sort_inbox};
+use super::state::{Step, World, Writes, sort_inbox};
 use super::statuses;
 use keepright_engine::search::intern::{Images, Interned};
+use keepright_properties::invariants::Record;
 use keepright_properties::prelude::*;
 use keepright_properties::refinement::{self, Unrefined};
 use keepright_properties::runtime::{Input, Runtime};
@@ -40,8 +40,9 @@ impl Environment {
     ) -> Option<&'static LocalStep> {
         let key = action.key(server, budget);
         before.get().steps.get(key, || {
-            let step = self.local_step(&before, budget, action)?;
-            Some(Box::leak(Box::new(self.interned(action, &before, step))))
+            let step = self.local_step(&before, budget, action);
+            self.verify_symmetry(before, budget, action, step.as_ref());
+            Some(Box::leak(Box::new(self.interned(action, &before, step?))))
         })
     }
 
@@ -225,14 +226,16 @@ impl Environment {
         let old = before.state.as_ref();
         let new = step.process.state.as_ref();
         let is_flagged = step.sent_before_durable || step.broke_promise || step.left_behind;
-        let is_recorded = is_flagged || changes_record(old, new);
+        let is_recorded = is_flagged || new.is_some_and(|new| Record::may_change(server, old, new));
         let updates_record = is_recorded && new.is_some() || step.alone.is_some();
         let is_quiet = self.is_quiet(action, before, &step);
         let updates_record = updates_record || step.unrefined.0.is_some();
         let after = self.intern_process(step.process);
-        let view_changes = !self
-            .zab
-            .is_alike(&peer(server, before), &peer(server, &after));
+        let only_enables = match action {
+            Action::Deliver(_) | Action::Heartbeat(_) => *after == *before,
+            Action::Restart(_) => after.disk == before.disk,
+            _ => false,
+        };
         let mut sent = self.intern_envelopes(step.sent);
         if self.setting.election_alone {
             sent.retain(|envelope| statuses::is_status(envelope));
@@ -249,16 +252,13 @@ impl Environment {
             .filter_map(|to| {
                 let for_it = sent.iter().copied().filter(|envelope| envelope.dst == to);
                 let effect = Effect {
-                    from: sender(server, after.get()),
                     sent: for_it.collect(),
                 };
-                let changes_sender = after.sender_hash != before.sender_hash;
-                let is_affected = to != server && (changes_sender || !effect.sent.is_empty());
+                let is_affected = to != server && !effect.sent.is_empty();
                 is_affected.then(|| {
                     let effect = self.effects.intern(effect, |_| Images::new());
                     RemoteEffect {
                         to,
-                        changes_sender,
                         number: effect.number(),
                         effect,
                     }
@@ -268,12 +268,12 @@ impl Environment {
             number: self.steps.fetch_add(1, Relaxed),
             server,
             spends: action.spends(),
-            timing: Timing::of(&self.setting, action, before, &after),
+            only_enables,
             after,
             after_number: after.number(),
             remote_effects: remote_effects.collect(),
             sent: in_order.into(),
-            view_changes,
+
             sent_before_durable: step.sent_before_durable,
             broke_promise: step.broke_promise,
             left_behind: step.left_behind,
@@ -283,16 +283,6 @@ impl Environment {
             updates_record,
         }
     }
-}
-
-/// Returns whether this change of a server's state can change the ghost record.
-fn changes_record(old: Option<&State<Writes>>, new: Option<&State<Writes>>) -> bool {
-    let Some(new) = new else { return false };
-    let stage = |s: &State<Writes>| s.broadcast().map(|broadcast| broadcast.established);
-    let summary = |s: &State<Writes>| (s.is_leading(), stage(s), s.epoch(), s.summary());
-    old.map(State::serving) != Some(new.serving())
-        || old.map(State::committed) != Some(new.committed())
-        || (new.is_leading() && old.map(summary) != Some(summary(new)))
 }
 
 /// Returns the inputs for an action that only delivers a message, fires timers or reports an event.

@@ -20,11 +20,13 @@ const MAX_MESSAGES: usize = 2000;
 /// The number of saves in a row after one input. A mutant can propose a new epoch after each one.
 const MAX_SAVES: usize = 8;
 
-/// Returns whether a leader commits a write, and all its peers with working disks deliver it.
+/// Checks that a leader commits a write, and that all its peers with working disks deliver it.
 ///
-/// Also returns true if the servers have adopted a membership that has no healthy quorum.
-pub fn commits_write(servers: &mut [Server]) -> bool {
+/// Also passes if the servers have adopted a membership that has no healthy quorum. Otherwise it
+/// returns the messages of the last heartbeat.
+pub fn commits_write(servers: &mut [Server]) -> Result<(), Vec<Envelope>> {
     let mut queue = VecDeque::new();
+    let mut delivered = Vec::new();
     for server in servers.iter_mut().filter(|it| it.is_slow) {
         handle(
             server,
@@ -39,16 +41,16 @@ pub fn commits_write(servers: &mut [Server]) -> bool {
                 handle(server, Input::Timeout(timer), &mut queue);
             }
         }
-        let mut left = MAX_MESSAGES;
+        delivered.clear();
         while let Some(envelope) = queue.pop_front() {
             handle(
                 &mut servers[index(envelope.dst)],
                 Input::Deliver(&envelope),
                 &mut queue,
             );
-            left -= 1;
-            if left == 0 {
-                return false;
+            delivered.push(envelope);
+            if delivered.len() == MAX_MESSAGES {
+                return Err(delivered);
             }
         }
         let has_delivered = |id: ServerId| {
@@ -62,10 +64,14 @@ pub fn commits_write(servers: &mut [Server]) -> bool {
             leader.state.is_leading() && has_delivered(leader.id) && peers.all(has_delivered)
         };
         if servers.iter().any(is_done) {
-            return true;
+            return Ok(());
         }
     }
-    !has_healthy_quorum(servers)
+    if has_healthy_quorum(servers) {
+        Err(delivered)
+    } else {
+        Ok(())
+    }
 }
 
 /// Runs the handler for `input`, completes the saves, and submits the write to a new leader.

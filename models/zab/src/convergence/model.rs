@@ -5,6 +5,7 @@ use super::continuation::commits_write;
 use super::endings::{Ending, cycle, endings};
 use super::situation::{Event, Server, Situation, has_healthy_quorum};
 use super::table::{self, Step, Table, tabulate};
+use crate::bounded::statuses::is_status;
 use keepright_engine::explore::checked::{Checked, InvariantIds, ModelInfo, StateLine, ids};
 use keepright_engine::explore::display::svg::{Diagram, LaneRole, LaneState};
 use keepright_engine::explore::trace;
@@ -17,6 +18,9 @@ use stateright::Property;
 pub const NAME: &str = "convergence";
 
 pub const INVARIANT: InvariantIds = ids("election_converges", "quorum_despite_partition");
+
+/// The number of messages that the explanation of a stall lists.
+const MAX_LISTED: usize = 8;
 
 pub struct Model {
     pub bounds: Bounds,
@@ -81,12 +85,18 @@ fn check(tables: &[Table], ending: &Ending<'_>, needs_leader: bool) -> Option<Fa
             state.role = Role::Looking;
         }
     }
-    if commits_write(&mut servers) {
-        return None;
-    }
+    let messages = commits_write(&mut servers).err()?;
     let mut more = "\nThe later phases then reach this state:\n".to_owned();
     for Server { id, zab, state, .. } in &servers {
         more += &format!("  s{id} {} ({})\n", state.role, zab.status(*id, state));
+    }
+    more += "The servers keep sending these messages, apart from their statuses:\n";
+    let mut listed = Vec::new();
+    for envelope in messages.iter().filter(|it| !is_status(it)) {
+        if !listed.contains(&envelope) && listed.len() < MAX_LISTED {
+            listed.push(envelope);
+            more += &format!("  {envelope}\n");
+        }
     }
     fail(
         "a healthy quorum exists, but the winner and its peers do not deliver a write",

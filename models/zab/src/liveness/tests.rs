@@ -102,7 +102,7 @@ fn votes_cycle_only_where_the_epochs_differ() {
     for world in &stuck {
         let epochs: BTreeSet<_> = world
             .ids()
-            .map(|id| world.server(id).mark.current_epoch)
+            .map(|id| world.server(id).disk.current_epoch)
             .collect();
         assert!(epochs.len() > 1, "{epochs:?}");
     }

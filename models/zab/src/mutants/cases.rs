@@ -42,12 +42,13 @@ impl Case {
     }
 
     /// Builds the model of the unmodified protocol within the same bounds. It checks liveness if
-    /// this case is about liveness, and otherwise every invariant.
+    /// this case is about liveness, and otherwise every invariant, with partial-order reduction.
     pub fn unmodified(&self) -> Environment {
         let spec = self.spec();
         if convergence::IDS.contains(&self.invariant) {
             return convergence::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified).model;
         }
-        spec.unmodified(self.bounds)
+        let reduced = spec.validate(self.bounds.with_por());
+        spec.unmodified(reduced.unwrap_or(self.bounds))
     }
 }

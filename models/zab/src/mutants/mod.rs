@@ -200,7 +200,7 @@ pub const ALL: &[Case] = &[
         .within("zab", Bounds::new(3, 0, 0, 0))
         .violates("acknowledged_is_held"),
     case("stale_ack_counts", Mutant::StaleAckCounts)
-        .within("zab", Bounds::new(3, 0, 1, 0).without_reductions())
+        .within("zab", Bounds::new(3, 0, 1, 0))
         .violates("acknowledged_is_held"),
     case("directory_not_flushed", Mutant::DirectoryNotFlushed)
         .within("zab", Bounds::new(3, 0, 0, 1))

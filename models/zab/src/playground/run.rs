@@ -332,8 +332,8 @@ impl Frame {
         }
     }
 
-    /// Returns the message with this number if it can still arrive. The model discards obsolete
-    /// messages.
+    /// Returns the message with this number if it can still arrive. A later status replaces an
+    /// earlier one.
     pub fn packet(&self, number: usize) -> Result<&Packet, Error> {
         let is_in_network = |packet: &&Packet| {
             let inbox = &self.world.node(packet.envelope.dst).get().inbox;

@@ -50,6 +50,9 @@ fn explorer_serves_the_model_title_steps_and_distinct_states() {
     assert_eq!(status["model"], "zab (3,1,0,0)");
     let states: Value = serde_json::from_str(&get(port, "/.states/0")).expect("JSON");
     let states = states.as_array().expect("the states after the first step");
+    // A heartbeat does not change the initial state.
+    let changes = |it: &&Value| !it["action"].to_string().contains("heartbeat");
+    let states = Vec::from_iter(states.iter().filter(changes));
     let texts = states.iter().map(|state| state["state"].to_string());
     let mut texts: Vec<_> = texts.collect();
     assert!(texts.len() > 1 && texts[0].contains("(state "), "{texts:?}");

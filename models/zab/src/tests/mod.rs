@@ -117,23 +117,23 @@ fn the_counts_do_not_depend_on_the_number_of_threads() {
 fn the_numbers_of_states_are_as_recorded() {
     let recorded = [
         (Bounds::new(3, 2, 0, 0), 877, 25),
-        (Bounds::new(3, 1, 1, 0), 5_919, 32),
-        (Bounds::new(3, 1, 0, 1), 6_073, 33),
+        (Bounds::new(3, 1, 1, 0), 11_101, 33),
+        (Bounds::new(3, 1, 0, 1), 11_270, 34),
         (Bounds::new(3, 1, 0, 0).with_pending_saves(), 461, 30),
         (
             Bounds {
                 outages: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
-            34_069,
-            38,
+            77_248,
+            39,
         ),
         (
             Bounds {
                 disk_errors: 1,
                 ..Bounds::new(3, 1, 0, 0).with_pending_saves()
             },
-            18_839,
+            42_608,
             49,
         ),
         (
@@ -141,7 +141,7 @@ fn the_numbers_of_states_are_as_recorded() {
                 link_failures: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
-            1_559,
+            1_604,
             28,
         ),
         (
@@ -150,23 +150,23 @@ fn the_numbers_of_states_are_as_recorded() {
                 wipes: 1,
                 ..Bounds::new(3, 1, 0, 0)
             },
-            11_154,
-            35,
+            17_997,
+            36,
         ),
         (
             Bounds {
                 snapshots: 1,
                 ..Bounds::new(3, 2, 0, 0)
             },
-            3_583,
-            28,
+            10_462,
+            29,
         ),
         (
             Bounds {
                 max_counter: 1,
                 ..Bounds::new(3, 2, 0, 0)
             },
-            3_556,
+            47_432,
             38,
         ),
     ];
@@ -200,9 +200,9 @@ fn invariants_hold_with_weighted_votes() {
         assert_eq!(outcome.end, End::Complete, "{model} {bounds}");
         counts += &format!("{model} {bounds} {} {}\n", outcome.distinct, outcome.depth);
     }
-    let recorded = "zab (3,1,1,0) weights 1,1,0 12444 32
-ensemble (3,0,1,0) weights 3 52940 37
-ensemble (3,0,1,0) weights 0 35321 32
+    let recorded = "zab (3,1,1,0) weights 1,1,0 17926 33
+ensemble (3,0,1,0) weights 3 169447 38
+ensemble (3,0,1,0) weights 0 53863 33
 ";
     assert_eq!(counts, recorded);
 }
@@ -278,15 +278,6 @@ fn phases_commute_with_renaming() {
         }
         assert_eq!(fingerprints.len(), classes, "{bounds}");
         assert!(known.len() > classes * 3 / 2, "{bounds}");
-    }
-}
-
-#[test]
-fn heartbeats_add_no_states() {
-    for bounds in [Bounds::new(3, 1, 1, 0), Bounds::new(3, 1, 0, 1)] {
-        let without = explore(&zab_with(bounds, |_| {}), 2);
-        let with = explore(&zab_with(bounds, |setting| setting.heartbeats = true), 2);
-        assert_eq!(without.distinct, with.distinct, "{bounds}");
     }
 }
 
@@ -455,8 +446,8 @@ fn found(outcome: &Outcome) -> Vec<&'static str> {
 fn three_searches_have_exact_state_counts() {
     for (model, bounds, distinct) in [
         ("election", Bounds::new(3, 0, 0, 1), 1_003),
-        ("zab", Bounds::new(3, 1, 1, 0), 5_919),
-        ("ensemble", Bounds::new(2, 2, 1, 1), 24_329),
+        ("zab", Bounds::new(3, 1, 1, 0), 11_101),
+        ("ensemble", Bounds::new(2, 2, 1, 1), 40_648),
     ] {
         let outcome = explore(&catalogue::find(model).unwrap().unmodified(bounds), 2);
         assert_eq!(outcome.end, End::Complete, "{model}");

@@ -37,7 +37,7 @@ type Verdict = Result<(), String>;
 
 /// Runs the search that the library has compiled, because this crate is not optimized.
 fn search(model: Model, limits: Limits) -> Outcome {
-    Box::<dyn Exploration>::from(model).run(limits).outcome
+    Box::<dyn Exploration>::from(model).run(limits, "").outcome
 }
 
 /// Returns all states of a small model.

@@ -9,12 +9,10 @@ use keepright_engine::search::engine::{End, Limits, Outcome};
 use keepright_engine::search::intern::fingerprint;
 use keepright_server_models::service::World;
 use keepright_server_models::service::bounds::Bounds;
-use keepright_server_models::service::bounds::Fault::{
-    Crash, Election, Reconnect, Snapshot, Timeout,
-};
+use keepright_server_models::service::bounds::Fault::{Crash, Election, Reconnect, Snapshot};
 use keepright_server_models::service::oracle::catalogue::bounds;
 use keepright_server_models::service::scenario::Layer;
-use keepright_server_models::service::{Action, Model, Mutant, mutants, replica};
+use keepright_server_models::service::{Action, Model, mutants};
 use stateright::Model as _;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -175,20 +173,4 @@ fn clients_observe_the_same_with_and_without_reductions() {
         differences.extend(only.map(|observed| format!("{bounds}: {observed}")));
     }
     assert!(differences.is_empty(), "{differences:#?}");
-}
-
-#[test]
-fn dropping_obsolete_messages_hides_no_state_of_servers_and_clients() {
-    let bounds = replica::catalogue::bounds("failover", &[Crash, Timeout]).on(2);
-    let [(all, expected), (fewer, found)] = [unreduced(bounds), bounds].map(|bounds| {
-        let states = super::reachable(&Model::new(bounds, Mutant::Unmodified, &[]));
-        let hash =
-            |it: &World| fingerprint(&(it.hash_of_servers(), &it.clients, it.record, it.budget));
-        (
-            states.len(),
-            HashSet::<u64>::from_iter(states.iter().map(hash)),
-        )
-    });
-    assert!(fewer < all, "{fewer} of {all} states");
-    assert!(found == expected, "{} and {}", found.len(), expected.len());
 }

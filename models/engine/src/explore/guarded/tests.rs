@@ -124,8 +124,8 @@ fn panic_is_a_violation_with_its_steps_message_and_location() {
             ..Limits::none_in_tests(3)
         };
         for run in [
-            tree.run(Limits::none(1)),
-            tree.run(without_parents),
+            tree.run(Limits::none(1), ""),
+            tree.run(without_parents, ""),
             AnyModel::of(tree).run_by_stateright(Limits::none(1)),
         ] {
             let report = run.counterexample.as_ref().unwrap();

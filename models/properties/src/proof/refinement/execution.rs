@@ -3,7 +3,7 @@
 //! Spec: `spec/verification/proof.md`.
 
 use super::tree::Tree;
-use super::{Verdict, ensure};
+use super::{Verdict, ensure, rules};
 use crate::proof::interpreter::{Interpreter, Tuple, Value, tuple};
 use crate::proof::syntax::{Spec, SymbolId, VariableId};
 use keepright_types::{ServerId, Zxid};
@@ -143,8 +143,12 @@ impl<'a, P: Payload> Execution<'a, P> {
                 .rev()
                 .map(|it| self.describe(it))
                 .collect();
+            let own = self.failures.len() - 1;
+            // A delivery fails if the commit before it has failed, whose rule is more specific.
+            let cause = own - usize::from(action == Action::Deliver && own > 0);
+            let rule = self.rule(&self.failures[cause]);
             format!(
-                "takes a step that the specification forbids: {}",
+                "breaks the rule that {rule}. In the proof, {}",
                 all.join("; ")
             )
         })
@@ -163,14 +167,23 @@ impl<'a, P: Payload> Execution<'a, P> {
             let symbol = &spec.symbols[id];
             let values = self.list(&symbol.parameters, arguments);
             let adds = |it: &&Failure| spec.actions[it.0].effects.iter().any(|it| it.symbol == id);
-            let reason = self.failures.iter().rfind(adds).map(|it| self.describe(it));
+            let failure = self.failures.iter().rfind(adds);
+            let rule = failure.map_or(rules::of_fact(fact), |it| self.rule(it));
+            let reason = failure.map(|it| self.describe(it));
             let reason = reason.unwrap_or("no action of this step establishes that".to_owned());
             format!(
-                "claims {}({values}) in {}, but {reason}",
-                symbol.name,
-                subject()
+                "breaks the rule that {rule}, in {}. In the proof, it claims {}({values}), but \
+                 {reason}",
+                subject(),
+                symbol.name
             )
         })
+    }
+
+    fn rule(&self, (action, _, guard): &Failure) -> &'static str {
+        let action = &self.names.spec.actions[*action];
+        let rule = rules::of_guard(&action.name, &action.guards[*guard].name);
+        rule.unwrap_or("each step follows the specification")
     }
 
     fn describe(&self, (action, arguments, guard): &Failure) -> String {

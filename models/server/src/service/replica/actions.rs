@@ -4,23 +4,19 @@ use crate::service::bounds::Fault;
 use crate::service::cache::pack;
 use crate::service::scenario::Suspects;
 use crate::service::server::{Server, SharedServer};
-use crate::service::state::{SharedInbox, World, index};
+use crate::service::state::{SharedInbox, World};
 use crate::service::steps::{Envelope, Input};
 use crate::service::{Action, Model};
 use keepright_engine::search::intern::Interned;
 use keepright_engine::search::memo::Memo;
-use keepright_properties::obsolete::{FaultModel, Peer};
-use keepright_properties::prelude::*;
-use keepright_service::PeerMsg;
 use keepright_service::replica::{State, Timer};
 use keepright_types::ServerId;
-use keepright_zab::{Contact, Message, Role};
+use keepright_zab::{Contact, Role};
 use smallvec::SmallVec;
 
 /// The cached operations on inboxes.
 #[derive(Default)]
 pub struct Cache {
-    filtered: Memo<SharedInbox>,
     deliveries: Memo<&'static [Interned<Envelope>]>,
 }
 
@@ -129,59 +125,6 @@ impl Model {
             let contact = keepright_service::Input::Contact(Contact { peer, has_data });
             Action::Local(id, self.runtime_input(contact), None)
         })
-    }
-
-    /// Removes the messages of Zab that can never affect their recipient again, by the rule of the
-    /// protocol models. The replica itself inspects Commit and the messages of the service, so
-    /// those always stay.
-    pub(crate) fn drop_obsolete(&self, world: &mut World) {
-        if !world.scenario.drops_obsolete {
-            return;
-        }
-        let faults = FaultModel {
-            crashes: world.budget.allows(Fault::Crash),
-            steps_down: world.budget.allows(Fault::Timeout),
-            drops_learners: self.bounds.scenario.suspects != Suspects::LostLeader,
-            ..FaultModel::default()
-        };
-        let flags = u64::from(faults.crashes) << 1 | u64::from(faults.steps_down);
-        let senders = world
-            .servers
-            .iter()
-            .map(|server| server.replica().sender.number());
-        let context = senders.fold(flags, |all, number| {
-            assert!(number < 1 << 20, "too many senders for a 20-bit key");
-            all << 20 | u64::from(number)
-        });
-        let servers = &world.servers;
-        for (server, inbox) in servers.iter().zip(&mut world.inboxes) {
-            let filter = || {
-                let zab = self.actor(server.id, server.starts).replica.zab();
-                let to = Peer {
-                    id: server.id,
-                    durable: server.replica().sender.durable,
-                    state: server.replica().state.as_ref().map(State::zab),
-                };
-                let is_useful = |envelope: &Interned<Envelope>| match zab_message(envelope) {
-                    None | Some((_, Message::Commit(_))) => true,
-                    Some((from, message)) => {
-                        let sender = *servers[index(from)].replica().sender;
-                        !zab.is_obsolete(sender, &to, message, faults)
-                    }
-                };
-                let useful = inbox.iter().copied().filter(is_useful).collect();
-                self.inboxes.share(useful)
-            };
-            let (_, own) = pack([server.number(), inbox.number()]);
-            *inbox = self.zab.network.filtered.get((context, own), filter);
-        }
-    }
-}
-
-fn zab_message(envelope: &Envelope) -> Option<(ServerId, &Message<keepright_service::ZooKeeper>)> {
-    match &envelope.message {
-        PeerMsg::Zab(message) => Some((envelope.src, message)),
-        _ => None,
     }
 }
 

@@ -79,7 +79,6 @@ pub static ALL: &[Scenario] = &[
         about: "a write, a crash and an election; only statuses are reliable",
         clients: &[client(1, 1).sends(&[WRITE])],
         unreliable: kinds::ALL,
-        drops_obsolete: true,
         ..BASE
     },
     Scenario {
@@ -87,7 +86,6 @@ pub static ALL: &[Scenario] = &[
         about: "a server times out a peer that works; only statuses are reliable",
         clients: &[client(1, 1).sends(&[WRITE])],
         unreliable: kinds::ALL,
-        drops_obsolete: true,
         suspects: Suspects::Any,
         ..BASE
     },

@@ -27,7 +27,7 @@ impl Model {
     pub(crate) fn start_zab(&self, mut world: World) -> World {
         let scenario = world.scenario;
         for id in (1..=self.bounds.servers).map(|id| ServerId(id.into())) {
-            let node = Node::Zab(Box::new(self.new_node(id)));
+            let node = Node::Zab(Box::new(super::Node::unused()));
             world.servers.push(
                 self.servers
                     .share(Server::new(id, scenario.settings(), node)),

@@ -13,8 +13,6 @@ mod protocol;
 mod step;
 
 use crate::service::steps::Output;
-use keepright_engine::search::intern::Interned;
-use keepright_properties::obsolete::Sender;
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
 use keepright_service::{Config, Input, Msg, Replica, ZooKeeper};
@@ -40,8 +38,6 @@ pub struct Node {
     unsaved: Vec<Storage<ZooKeeper>>,
     /// The state of the production actor, or `None` while the server is down.
     pub(crate) state: Option<State>,
-    /// A summary of the other fields, which decides whether this server's messages are obsolete.
-    sender: Interned<Sender>,
 }
 
 /// The interned values and the cached results of this layer.

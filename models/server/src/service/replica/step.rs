@@ -2,30 +2,26 @@
 
 use super::{Actor, NOW, Node, SYNC_LIMIT_TICKS, run};
 use crate::service::Model;
-use crate::service::cache::Store;
 use crate::service::log::Transaction;
 use crate::service::monitor::{ReplicaStep, Transition};
 use crate::service::scenario::Layer;
 use crate::service::steps::{self, Output};
 use crate::service::transition::{Run, without_progress};
 use keepright_engine::explore::differences::Differences;
-use keepright_engine::search::intern::Interned;
 use keepright_engine::search::memo::Memo;
 use keepright_properties::invariants::is_durable;
-use keepright_properties::obsolete::Sender;
 use keepright_properties::refinement;
 use keepright_service::replica::{State, Timer};
 use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_wire::members::Members;
-use keepright_zab::{Bootstrap, DiskState, DurableMark, Message, Snapshot, Storage, Zab};
+use keepright_zab::{Bootstrap, DiskState, Message, Snapshot, Storage, Zab};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The interned senders, and the actor of each incarnation of each server.
+/// The actor of each incarnation of each server.
 #[derive(Default)]
 pub struct Cache {
-    senders: Store<Sender>,
     actors: Memo<&'static Actor>,
 }
 
@@ -88,27 +84,20 @@ impl Model {
         let lines = String::from_iter((1..=self.bounds.servers).map(line)) + scenario.groups;
         Members::parse(&lines).expect("a scenario's member list is valid")
     }
+}
 
+impl Node {
     /// Returns the node of a server that has never run.
-    pub(super) fn new_node(&self, id: ServerId) -> Node {
+    pub(super) fn unused() -> Self {
         let disk = Storage {
             disk_state: DiskState::New,
             ..Storage::default()
         };
-        Node {
-            sender: self.sender(id, &disk),
+        Self {
             disk,
             unsaved: Vec::new(),
             state: None,
         }
-    }
-
-    fn sender(&self, id: ServerId, disk: &Storage<ZooKeeper>) -> Interned<Sender> {
-        let sender = Sender {
-            id,
-            durable: DurableMark::from(disk),
-        };
-        self.zab.steps.senders.intern(sender)
     }
 }
 
@@ -137,7 +126,6 @@ impl Run<'_> {
         if !scenario.batches && std::mem::take(&mut self.timers.accept) {
             self.handle(node, &Input::Timeout(Timer::Accept));
         }
-        node.sender = self.model.sender(self.id, &node.disk);
         // Each change is announced at once, so that states do not differ in the age of statuses.
         if let Some(state) = &mut node.state {
             let zab = self.model.actor(self.id, self.starts).replica.zab();

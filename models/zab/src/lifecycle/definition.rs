@@ -1,0 +1,168 @@
+//! Registers the model with the checker: its bounds and its mutants.
+
+use super::life::{self, Life};
+use super::model::{Lifecycle, RECOVERS, STABLE, ids_of, safety};
+use clap::Args;
+use keepright_engine::explore::Error;
+use keepright_engine::explore::exploration::Exploration;
+use keepright_engine::explore::flags::Flags;
+use keepright_engine::explore::registry::{Case, Definition, Description};
+use keepright_properties::Mutant;
+use std::fmt;
+
+/// The name of the model on the command line.
+pub const NAME: &str = "lifecycle";
+
+/// The highest id that a membership change can encode.
+const MAX_SERVERS: u8 = 6;
+
+/// The bounds of one search.
+#[derive(Clone, Copy)]
+pub struct Bounds {
+    pub life: &'static Life,
+    pub voters: u8,
+    pub observers: u8,
+    /// The number of times that a run may deviate from the fair schedule.
+    pub deviations: u8,
+}
+
+/// The options of the model `lifecycle`.
+#[derive(Args)]
+#[group(id = "lifecycle")]
+#[command(next_help_heading = "Bounds of the model lifecycle")]
+pub struct Options {
+    /// The script of the ensemble's life (see check list lifecycle)
+    #[arg(long, value_name = "NAME", default_value = "long")]
+    life: String,
+    /// Number of times that a run may deviate from the fair schedule
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    deviations: u8,
+}
+
+impl Bounds {
+    /// Returns the bounds of the life called `name`, which must exist.
+    pub fn new(name: &str, voters: u8, observers: u8, deviations: u8) -> Self {
+        Self {
+            life: find(name).expect("the life exists"),
+            voters,
+            observers,
+            deviations,
+        }
+    }
+
+    /// Returns the number of servers in the first membership.
+    pub fn members(self) -> u8 {
+        self.voters + self.observers
+    }
+
+    /// Returns the command-line options that select these bounds.
+    pub fn flags(self) -> String {
+        format!(
+            "--life {} --servers {} --observers {} --deviations {}",
+            self.life.name, self.voters, self.observers, self.deviations
+        )
+    }
+}
+
+impl fmt::Display for Bounds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({})", self.life.name, self.voters)?;
+        if self.observers > 0 {
+            write!(f, " observers {}", self.observers)?;
+        }
+        write!(f, " deviations {}", self.deviations)
+    }
+}
+
+fn find(name: &str) -> Result<&'static Life, Error> {
+    let unknown = || Error::unknown("life", name, life::ALL.iter().map(|it| it.name));
+    life::ALL
+        .iter()
+        .find(|it| it.name == name)
+        .ok_or_else(unknown)
+}
+
+/// The definition of the model.
+pub struct LifecycleModel;
+
+impl Definition for LifecycleModel {
+    type Bounds = Bounds;
+    type Mutant = Mutant;
+    type Options = Options;
+
+    fn description(&self) -> Description {
+        let safety = safety().into_iter().map(|it| ids_of(&it));
+        Description {
+            name: NAME,
+            subject: Some("the configuration of a server"),
+            about: "Servers with the configuration that ships follow one fair schedule through a \
+                    long life, and deviate from it a few times.",
+            shared_options: &["servers", "observers"],
+            invariants: safety.chain([RECOVERS, STABLE]).collect(),
+            scenarios: life::ALL.iter().map(|it| (it.name, it.about)).collect(),
+            ..Description::default()
+        }
+    }
+
+    fn recorded(&self) -> Vec<Bounds> {
+        vec![
+            Bounds::new("long", 3, 1, 1),
+            Bounds::new("long", 3, 1, 0),
+            Bounds::new("long", 5, 0, 0),
+            Bounds::new("long", 5, 0, 1),
+            Bounds::new("short", 3, 0, 1),
+            Bounds::new("short", 5, 0, 1),
+            Bounds::new("growth", 1, 0, 1),
+            Bounds::new("growth", 3, 0, 1),
+            Bounds::new("backlog", 3, 0, 1),
+            Bounds::new("rollover", 3, 0, 1),
+            Bounds::new("handover", 3, 0, 1),
+            Bounds::new("priority", 3, 0, 1),
+        ]
+    }
+
+    fn mutants(&self) -> Vec<Case<Mutant, Bounds>> {
+        vec![Case {
+            name: "snapshot_not_sent",
+            mutant: Mutant::SnapshotNotSent,
+            invariant: RECOVERS.id,
+            bounds: Bounds::new("backlog", 3, 0, 0),
+        }]
+    }
+
+    fn bounds(&self, options: Options, flags: &Flags) -> Result<Bounds, Error> {
+        let life = find(&options.life)?;
+        let bounds = Bounds {
+            life,
+            voters: flags.value("servers"),
+            observers: flags.value("observers"),
+            deviations: options.deviations,
+        };
+        let most = MAX_SERVERS - life.joiners;
+        if bounds.voters < life.min_voters || bounds.members() > most {
+            return Err(Error::Usage(format!(
+                "the life {} needs at least {} --servers, and at most {most} with the --observers",
+                life.name, life.min_voters
+            )));
+        }
+        Ok(bounds)
+    }
+
+    fn smaller(&self, bounds: Bounds) -> Vec<Bounds> {
+        let fewer = bounds.deviations.checked_sub(1);
+        Vec::from_iter(fewer.map(|deviations| Bounds {
+            deviations,
+            ..bounds
+        }))
+    }
+
+    fn build(
+        &self,
+        bounds: Bounds,
+        case: Option<Case<Mutant, Bounds>>,
+        ids: &[&'static str],
+    ) -> Box<dyn Exploration> {
+        let mutant = case.map(|it| (it.name, it.mutant));
+        Box::new(Lifecycle::new(bounds, mutant, ids))
+    }
+}

@@ -1,0 +1,288 @@
+//! The lives of an ensemble: what its clients, its operator and its environment do, and in which
+//! order.
+
+use super::world::Millis;
+use keepright_types::ServerId;
+use keepright_types::quorum::{Membership, ServerSet};
+use keepright_zab::{Config, FlowControl, Settings};
+
+/// A script that starts with empty disks.
+pub struct Life {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// One sentence for `check list`.
+    pub about: &'static str,
+    /// The smallest number of voters with which a quorum survives the faults of the script.
+    pub min_voters: u8,
+    /// The number of further servers that start as non-members.
+    pub joiners: u8,
+    /// The server with a higher `leaderPriority`, if there is one. It must lead while it runs.
+    pub preferred: Option<ServerId>,
+    /// Whether the zxid counter rolls over after a few transactions.
+    pub has_short_epochs: bool,
+    pub stages: &'static [Stage],
+}
+
+/// A part of a life. It begins with its operations, and ends when the ensemble has reached its
+/// [goal](super::goal) and has then been idle for a while.
+pub struct Stage {
+    /// A clause that describes the operations.
+    pub text: &'static str,
+    pub operations: &'static [Operation],
+    /// The time within which the ensemble must reach the goal after the last fault.
+    pub limit: Millis,
+}
+
+/// A server, by its role at the start of a stage.
+#[derive(Clone, Copy)]
+pub enum Target {
+    Leader,
+    /// The running voter with the lowest id, apart from the leader.
+    Follower,
+}
+
+/// An event at the start of a stage.
+#[derive(Clone, Copy)]
+pub enum Operation {
+    /// The members start, and so do the servers that are down.
+    Start,
+    /// The servers that are not members start, each with a file that also lists itself.
+    StartJoiners,
+    /// A client submits this number of writes at once, and repeats them until they are committed.
+    Write(u8),
+    /// A client submits one write to the leader, and does not repeat it.
+    WriteOnce,
+    /// Each running server takes a snapshot.
+    Snapshot,
+    /// All links of a server fail.
+    Isolate(Target),
+    /// The link between two servers fails.
+    Cut(Target, Target),
+    /// The disk of a server completes no save.
+    Hang(Target),
+    /// All links and disks work again.
+    Heal,
+    Crash(Target),
+    /// A server announces that it is about to exit, and does so a second later.
+    Stop(Target),
+    /// A server crashes, and restarts with an empty disk.
+    Wipe(Target),
+    /// The service of a server declines leadership from now on.
+    Decline(Target),
+    /// The round trips of a server become much longer than all others.
+    MoveAway(Target),
+    /// The operator makes all servers voters, except for this one, until that has succeeded.
+    Reconfigure {
+        without: Option<Target>,
+    },
+    /// The operator asks the leader to hand over, until that has succeeded.
+    Transfer(Target),
+    /// The stage continues until another server than this one leads.
+    ExpectOtherLeader(Target),
+}
+
+/// The usual limit of a stage. It is below syncLimit, so a recovery must not wait for that.
+const PROMPTLY: Millis = 8_000;
+
+/// The limit of a stage in which a leader first waits to see whether a reason to hand over lasts.
+const EVENTUALLY: Millis = 120_000;
+
+const fn stage(text: &'static str, operations: &'static [Operation]) -> Stage {
+    Stage {
+        text,
+        operations,
+        limit: PROMPTLY,
+    }
+}
+
+const fn slow_stage(text: &'static str, operations: &'static [Operation]) -> Stage {
+    Stage {
+        text,
+        operations,
+        limit: EVENTUALLY,
+    }
+}
+
+use Operation::*;
+use Target::{Follower, Leader};
+
+const START: Stage = stage("the servers start with empty disks", &[Start]);
+
+const LONG: Life = Life {
+    name: "long",
+    about: "writes, a snapshot, a lagging follower, two failovers and a membership change",
+    min_voters: 3,
+    joiners: 0,
+    preferred: None,
+    has_short_epochs: false,
+    stages: &[
+        START,
+        stage("a client writes", &[Write(3)]),
+        stage("a follower misses writes", &[Isolate(Follower), Write(4)]),
+        stage(
+            "the servers take snapshots, and the follower returns",
+            &[Snapshot, Heal, Write(1)],
+        ),
+        stage(
+            "the leader crashes during a write that one follower misses",
+            &[Cut(Leader, Follower), WriteOnce, Crash(Leader), Write(1)],
+        ),
+        stage("the previous leader restarts", &[Heal, Start]),
+        stage(
+            "the leader is cut off during a write",
+            &[Isolate(Leader), WriteOnce, ExpectOtherLeader(Leader)],
+        ),
+        stage("the previous leader returns", &[Heal, Write(1)]),
+        stage(
+            "the operator removes the leader, and makes all other servers voters",
+            &[Reconfigure {
+                without: Some(Leader),
+            }],
+        ),
+        stage("a client writes", &[Snapshot, Write(1)]),
+    ],
+};
+
+/// All lives.
+pub const ALL: &[Life] = &[
+    LONG,
+    Life {
+        name: "short",
+        about: "writes and a failover, which leaves time for more deviations",
+        stages: &[
+            stage(START.text, &[Start, Write(3)]),
+            stage("the leader crashes", &[Crash(Leader), Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "growth",
+        about: "two servers with empty disks join an ensemble, whose leader then crashes",
+        min_voters: 1,
+        joiners: 2,
+        stages: &[
+            START,
+            stage("a client writes", &[Write(3)]),
+            stage(
+                "two new servers start, and the operator adds them",
+                &[Snapshot, StartJoiners, Reconfigure { without: None }],
+            ),
+            stage("the leader crashes", &[Snapshot, Crash(Leader), Write(1)]),
+            stage("the previous leader restarts", &[Start, Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "backlog",
+        about: "a follower falls behind in several ways, and catches up through flow control",
+        stages: &[
+            START,
+            stage("a client sends a burst of writes", &[Write(7)]),
+            stage("a follower misses writes", &[Isolate(Follower), Write(7)]),
+            stage("the follower returns", &[Heal, Write(1)]),
+            stage("the disk of a follower hangs", &[Hang(Follower), Write(7)]),
+            stage("the servers take snapshots", &[Snapshot, Write(1)]),
+            stage("the disk recovers", &[Heal, Write(1)]),
+            stage("the disk hangs briefly", &[Hang(Follower), Write(3)]),
+            stage(
+                "the servers take snapshots, and the disk recovers",
+                &[Snapshot, Heal],
+            ),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "rollover",
+        about: "a follower misses more epochs than its peers remember, and then loses its disk",
+        has_short_epochs: true,
+        stages: &[
+            START,
+            stage("a client writes", &[Write(1)]),
+            stage(
+                "a follower is down while the zxid counter rolls over",
+                &[Crash(Follower), Write(6)],
+            ),
+            stage("the follower restarts", &[Start, Write(1)]),
+            stage("a follower loses its disk", &[Snapshot, Wipe(Follower)]),
+            stage("the leader crashes", &[Crash(Leader), Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "handover",
+        about: "the leader moves on request, before an exit, and because of its disk or distance",
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage(
+                "the operator moves the leader",
+                &[Transfer(Follower), Write(1)],
+            ),
+            stage("the leader stops", &[Stop(Leader), Write(1)]),
+            stage("the previous leader restarts", &[Start]),
+            slow_stage(
+                "the disk of the leader hangs",
+                &[Hang(Leader), Write(1), ExpectOtherLeader(Leader)],
+            ),
+            stage("the disk recovers", &[Heal]),
+            stage(
+                "the service of the leader declines leadership",
+                &[Decline(Leader), Write(1)],
+            ),
+            slow_stage(
+                "the round trips of the leader grow",
+                &[MoveAway(Leader), ExpectOtherLeader(Leader)],
+            ),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "priority",
+        about: "the leader moves to a server with a higher priority",
+        preferred: Some(ServerId(1)),
+        stages: &[
+            slow_stage(START.text, &[Start]),
+            slow_stage("the preferred server crashes", &[Crash(Leader), Write(1)]),
+            slow_stage("the preferred server restarts", &[Start]),
+        ],
+        ..LONG
+    },
+];
+
+impl Life {
+    /// Returns the configuration of the server `id`, whose file lists `membership`, in a life with
+    /// this number of servers.
+    ///
+    /// It is that of a real server with default settings. Only the sizes are smaller, so that a few
+    /// transactions of one byte exceed them.
+    pub fn config(&self, id: ServerId, membership: Membership, servers: u8) -> Config {
+        let settings = Settings {
+            priority: Config::DEFAULT_PRIORITY + u16::from(self.preferred == Some(id)),
+            ..Settings::default()
+        };
+        let server = Config::with_settings(membership, settings);
+        // An epoch needs room for one no-op per learner that recovers.
+        let short_epoch = self.has_short_epochs.then(|| u32::from(servers) - 1);
+        Config {
+            max_counter: short_epoch.unwrap_or(server.max_counter),
+            retain: 2,
+            retain_bytes: 2,
+            remembered_epochs: 2,
+            learner_log_bytes: 3,
+            repeat_window: 2,
+            max_batch_bytes: 2,
+            flow_control: server.flow_control.map(|flow| FlowControl {
+                repeat_bytes: 2,
+                window_bytes: 3,
+                early_bytes: 3,
+                unsaved_bytes: 4,
+                ..flow
+            }),
+            ..server
+        }
+    }
+}
+
+/// Returns the servers `1..=count`.
+pub fn servers(count: u8) -> ServerSet {
+    (1..=count).map(|id| ServerId(id.into())).collect()
+}

@@ -1,0 +1,570 @@
+//! The fair schedule.
+//!
+//! Messages arrive and saves become durable without delay, in the order in which they were
+//! requested. The clock advances only when nothing else can happen, and timers fire when they are
+//! due. The schedule is deterministic, so a state has one run without deviations.
+//!
+//! Between two calls of [`Lifecycle::step`], the next event is a *visible* one: it changes a server
+//! or breaks a rule. The other events, such as the heartbeats of an idle ensemble, run in between.
+
+use super::goal::{GRACE, IDLE};
+use super::life::{Operation, Target, servers};
+use super::model::Lifecycle;
+use super::server::{Input, Shared, Transition};
+use super::world::{Event, Failure, Millis, Requests, Timers, World};
+use keepright_engine::search::intern::fingerprint;
+use keepright_properties::{CrashOutcome, Envelope, transaction};
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
+use keepright_zab::{DiskHealth, Timer};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time after which the transport reports that a link has failed silently.
+pub const DETECTION: Millis = 200;
+
+/// The time for which a fault of limited duration lasts.
+pub const OUTAGE: Millis = 1_000;
+
+/// The number of events in one instant at which the servers count as responding to each other
+/// forever. An election among five servers needs a few hundred.
+pub const MAX_BUSY: u16 = 3_000;
+
+pub fn millis(duration: Duration) -> Millis {
+    // A timer without a duration must not stop the clock.
+    Millis::try_from(duration.as_millis())
+        .map_or(Millis::MAX / 2, |it| it.clamp(1, Millis::MAX / 2))
+}
+
+/// The next step of a server.
+pub struct Next {
+    pub server: ServerId,
+    pub input: Input,
+    pub transition: Arc<Transition>,
+}
+
+impl Lifecycle {
+    /// Returns the first state of the life.
+    pub(super) fn start(&self) -> World {
+        let mut world = World::new(self.size(), self.bounds.deviations);
+        self.begin_stage(&mut world);
+        self.run_invisible(&mut world);
+        world
+    }
+
+    /// Returns whether the run has ended, with or without a violation.
+    pub(super) fn has_ended(&self, world: &World) -> bool {
+        world.is_violated() || world.stage == self.bounds.life.stages.len()
+    }
+
+    /// Runs the next visible event, and the invisible events that follow it.
+    pub(super) fn step(&self, world: &mut World) {
+        self.run_event(world);
+        self.run_invisible(world);
+    }
+
+    /// Takes at most `limit` steps, and stops at the start of the next stage.
+    pub(super) fn follow(&self, world: &mut World, limit: usize) {
+        let stage = world.stage;
+        for _ in 0..limit {
+            if self.has_ended(world) || world.stage != stage {
+                break;
+            }
+            self.step(world);
+        }
+    }
+
+    /// Runs events until the next one is visible.
+    pub(super) fn run_invisible(&self, world: &mut World) {
+        // The timers at the previous heartbeat, if no server has changed since.
+        let mut previous = None;
+        while !self.has_ended(world) {
+            if world.ready.is_empty() {
+                self.end_instant(world, &mut previous);
+                continue;
+            }
+            let next = self.next(world);
+            if next.as_ref().is_some_and(|it| it.transition.is_visible) {
+                return;
+            }
+            self.complete_event(world, next);
+        }
+    }
+
+    /// Returns the step that the first event of this instant causes, if it causes one.
+    pub(super) fn next(&self, world: &World) -> Option<Next> {
+        let (server, input) = match world.ready.front()? {
+            Event::Input(id, input) => {
+                let member = world.member(*id);
+                let applies = match input {
+                    Input::Deliver(envelope) => world.is_connected(*id, envelope.src),
+                    Input::Flush => !member.hangs,
+                    // An earlier event of this instant may have restarted or canceled the timer.
+                    Input::Timeout(timer) => member.timers.contains(&(*timer, world.now)),
+                    _ => true,
+                };
+                (*id, applies.then(|| input.clone())?)
+            }
+            Event::Start(id) => {
+                let starts = u64::from(world.member(*id).starts);
+                (*id, Input::Start(100 * id.0 + starts))
+            }
+            Event::Detect(id) => (*id, self.measurements(world, *id)),
+            Event::Request => self.request(world)?,
+            Event::Reconnect(..) | Event::Resume(_) => return None,
+        };
+        let transition = self.transition(world, server, &input);
+        Some(Next {
+            server,
+            input,
+            transition,
+        })
+    }
+
+    pub(super) fn transition(&self, world: &World, id: ServerId, input: &Input) -> Arc<Transition> {
+        let host = &world.member(id).host;
+        let key = [id.0, host.fingerprint(), fingerprint(input)];
+        let run = || Arc::new(Transition::of(self.actor(id), id, host, input));
+        self.transitions.get(key, run)
+    }
+
+    fn measurements(&self, world: &World, id: ServerId) -> Input {
+        let links = world.links(id);
+        let is_searching = world.state(id).is_some_and(|it| it.search.is_some());
+        let has_data = |peer: &ServerId| {
+            let state = world.state(*peer).filter(|_| is_searching);
+            state.is_some_and(|it| self.actor(*peer).reports_data(*peer, it))
+        };
+        let is_distant =
+            |peer: &ServerId| [id, *peer].iter().any(|it| world.member(*it).is_distant);
+        Input::Network {
+            with_data: links.iter().filter(has_data).collect(),
+            distant: links.iter().filter(is_distant).collect(),
+            links,
+        }
+    }
+
+    /// Returns the leader with the first request that it has not accepted yet.
+    fn request(&self, world: &World) -> Option<(ServerId, Input)> {
+        let (leader, state) = world.leader()?;
+        let requests = &world.requests;
+        let history = &state.storage.history;
+        let entries = || history.snapshot().state.iter().chain(history.entries());
+        let missing = requests.writes.clone();
+        let missing = Vec::from_iter(missing.filter(|txn| entries().all(|it| it.txn != *txn)));
+        let voters = self.actor(leader).voter_config(state);
+        let is_new = |next: &ServerSet| voters.next.is_none() && voters.now.voters != *next;
+        let input = if !missing.is_empty() {
+            Input::Propose(missing)
+        } else if let Some(next) = requests.voters.clone().filter(is_new) {
+            Input::Propose(vec![transaction::proposing(next)])
+        } else {
+            Input::TransferLeader(requests.successor.filter(|it| *it != leader)?)
+        };
+        Some((leader, input))
+    }
+
+    /// Runs the first event of this instant.
+    pub(super) fn run_event(&self, world: &mut World) {
+        let next = self.next(world);
+        self.complete_event(world, next);
+    }
+
+    fn complete_event(&self, world: &mut World, next: Option<Next>) {
+        match world.ready.pop_front() {
+            Some(Event::Reconnect(one, other)) => {
+                world.member_mut(one).interrupted.remove(other);
+                world.member_mut(other).interrupted.remove(one);
+                world.detect_after(0);
+            }
+            Some(Event::Resume(id)) => resume(world, id),
+            Some(Event::Input(id, Input::Flush)) if world.member(id).hangs => {
+                self.watch_disk(world, id)
+            }
+            _ => {}
+        }
+        if let Some(next) = next {
+            self.apply(world, &next);
+        }
+        world.busy += 1;
+        if world.busy >= MAX_BUSY && !world.is_violated() {
+            world.failure = Some(Failure::Stall);
+        }
+    }
+
+    /// Executes the commands of a step, and evaluates the invariants.
+    pub(super) fn apply(&self, world: &mut World, next: &Next) {
+        let Next {
+            server: id,
+            input,
+            transition,
+        } = next;
+        let now = world.now;
+        let timers = &mut world.member_mut(*id).timers;
+        if let Input::Timeout(timer) = input {
+            set_timer(timers, *timer, None);
+        }
+        for (timer, duration) in &transition.timers {
+            set_timer(timers, *timer, duration.map(|it| now + millis(it)));
+        }
+        for envelope in &transition.sent {
+            send(world, envelope);
+        }
+        if !transition.is_visible {
+            return;
+        }
+        let after = &transition.after;
+        let before = std::mem::replace(&mut world.member_mut(*id).host, after.clone());
+        let flushed = usize::from(*input == Input::Flush);
+        for _ in before.process.unsaved.len()..after.process.unsaved.len() + flushed {
+            world.push(*id, Input::Flush);
+        }
+        match input {
+            Input::Start(_) => {
+                world.member_mut(*id).starts += 1;
+                world.detect_after(0);
+            }
+            Input::Crash(_) | Input::Wipe => stop(world, *id, *input == Input::Wipe),
+            _ => {}
+        }
+        let old_record = world.record.fingerprint();
+        if transition.updates_record {
+            let key = [old_record, id.0, before.fingerprint(), fingerprint(input)];
+            let update = || Shared::new(transition.recorded(&world.record, *id, &before.process));
+            world.record = self.records.get(key, update);
+        }
+        if before.observed != after.observed || world.record.fingerprint() != old_record {
+            world.violated = self.evaluate(world);
+        }
+        if let Some(panic) = &transition.panic {
+            world.failure = Some(Failure::Panic(panic.clone()));
+        } else if world
+            .settled
+            .as_ref()
+            .is_some_and(|it| it.is_disturbed(world, *id))
+        {
+            world.failure = Some(Failure::Disturbance(*id));
+        }
+    }
+
+    /// Checks the goal of the stage, and advances the clock to the next event.
+    fn end_instant(&self, world: &mut World, previous: &mut Option<Vec<Timers>>) {
+        let heartbeat = self.heartbeat();
+        if world.now.is_multiple_of(heartbeat) {
+            let end = self.review_goal(world);
+            if world.now >= end {
+                *previous = None;
+                return self.end_stage(world);
+            }
+            if let Some(timers) = previous.take().filter(|_| !self.transitions.is_disabled) {
+                skip_repetitions(world, &timers, heartbeat, end);
+            }
+            *previous = Some(world.members.iter().map(|it| it.timers.clone()).collect());
+        }
+        let timers = world.members.iter().flat_map(|it| &it.timers);
+        let times = timers
+            .map(|it| it.1)
+            .chain(world.later.first().map(|it| it.0));
+        let now = times.fold((world.now + 1).next_multiple_of(heartbeat), Millis::min);
+        world.now = now;
+        world.busy = 0;
+        let due = world.later.partition_point(|(time, _)| *time <= now);
+        if due > 0 {
+            world.ready.extend(world.later.drain(..due).map(|it| it.1));
+            world.last_fault = now;
+            *previous = None;
+        }
+        for (id, member) in world.ids().zip(&world.members) {
+            let is_searching = || world.state(id).is_some_and(|it| it.search.is_some());
+            let detects = now.is_multiple_of(heartbeat) && is_searching();
+            let due = member.timers.iter().filter(|(_, time)| *time <= now);
+            let timeouts = due.map(|(timer, _)| Event::Input(id, Input::Timeout(*timer)));
+            let detection = detects.then_some(Event::Detect(id));
+            world.ready.extend(detection.into_iter().chain(timeouts));
+        }
+        if now.is_multiple_of(heartbeat) && world.settled.is_none() {
+            world.ready.push_back(Event::Request);
+        }
+    }
+
+    /// Continues a stalled run for a few heartbeats, and calls `observe` before each step.
+    pub(super) fn observe_continuation(
+        &self,
+        world: &World,
+        mut observe: impl FnMut(&World, &Next),
+    ) {
+        let mut world = world.clone();
+        world.failure = None;
+        world.busy = 0;
+        // A pending event keeps the stage from ending.
+        world.after(OUTAGE, Event::Request);
+        let end = world.now + OUTAGE / 2;
+        while world.now < end && !world.is_violated() {
+            if world.ready.is_empty() {
+                self.end_instant(&mut world, &mut None);
+                continue;
+            }
+            let next = self.next(&world);
+            next.iter().for_each(|next| observe(&world, next));
+            self.complete_event(&mut world, next);
+        }
+    }
+
+    /// Records whether the ensemble has reached the goal. Returns the time at which the stage ends
+    /// if that does not change.
+    fn review_goal(&self, world: &mut World) -> Millis {
+        if !world.later.is_empty() {
+            return Millis::MAX;
+        }
+        let is_final = |since| world.now >= since + GRACE;
+        if !world.settled.as_ref().is_some_and(|it| is_final(it.since)) {
+            let reached = self.goal(world).ok();
+            let is_same = world.settled.as_ref().zip(reached.as_ref());
+            if is_same.is_none_or(|(old, new)| old.epoch != new.epoch) {
+                world.settled = reached;
+            }
+        }
+        match &world.settled {
+            Some(settled) => settled.since + IDLE,
+            None => world.last_fault + self.bounds.life.stages[world.stage].limit,
+        }
+    }
+
+    fn end_stage(&self, world: &mut World) {
+        if world.settled.take().is_none() || self.goal(world).is_err() {
+            world.failure = Some(Failure::Stall);
+            return;
+        }
+        // Each stage has its own clock, so that runs of different lengths can reach the same state.
+        let now = std::mem::take(&mut world.now);
+        let timers = world.members.iter_mut().flat_map(|it| &mut it.timers);
+        timers.for_each(|(_, time)| *time -= now);
+        world.busy = 0;
+        world.last_fault = 0;
+        world.stage += 1;
+        self.begin_stage(world);
+    }
+
+    fn begin_stage(&self, world: &mut World) {
+        let next = world.requests.writes.end;
+        world.requests = Requests {
+            writes: next..next,
+            ..Requests::default()
+        };
+        let Some(stage) = self.bounds.life.stages.get(world.stage) else {
+            return;
+        };
+        for operation in stage.operations {
+            self.perform(world, *operation);
+        }
+        world.ready.push_back(Event::Request);
+    }
+
+    /// Returns the server that has a role at the start of a stage.
+    fn resolve(&self, world: &World, target: Target) -> ServerId {
+        let leader = || world.leader().expect("the previous stage has a leader");
+        match target {
+            Target::Leader => leader().0,
+            Target::Follower => {
+                let (leader, state) = leader();
+                let voters = self.actor(leader).voter_config(state).voters();
+                let followers = voters.intersection(&world.links(leader));
+                followers.iter().next().expect("the life has enough voters")
+            }
+        }
+    }
+
+    fn perform(&self, world: &mut World, operation: Operation) {
+        let all = servers(self.size());
+        let resolve = |target| self.resolve(world, target);
+        let others = |id| all.difference(&ServerSet::of(id));
+        match operation {
+            Operation::Start | Operation::StartJoiners => {
+                let count = match operation {
+                    Operation::Start if world.stage == 0 => self.bounds.members(),
+                    _ => self.size(),
+                };
+                let down = servers(count)
+                    .iter()
+                    .filter(|id| world.state(*id).is_none());
+                let starts = Vec::from_iter(down.map(Event::Start));
+                world.ready.extend(starts);
+            }
+            Operation::Write(count) => world.requests.writes.end += count,
+            Operation::WriteOnce => {
+                let leader = resolve(Target::Leader);
+                let txn = world.requests.writes.end;
+                world.requests.writes = txn + 1..txn + 1;
+                world.push(leader, Input::Propose(vec![txn]));
+            }
+            Operation::Snapshot => all.iter().for_each(|id| world.push(id, Input::Snapshot)),
+            Operation::Isolate(target) => {
+                let id = resolve(target);
+                cut(world, id, others(id));
+            }
+            Operation::Cut(one, other) => {
+                let [one, other] = [one, other].map(resolve);
+                cut(world, one, ServerSet::of(other));
+            }
+            Operation::Hang(target) => {
+                let id = resolve(target);
+                world.member_mut(id).hangs = true;
+            }
+            Operation::Heal => {
+                for id in all.iter() {
+                    world.member_mut(id).cut = ServerSet::EMPTY;
+                    resume(world, id);
+                }
+                world.detect_after(0);
+            }
+            Operation::Crash(target) => {
+                let id = resolve(target);
+                world.push(id, Input::Crash(CrashOutcome::default()));
+            }
+            Operation::Stop(target) => {
+                let id = resolve(target);
+                world.push(id, Input::Stopping);
+                let exit = Input::Crash(CrashOutcome::default());
+                world.after(OUTAGE, Event::Input(id, exit));
+            }
+            Operation::Wipe(target) => {
+                let id = resolve(target);
+                world.push(id, Input::Wipe);
+                world.after(OUTAGE, Event::Start(id));
+            }
+            Operation::Decline(target) => {
+                let id = resolve(target);
+                world.push(id, Input::Decline);
+            }
+            Operation::MoveAway(target) => {
+                let id = resolve(target);
+                world.member_mut(id).is_distant = true;
+                world.detect_after(0);
+            }
+            Operation::Reconfigure { without } => {
+                world.requests.voters = Some(without.map(resolve).map_or(all.clone(), others));
+            }
+            Operation::Transfer(target) => {
+                let id = resolve(target);
+                world.requests.successor = Some(id);
+                world.requests.leaders = Some(ServerSet::of(id));
+            }
+            Operation::ExpectOtherLeader(target) => {
+                world.requests.leaders = Some(others(resolve(target)));
+            }
+        }
+    }
+
+    /// Lets the runtime of a server report in time that a pending save does not complete.
+    fn watch_disk(&self, world: &mut World, id: ServerId) {
+        let report = stall_report(id);
+        let is_new = world
+            .state(id)
+            .is_some_and(|it| it.disk_health != DiskHealth::Stalled);
+        if is_new && world.later.iter().all(|(_, event)| *event != report) {
+            world.after(millis(self.actor(id).config.disk_timeout), report);
+        }
+    }
+}
+
+fn stall_report(id: ServerId) -> Event {
+    Event::Input(id, Input::Disk(DiskHealth::Stalled))
+}
+
+fn set_timer(timers: &mut Timers, timer: Timer, deadline: Option<Millis>) {
+    match (timers.binary_search_by_key(&timer, |it| it.0), deadline) {
+        (Ok(index), Some(deadline)) => timers[index].1 = deadline,
+        (Ok(index), None) => _ = timers.remove(index),
+        (Err(index), Some(deadline)) => timers.insert(index, (timer, deadline)),
+        (Err(_), None) => {}
+    }
+}
+
+fn send(world: &mut World, envelope: &Shared<Envelope>) {
+    let to = envelope.dst;
+    if !(1..=world.members.len() as u64).contains(&to.0) {
+        return;
+    }
+    if world.deviations > 0 {
+        let earlier = &mut world.member_mut(to).earlier;
+        let is_same = |it: &Shared<Envelope>| it.fingerprint() == envelope.fingerprint();
+        if !earlier.iter().rev().any(is_same) {
+            Arc::make_mut(earlier).push(envelope.clone());
+        }
+    }
+    world.push(to, Input::Deliver(envelope.clone()));
+}
+
+fn cut(world: &mut World, id: ServerId, peers: ServerSet) {
+    for peer in peers.iter() {
+        world.member_mut(id).cut.insert(peer);
+        world.member_mut(peer).cut.insert(id);
+    }
+    world.detect_after(DETECTION);
+}
+
+/// Lets a hung disk complete its saves. It counts as slow for a while if it was stalled.
+fn resume(world: &mut World, id: ServerId) {
+    if !std::mem::take(&mut world.member_mut(id).hangs) {
+        return;
+    }
+    world.later.retain(|(_, event)| *event != stall_report(id));
+    for _ in 0..world.process(id).unsaved.len() {
+        world.push(id, Input::Flush);
+    }
+    if world
+        .state(id)
+        .is_some_and(|it| it.disk_health != DiskHealth::Healthy)
+    {
+        world.push(id, Input::Disk(DiskHealth::Slow));
+        world.after(OUTAGE, Event::Input(id, Input::Disk(DiskHealth::Healthy)));
+    }
+}
+
+/// Removes the timers of a server that has crashed. Its peers notice that at once.
+fn stop(world: &mut World, id: ServerId, loses_disk: bool) {
+    world.member_mut(id).timers.clear();
+    world.later.retain(|(_, event)| *event != stall_report(id));
+    world.detect_after(0);
+    if loses_disk {
+        world.has_lost_disk = true;
+        // The models assume that no message outlives the replacement of a disk.
+        let is_kept = |it: &Shared<Envelope>| it.src != id && it.dst != id;
+        let stays = |event: &Event| match event {
+            Event::Input(_, Input::Deliver(envelope)) => is_kept(envelope),
+            _ => true,
+        };
+        world.ready.retain(stays);
+        world.later.retain(|(_, event)| stays(event));
+        for member in &mut world.members {
+            Arc::make_mut(&mut member.earlier).retain(is_kept);
+        }
+    }
+}
+
+/// Advances the clock over the heartbeats that would repeat the last one exactly.
+///
+/// No server has changed since the timers were `previous`. The next interval is the same if each
+/// timer either was restarted for the same time, or is not due yet. `end` limits the jump.
+fn skip_repetitions(world: &mut World, previous: &[Timers], heartbeat: Millis, end: Millis) {
+    let mut end = world.later.first().map_or(end, |(time, _)| end.min(*time));
+    for (member, previous) in world.members.iter().zip(previous) {
+        if member.timers.len() != previous.len() {
+            return;
+        }
+        for (new, old) in member.timers.iter().zip(previous) {
+            if new == old {
+                end = end.min(new.1);
+            } else if *new != (old.0, old.1 + heartbeat) {
+                return;
+            }
+        }
+    }
+    let jump = (end - world.now - 1) / heartbeat * heartbeat;
+    world.now += jump;
+    for (member, previous) in world.members.iter_mut().zip(previous) {
+        for (new, old) in member.timers.iter_mut().zip(previous) {
+            new.1 += if new == old { 0 } else { jump };
+        }
+    }
+}

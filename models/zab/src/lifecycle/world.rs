@@ -1,0 +1,211 @@
+//! The state of a life: the servers, their timers, the network and the clock.
+
+use super::goal::Settled;
+use super::server::{Host, Input, Shared, new_disk};
+use keepright_properties::invariants::Record;
+use keepright_properties::{Envelope, Process, Writes};
+use keepright_types::ServerId;
+use keepright_types::quorum::ServerSet;
+use keepright_zab::{State, Timer};
+use smallvec::SmallVec;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// A duration, or a time since the start of the stage, in milliseconds.
+pub type Millis = u32;
+
+/// The running timers of a server with their deadlines, sorted by timer.
+pub type Timers = SmallVec<[(Timer, Millis); 6]>;
+
+/// The state of the ensemble and its environment.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct World {
+    /// The servers, indexed by id minus 1.
+    pub members: Vec<Member>,
+    /// The index of the stage. After the last stage, it is the number of stages.
+    pub stage: usize,
+    pub now: Millis,
+    /// The events of this instant, in order.
+    pub ready: VecDeque<Event>,
+    /// The number of events that this instant has had so far.
+    pub busy: u16,
+    /// The faults and the ends of faults that are still to come, each with its time.
+    pub later: Vec<(Millis, Event)>,
+    pub requests: Requests,
+    /// The number of deviations that the run may still take.
+    pub deviations: u8,
+    /// The time of the last fault, or of its end.
+    pub last_fault: Millis,
+    /// The goal of the stage, once the ensemble has reached it.
+    pub settled: Option<Settled>,
+    /// Whether a disk has been replaced. Some invariants assume that none is.
+    pub has_lost_disk: bool,
+    pub record: Shared<Record<u8>>,
+    /// The violated invariants of safety, with one bit for each.
+    pub violated: u64,
+    pub failure: Option<Failure>,
+}
+
+/// A server and its surroundings.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct Member {
+    pub host: Shared<Host>,
+    pub timers: Timers,
+    /// The number of times that the server has started.
+    pub starts: u8,
+    /// The peers whose links the script has cut.
+    pub cut: ServerSet,
+    /// The peers whose links a deviation has cut.
+    pub interrupted: ServerSet,
+    /// Whether the disk completes no save.
+    pub hangs: bool,
+    /// Whether all round trips of the server are long.
+    pub is_distant: bool,
+    /// The distinct messages that were sent to the server, while a deviation can repeat one.
+    pub earlier: Arc<Vec<Shared<Envelope>>>,
+}
+
+/// The results that the clients and the operator wait for in this stage.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct Requests {
+    /// The numbers of the writes. The end is the number of the next write.
+    pub writes: Range<u8>,
+    pub voters: Option<ServerSet>,
+    /// The server to which the operator moves the leadership.
+    pub successor: Option<ServerId>,
+    /// The servers of which one must lead, if not every server may.
+    pub leaders: Option<ServerSet>,
+}
+
+/// An event of the schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Event {
+    /// A server receives an input, unless it is down or the link of a message has failed.
+    Input(ServerId, Input),
+    Start(ServerId),
+    /// The transport of a server measures its links.
+    Detect(ServerId),
+    /// The clients and the operator send their requests to the leader, if there is one.
+    Request,
+    /// The link between two servers recovers from a deviation.
+    Reconnect(ServerId, ServerId),
+    /// The disk of a server completes saves again.
+    Resume(ServerId),
+}
+
+/// A violation that is not one of the invariants of safety.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Failure {
+    /// The stage has not reached its goal in time.
+    Stall,
+    /// This server has left its role while the ensemble was idle.
+    Disturbance(ServerId),
+    Panic(String),
+}
+
+impl World {
+    /// Returns `size` servers that are down and have empty disks.
+    pub fn new(size: u8, deviations: u8) -> Self {
+        let member = Member {
+            host: Host::shared(Process::down(new_disk())),
+            timers: Timers::new(),
+            starts: 0,
+            cut: ServerSet::EMPTY,
+            interrupted: ServerSet::EMPTY,
+            hangs: false,
+            is_distant: false,
+            earlier: Arc::default(),
+        };
+        Self {
+            members: vec![member; size.into()],
+            stage: 0,
+            now: 0,
+            ready: VecDeque::new(),
+            busy: 0,
+            later: Vec::new(),
+            requests: Requests {
+                writes: 1..1,
+                ..Requests::default()
+            },
+            deviations,
+            last_fault: 0,
+            settled: None,
+            has_lost_disk: false,
+            record: Shared::new(Record::default()),
+            violated: 0,
+            failure: None,
+        }
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = ServerId> + use<> {
+        (1..=self.members.len() as u64).map(ServerId)
+    }
+
+    pub fn member(&self, id: ServerId) -> &Member {
+        &self.members[id.0 as usize - 1]
+    }
+
+    pub fn member_mut(&mut self, id: ServerId) -> &mut Member {
+        &mut self.members[id.0 as usize - 1]
+    }
+
+    pub fn process(&self, id: ServerId) -> &Process {
+        &self.member(id).host.process
+    }
+
+    /// Returns the state of a server, or `None` if it is down.
+    pub fn state(&self, id: ServerId) -> Option<&State<Writes>> {
+        self.process(id).state.as_ref()
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = (ServerId, &State<Writes>)> {
+        self.ids().filter_map(|id| Some((id, self.state(id)?)))
+    }
+
+    /// Returns the established leader of the latest epoch that has one.
+    pub fn leader(&self) -> Option<(ServerId, &State<Writes>)> {
+        let leaders = self.running();
+        let leaders = leaders.filter(|(_, it)| it.leading().is_some_and(|it| it.established()));
+        leaders.max_by_key(|(_, state)| state.epoch())
+    }
+
+    /// Returns whether the link between two servers works.
+    pub fn is_connected(&self, one: ServerId, other: ServerId) -> bool {
+        let member = self.member(one);
+        !member.cut.contains(other) && !member.interrupted.contains(other)
+    }
+
+    /// Returns the running peers to which a server has a working link.
+    pub fn links(&self, id: ServerId) -> ServerSet {
+        let peers = self.running().map(|(peer, _)| peer);
+        let linked = peers.filter(|peer| *peer != id && self.is_connected(id, *peer));
+        linked.collect()
+    }
+
+    pub fn is_violated(&self) -> bool {
+        self.violated != 0 || self.failure.is_some()
+    }
+
+    /// Schedules an event for the end of this instant.
+    pub fn push(&mut self, id: ServerId, input: Input) {
+        self.ready.push_back(Event::Input(id, input));
+    }
+
+    /// Schedules a fault or the end of one.
+    pub fn after(&mut self, delay: Millis, event: Event) {
+        let time = self.now + delay;
+        let index = self.later.partition_point(|(due, _)| *due <= time);
+        self.later.insert(index, (time, event));
+    }
+
+    /// Lets each server measure its links after `delay`.
+    pub fn detect_after(&mut self, delay: Millis) {
+        for id in self.ids() {
+            match delay {
+                0 => self.ready.push_back(Event::Detect(id)),
+                _ => self.after(delay, Event::Detect(id)),
+            }
+        }
+    }
+}
