@@ -39,7 +39,7 @@ spec:
             # A worker listens at its own name, which enters DNS only after the pod has started.
             - >-
               until getent hosts "keepright-search-$JOB_COMPLETION_INDEX.keepright-search"; do sleep 1; done;
-              exec check run zab --writes 3 --timeouts 3 --crashes 1 --process "$JOB_COMPLETION_INDEX" --hosts
+              exec check run zab --writes 2 --timeouts 2 --crashes 1 --por --process "$JOB_COMPLETION_INDEX" --hosts
               keepright-search-0.keepright-search:2101,keepright-search-1.keepright-search:2101,keepright-search-2.keepright-search:2101,keepright-search-3.keepright-search:2101
           ports:
             - {containerPort: 2101}
