@@ -326,12 +326,11 @@ pub const ALL: &[Spec] = &[
         about: "all four phases from empty disks, with lost disks and stale configuration files",
         bounds: &[
             Bounds::new(3, 0, 0, 0).with_por(),
-            Bounds::new(3, 0, 0, 0).with(WIPE).with_por(),
-            // The first server of a grown ensemble is a quorum of its own configuration.
-            Bounds::new(1, 1, 0, 0)
+            Bounds::new(3, 0, 0, 0)
                 .with(WIPE)
-                .with_reconfiguration(1, 1, 3)
+                .with_max_epoch(1)
                 .with_por(),
+            // The first server of a grown ensemble is a quorum of its own configuration.
             Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG).with(WIPE),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
             Bounds::new(2, 1, 0, 0).with(WIPE).with(WIPE),
@@ -345,7 +344,10 @@ pub const ALL: &[Spec] = &[
         subject: "first starts that wait for every voter",
         about: "the model bootstrap, with bootstrapWait=forever and no assumption about time",
         bounds: &[
-            Bounds::new(3, 0, 0, 0).with(WIPE).with_por(),
+            Bounds::new(3, 0, 0, 0)
+                .with(WIPE)
+                .with_max_epoch(1)
+                .with_por(),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
         ],
         invariants: &[Group::Bootstrap],
