@@ -31,6 +31,7 @@ pub(crate) mod properties;
 pub mod state;
 pub(crate) mod statuses;
 pub(crate) mod successors;
+mod symmetric_steps;
 pub(crate) mod symmetry;
 pub(crate) mod timers;
 mod transition;

@@ -1,6 +1,7 @@
 //! Registers the model with the checker: its bounds and its mutants.
 
-use super::life::{self, Life};
+use super::bounds::{Bounds, NAME, find};
+use super::life;
 use super::model::{Lifecycle, RECOVERS, STABLE, ids_of, safety};
 use clap::Args;
 use keepright_engine::explore::Error;
@@ -8,23 +9,9 @@ use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::explore::flags::Flags;
 use keepright_engine::explore::registry::{Case, Definition, Description};
 use keepright_properties::Mutant;
-use std::fmt;
-
-/// The name of the model on the command line.
-pub const NAME: &str = "lifecycle";
 
 /// The highest id that a membership change can encode.
 const MAX_SERVERS: u8 = 6;
-
-/// The bounds of one search.
-#[derive(Clone, Copy)]
-pub struct Bounds {
-    pub life: &'static Life,
-    pub voters: u8,
-    pub observers: u8,
-    /// The number of times that a run may deviate from the fair schedule.
-    pub deviations: u8,
-}
 
 /// The options of the model `lifecycle`.
 #[derive(Args)]
@@ -37,49 +24,6 @@ pub struct Options {
     /// Number of times that a run may deviate from the fair schedule
     #[arg(long, value_name = "N", default_value_t = 1)]
     deviations: u8,
-}
-
-impl Bounds {
-    /// Returns the bounds of the life called `name`, which must exist.
-    pub fn new(name: &str, voters: u8, observers: u8, deviations: u8) -> Self {
-        Self {
-            life: find(name).expect("the life exists"),
-            voters,
-            observers,
-            deviations,
-        }
-    }
-
-    /// Returns the number of servers in the first membership.
-    pub fn members(self) -> u8 {
-        self.voters + self.observers
-    }
-
-    /// Returns the command-line options that select these bounds.
-    pub fn flags(self) -> String {
-        format!(
-            "--life {} --servers {} --observers {} --deviations {}",
-            self.life.name, self.voters, self.observers, self.deviations
-        )
-    }
-}
-
-impl fmt::Display for Bounds {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.life.name, self.voters)?;
-        if self.observers > 0 {
-            write!(f, " observers {}", self.observers)?;
-        }
-        write!(f, " deviations {}", self.deviations)
-    }
-}
-
-fn find(name: &str) -> Result<&'static Life, Error> {
-    let unknown = || Error::unknown("life", name, life::ALL.iter().map(|it| it.name));
-    life::ALL
-        .iter()
-        .find(|it| it.name == name)
-        .ok_or_else(unknown)
 }
 
 /// The definition of the model.

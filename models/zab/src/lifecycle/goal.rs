@@ -4,43 +4,20 @@
 //! must have delivered every request. The ensemble must then keep its leader while it is idle.
 
 use super::model::Lifecycle;
-use super::schedule::MAX_BUSY;
+
 use super::server::Input;
-use super::world::{Millis, World};
-use keepright_properties::{Writes, transaction};
+use super::world::{MAX_BUSY, Millis, Settled, World};
+use keepright_properties::transaction;
+use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_types::{Epoch, ServerId};
-use keepright_zab::{Message, Role, Stage, State};
+use keepright_zab::{Message, Role, Stage};
 
 /// The time for which the ensemble is idle at the end of each stage. It exceeds syncLimit,
 /// initLimit, and the time until a leader forgets a failure.
 pub const IDLE: Millis = 70_000;
 
-/// The time after which the goal must last. Until then, a heartbeat may still reveal a fault.
-pub const GRACE: Millis = 1_000;
-
 /// The number of messages that the explanation of a stall lists.
 const MAX_LISTED: usize = 6;
-
-/// An ensemble that has reached the goal of its stage.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Settled {
-    pub since: Millis,
-    pub leader: ServerId,
-    pub epoch: Option<Epoch>,
-    /// The servers that must serve.
-    members: ServerSet,
-}
-
-impl Settled {
-    /// Returns whether the server `id` has left its role, although the ensemble is idle.
-    pub fn is_disturbed(&self, world: &World, id: ServerId) -> bool {
-        let serves = |state: &State<Writes>| state.serving() && state.epoch() == self.epoch;
-        world.now >= self.since + GRACE
-            && self.members.contains(id)
-            && !world.state(id).is_some_and(serves)
-    }
-}
 
 /// The reason why the ensemble has not reached the goal.
 pub enum Obstacle {

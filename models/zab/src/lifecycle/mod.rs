@@ -12,10 +12,13 @@
 //! | `schedule` | The fair schedule. |
 //! | `deviation` | The ways to deviate from it. |
 //! | `goal` | The condition that ends a stage, and the explanation of a stall. |
-//! | `model` | The stateright model, and its traces. |
+//! | `model` | The actors of a life, and the evaluation of its invariants. |
+//! | `checked` | The stateright model, and its traces. |
 //!
 //! Spec: `spec/verification/lifecycle.md`.
 
+mod bounds;
+mod checked;
 mod definition;
 mod deviation;
 mod goal;

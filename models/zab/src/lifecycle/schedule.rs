@@ -7,34 +7,23 @@
 //! Between two calls of [`Lifecycle::step`], the next event is a *visible* one: it changes a server
 //! or breaks a rule. The other events, such as the heartbeats of an idle ensemble, run in between.
 
-use super::goal::{GRACE, IDLE};
+use super::goal::IDLE;
 use super::life::{Operation, Target, servers};
 use super::model::Lifecycle;
 use super::server::{Input, Shared, Transition};
-use super::world::{Event, Failure, Millis, Requests, Timers, World};
+use super::world::{Event, Failure, GRACE, MAX_BUSY, Millis, Requests, Timers, World, millis};
 use keepright_engine::search::intern::fingerprint;
 use keepright_properties::{CrashOutcome, Envelope, transaction};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_zab::{DiskHealth, Timer};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The time after which the transport reports that a link has failed silently.
 pub const DETECTION: Millis = 200;
 
 /// The time for which a fault of limited duration lasts.
 pub const OUTAGE: Millis = 1_000;
-
-/// The number of events in one instant at which the servers count as responding to each other
-/// forever. An election among five servers needs a few hundred.
-pub const MAX_BUSY: u16 = 3_000;
-
-pub fn millis(duration: Duration) -> Millis {
-    // A timer without a duration must not stop the clock.
-    Millis::try_from(duration.as_millis())
-        .map_or(Millis::MAX / 2, |it| it.clamp(1, Millis::MAX / 2))
-}
 
 /// The next step of a server.
 pub struct Next {

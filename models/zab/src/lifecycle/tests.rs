@@ -1,6 +1,6 @@
 //! Tests of the delay-bounded search.
 
-use super::definition::Bounds;
+use super::bounds::Bounds;
 use super::life;
 use super::model::{Lifecycle, RECOVERS, STABLE, safety};
 use super::server::Input;

@@ -1,19 +1,32 @@
 //! The state of a life: the servers, their timers, the network and the clock.
 
-use super::goal::Settled;
 use super::server::{Host, Input, Shared, new_disk};
 use keepright_properties::invariants::Record;
 use keepright_properties::{Envelope, Process, Writes};
-use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId};
 use keepright_zab::{State, Timer};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A duration, or a time since the start of the stage, in milliseconds.
 pub type Millis = u32;
+
+/// The time after which the goal must last. Until then, a heartbeat may still reveal a fault.
+pub const GRACE: Millis = 1_000;
+
+/// The number of events in one instant at which the servers count as responding to each other
+/// forever. An election among five servers needs a few hundred.
+pub const MAX_BUSY: u16 = 3_000;
+
+pub fn millis(duration: Duration) -> Millis {
+    // A timer without a duration must not stop the clock.
+    Millis::try_from(duration.as_millis())
+        .map_or(Millis::MAX / 2, |it| it.clamp(1, Millis::MAX / 2))
+}
 
 /// The running timers of a server with their deadlines, sorted by timer.
 pub type Timers = SmallVec<[(Timer, Millis); 6]>;
@@ -76,6 +89,26 @@ pub struct Requests {
     pub successor: Option<ServerId>,
     /// The servers of which one must lead, if not every server may.
     pub leaders: Option<ServerSet>,
+}
+
+/// An ensemble that has reached the goal of its stage.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Settled {
+    pub since: Millis,
+    pub leader: ServerId,
+    pub epoch: Option<Epoch>,
+    /// The servers that must serve.
+    pub members: ServerSet,
+}
+
+impl Settled {
+    /// Returns whether the server `id` has left its role, although the ensemble is idle.
+    pub fn is_disturbed(&self, world: &World, id: ServerId) -> bool {
+        let serves = |state: &State<Writes>| state.serving() && state.epoch() == self.epoch;
+        world.now >= self.since + GRACE
+            && self.members.contains(id)
+            && !world.state(id).is_some_and(serves)
+    }
 }
 
 /// An event of the schedule.
