@@ -66,7 +66,8 @@ fn quick(sh: &Shell, options: &Options) -> Result<()> {
     println!("{}{report}", String::from_utf8_lossy(&output.stderr));
     ensure!(output.status.success(), "check failed");
     ensure!(
-        report.lines().count() <= 36, "the report has more than 36 lines"
+        report.lines().count() <= 36,
+        "the report has more than 36 lines"
     );
     Ok(())
 }
