@@ -429,6 +429,7 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 0, 1).with(BATCHES | LINK_FAILURE),
             Bounds::new(2, 1, 1, 0).with(BATCHES | LINK_FAILURE),
             Bounds::new(2, 1, 1, 1).with(BATCHES | LINK_FAILURE),
+            Bounds::new(2, 0, 1, 0).with(WEIGHTS),
         ],
         invariants: &[Group::DiskFault, Group::ReplacedDisk],
     },

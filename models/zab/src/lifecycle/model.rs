@@ -28,10 +28,11 @@ const OF_INTACT_DISKS: &[&str] = &[
     "reconfig_survives_leader",
 ];
 
-/// Returns the invariants of safety. No server of a life runs standalone.
+/// Returns the invariants of safety. No server of a life runs standalone, and `leadership2` implies
+/// `leadership1`, whose witness one deviation does not reach.
 pub fn safety() -> Vec<Invariant<Writes>> {
     let mut all = Writes::all_invariants();
-    all.retain(|it| it.id != "standalone_writes_kept");
+    all.retain(|it| !["standalone_writes_kept", "leadership1"].contains(&it.id));
     all
 }
 
