@@ -12,6 +12,7 @@ pub mod errors;
 #[cfg(any(unix, windows))]
 pub mod fs;
 pub mod memory;
+pub mod mounts;
 #[cfg(any(unix, windows))]
 pub mod net;
 #[cfg(any(unix, windows))]

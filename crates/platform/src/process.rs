@@ -1,6 +1,7 @@
 //! The start and the end of this process, its user and its parent.
 
-use std::process::ExitCode;
+use std::ffi::{OsStr, OsString};
+use std::process::{Command, ExitCode};
 use std::{env, io};
 
 /// Runs the main function of a program in the same conditions on all systems.
@@ -41,20 +42,48 @@ pub fn on_stop_signal(handler: fn()) -> io::Result<()> {
 
 /// Replaces this process with a new run of the same command, with more environment variables.
 /// Returns only if that fails, which it always does on Windows.
-#[cfg_attr(not(unix), allow(unused_variables))]
 pub fn restart(variables: &[(&str, &str)]) -> io::Error {
+    match own_command() {
+        Ok(mut command) => execute(command.envs(variables.iter().copied()), None),
+        Err(error) => error,
+    }
+}
+
+/// Like [`restart`], but the new run has the user and the group with this id, and no other group.
+pub fn restart_as(id: u32) -> io::Error {
+    match own_command() {
+        Ok(mut command) => execute(&mut command, Some(id)),
+        Err(error) => error,
+    }
+}
+
+/// Replaces this process with a program from `PATH`. Returns only if that fails, which it always
+/// does on Windows.
+pub fn replace(program: &OsStr, arguments: &[OsString]) -> io::Error {
+    execute(Command::new(program).args(arguments), None)
+}
+
+/// Returns the command that has started this process.
+fn own_command() -> io::Result<Command> {
+    let mut command = Command::new(env::current_exe()?);
+    #[cfg(unix)]
+    std::os::unix::process::CommandExt::arg0(
+        &mut command,
+        env::args_os().next().unwrap_or_default(),
+    );
+    command.args(env::args_os().skip(1));
+    Ok(command)
+}
+
+#[cfg_attr(not(unix), allow(unused_variables))]
+fn execute(command: &mut Command, user: Option<u32>) -> io::Error {
     #[cfg(unix)]
     {
         use std::os::unix::process::CommandExt;
-        let mut arguments = env::args_os();
-        match env::current_exe() {
-            Ok(program) => std::process::Command::new(program)
-                .arg0(arguments.next().unwrap_or_default())
-                .args(arguments)
-                .envs(variables.iter().copied())
-                .exec(),
-            Err(error) => error,
+        if let Some(id) = user {
+            command.uid(id).gid(id);
         }
+        command.exec()
     }
     #[cfg(not(unix))]
     io::Error::other("this system cannot replace a process; start the program again")

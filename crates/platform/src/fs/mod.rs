@@ -10,8 +10,8 @@ mod os;
 
 pub use os::{
     FileExt, allocated_bytes, change_time, drop_cache, duplicate, link_count, open_dir,
-    open_dir_lock, owner, private_file, private_permissions, remove_file, rename, sync_dir,
-    sync_file,
+    open_dir_lock, owner, private_file, private_permissions, remove_file, rename, set_owner,
+    sync_dir, sync_file,
 };
 use std::fs::File;
 use std::io;

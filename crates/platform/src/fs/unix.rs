@@ -121,3 +121,11 @@ fn id_without_times(base: &dyn AsFd, path: &Path, flags: rustix::fs::AtFlags) ->
         number: file.stx_ino,
     })
 }
+
+/// Gives a file to the user and the group with this id. It does not follow a symbolic link.
+///
+/// # Errors
+/// Fails without the privilege to change owners, and always on Windows.
+pub fn set_owner(path: &Path, id: u32) -> io::Result<()> {
+    std::os::unix::fs::lchown(path, Some(id), Some(id))
+}

@@ -186,3 +186,11 @@ fn open(path: &Path, rights: u32) -> io::Result<File> {
         .custom_flags(FILE_FLAG_BACKUP_SEMANTICS)
         .open(path)
 }
+
+/// Does not change the owner, because Windows has no numeric users.
+///
+/// # Errors
+/// Always fails.
+pub fn set_owner(_: &Path, _id: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
