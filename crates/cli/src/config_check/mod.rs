@@ -139,7 +139,7 @@ pub fn check_logs(config: &Config) -> anyhow::Result<Option<String>> {
         return Ok(None);
     };
     let is_ahead = |peer: &ServerStatus| peer.zxid > Some(missing.last_zxid);
-    if missing.has_advanced || query_peers(config)?.iter().any(is_ahead) {
+    if missing.is_evident || missing.is_member && query_peers(config)?.iter().any(is_ahead) {
         return Err(missing.error.into());
     }
     Ok(Some(missing.error.to_string()))

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 /// The file that a server locks in `dataDir` and in `dataLogDir`.
-const LOCK_FILE: &str = "keepright.lock";
+pub(crate) const LOCK_FILE: &str = "keepright.lock";
 /// The copy of the metadata next to the snapshots.
 pub(crate) const METADATA: &str = "keepright.meta";
 /// The copy of the metadata next to the logs.
