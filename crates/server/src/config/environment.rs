@@ -7,18 +7,24 @@
 
 use crate::config::ensemble::MY_ID;
 use crate::config::error::{ConfigError, Origin};
+use crate::config::image::{self, Review, members, volumes};
 use crate::config::keys::DYNAMIC_FILE;
 use crate::config::parser::Parser;
 use crate::config::{Config, ConfigFile};
+use keepright_platform::mounts::{self, Mount};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+/// The variable that keepright's container image sets.
+const IMAGE: &str = "KEEPRIGHT_IMAGE";
 /// The directory that may contain a `zoo.cfg`, which then replaces most other variables.
 const CONF_DIR: &str = "ZOO_CONF_DIR";
 const DATA_DIR: &str = "ZOO_DATA_DIR";
 const SERVER_ID: &str = "ZOO_MY_ID";
 /// The `server.N` lines, separated by white space.
 const SERVERS: &str = "ZOO_SERVERS";
+/// The client port, unless a key or the server's own line names one.
+const PORT: &str = "ZOO_PORT";
 /// Any other lines, separated by white space.
 const EXTRA: &str = "ZOO_CFG_EXTRA";
 /// The variables whose `-D` options may contain security settings, which must not be ignored.
@@ -41,8 +47,7 @@ const KEYS: [(&str, &str); 11] = [
 
 const DEFAULTS: [&str; 2] = ["dataDir=keepright-data", "tickTime=2000"];
 /// The further defaults if [`SERVERS`] is not set.
-const LOOPBACK_DEFAULTS: [&str; 4] = [
-    "clientPort=2181",
+const LOOPBACK_DEFAULTS: [&str; 3] = [
     "clientPortAddress=127.0.0.1",
     "admin.serverAddress=127.0.0.1",
     "metricsProvider.httpHost=127.0.0.1",
@@ -51,16 +56,27 @@ const LOOPBACK_DEFAULTS: [&str; 4] = [
 /// The directories of the official image for snapshots and for the transaction log.
 const IMAGE_DIRS: [&str; 2] = ["/data", "/datalog"];
 
-/// The environment variables of a process.
+/// The environment variables of a process, and the volumes of its container.
 #[derive(Clone, Debug)]
-pub struct Environment(BTreeMap<String, String>);
+pub struct Environment {
+    pub(crate) variables: BTreeMap<String, String>,
+    pub(crate) mounts: Vec<Mount>,
+}
 
 impl Environment {
-    /// Reads the variables of this process.
+    /// Reads the variables and the mounts of this process.
     pub fn of_process() -> Self {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-        Self(variables.collect())
+        Self {
+            variables: variables.collect(),
+            mounts: mounts::all(),
+        }
+    }
+
+    /// Returns whether this process runs in keepright's container image.
+    pub fn is_image(&self) -> bool {
+        self.get(IMAGE) == Some("true")
     }
 
     /// Builds the configuration. The `key=value` options of the command line override it.
@@ -68,6 +84,57 @@ impl Environment {
     /// # Errors
     /// Fails if a value is invalid, or if a file that a variable names cannot be used.
     pub fn load(&self, options: &[String]) -> Result<Config, ConfigError> {
+        self.parse(options)?.build()
+    }
+
+    /// Like [`Self::load`], but in the image it also examines what the configuration leaves out.
+    /// A `given` file replaces all variables.
+    ///
+    /// # Errors
+    /// Also fails if a variable, a file or a volume asks for members, ports, data or security that
+    /// the server would not apply.
+    pub fn load_for_start(
+        &self,
+        given: Option<&Path>,
+        options: &[String],
+    ) -> Result<Config, ConfigError> {
+        let mut parser = match given {
+            Some(file) => {
+                let mut parser = Parser::default();
+                parser.read_all(file, options);
+                without_errors(parser)?
+            }
+            None => self.parse(options)?,
+        };
+        let mut config = parser.build()?;
+        if !self.is_image() {
+            return Ok(config);
+        }
+        let file = self.file();
+        let mut review = Review {
+            parser: &parser,
+            config: &config,
+            file: given.or(file.as_deref()),
+            instruction_for,
+            errors: Vec::new(),
+            warnings: Vec::new(),
+        };
+        let variables = Vec::from_iter(self.settings());
+        review.check_members(&variables);
+        for (name, value) in variables {
+            let is_read = given.is_none() && JVM_FLAGS.contains(&name);
+            if !is_read && !sets_keys(name) && name != SERVER_ID {
+                review.check_variable(name, value);
+            }
+        }
+        review.check_mounts(&self.mounts);
+        let warnings = review.finish()?;
+        config.warnings.extend(warnings);
+        Ok(config)
+    }
+
+    /// Reads all keys, and fails at the first invalid one.
+    fn parse(&self, options: &[String]) -> Result<Parser, ConfigError> {
         let mut parser = Parser::default();
         let file = self.file();
         match &file {
@@ -86,8 +153,7 @@ impl Environment {
         let options = options.iter().map(String::as_str);
         read(&mut parser, "the command line", options);
         parser.origin = Origin::file(file.unwrap_or_else(|| "the environment".into()));
-        let first_error = std::mem::take(&mut parser.errors).into_iter().next();
-        first_error.map_or_else(|| parser.build(), Err)
+        without_errors(parser)
     }
 
     /// Returns the file that the server rewrites after a reconfiguration.
@@ -105,31 +171,60 @@ impl Environment {
     fn read_keys(&self, parser: &mut Parser) {
         read(parser, "the defaults", DEFAULTS);
         let [data_dir, log_dir] = IMAGE_DIRS;
-        if self.get(DATA_DIR) == Some(data_dir) && is_volume(Path::new(log_dir)) {
+        if self.get(DATA_DIR) == Some(data_dir)
+            && volumes::uses_log_volume(Path::new(data_dir), Path::new(log_dir), &self.mounts)
+        {
             parser.set("dataLogDir", log_dir.to_owned());
         }
         for (name, key) in KEYS {
             let line = self.get(name).map(|value| format!("{key}={value}"));
             read(parser, name, line.as_deref());
         }
-        // The image sets this variable to an empty value, so that it serves other machines.
-        match self.0.get(SERVERS).map(|servers| servers.trim()) {
-            None => read(parser, "the defaults", LOOPBACK_DEFAULTS),
-            Some("") if parser.standalone_enabled() => read(parser, SERVERS, ["clientPort=2181"]),
-            Some("") => read(
-                parser,
-                SERVERS,
-                ["server.1=localhost:2888:3888;2181", "myid=1"],
-            ),
-            Some(_) => read(parser, SERVERS, self.words(SERVERS)),
-        }
+        self.read_servers(parser);
         read(parser, EXTRA, self.words(EXTRA));
     }
 
+    /// Reads the members and the client port.
+    fn read_servers(&self, parser: &mut Parser) {
+        parser.origin = Origin::file(PORT);
+        let port = self
+            .get(PORT)
+            .map(|it| parser.number("clientPort", it, 0, 65_535));
+        let port = port.and_then(|it| it.map_err(|error| parser.errors.push(error)).ok());
+        let port = port.map_or(2181, |it| it as u16);
+        parser.default_port = Some(port);
+        let client_port = format!("clientPort={port}");
+        // The image sets this variable to an empty value, so that it serves other machines.
+        let Some(servers) = self.variables.get(SERVERS) else {
+            read(parser, "the defaults", [client_port.as_str()]);
+            return read(parser, "the defaults", LOOPBACK_DEFAULTS);
+        };
+        // Bitnami's image has the same variable with another syntax.
+        let is_foreign = self.words(SERVERS).any(|word| !word.contains('='));
+        let listed = members::find(servers);
+        if is_foreign && listed.len() != 1 {
+            let lines = match listed.len() {
+                0 => "server.1=HOST:2888:3888 server.2=...".to_owned(),
+                _ => members::lines(&listed),
+            };
+            let hint =
+                format!("set {SERVERS}=\"{lines}\", and set {SERVER_ID} to the id of each server");
+            let error =
+                Origin::file(SERVERS).error("the value is not a list of server.N lines", &hint);
+            parser.errors.push(error);
+        } else if !is_foreign && self.get(SERVERS).is_some() {
+            read(parser, SERVERS, self.words(SERVERS));
+        } else if parser.standalone_enabled() {
+            read(parser, SERVERS, [client_port.as_str()]);
+        } else {
+            let line = format!("server.1=localhost:2888:3888;{port}");
+            read(parser, SERVERS, [line.as_str(), "myid=1"]);
+        }
+    }
+
     fn warn_about_unused(&self, parser: &mut Parser, file: Option<&Path>) {
-        let names = self.0.keys().map(String::as_str);
-        for name in names.filter(|name| name.starts_with("ZOO_") && self.get(name).is_some()) {
-            let sets_keys = [SERVERS, EXTRA].contains(&name) || KEYS.iter().any(|it| it.0 == name);
+        for (name, _) in self.settings().filter(|it| it.0.starts_with("ZOO_")) {
+            let sets_keys = sets_keys(name);
             let warning = match file {
                 // The image always sets the two directories.
                 _ if [CONF_DIR, DATA_DIR, SERVER_ID].contains(&name) => continue,
@@ -141,9 +236,16 @@ impl Environment {
         }
     }
 
-    /// Returns the value of a variable, unless it is missing or empty.
+    /// Iterates over the variables for which [`Self::get`] returns a value.
+    fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        let names = self.variables.keys();
+        names.filter_map(|name| Some((name.as_str(), self.get(name)?)))
+    }
+
+    /// Returns the value of a variable, unless it is missing or empty, or describes a service.
     fn get(&self, name: &str) -> Option<&str> {
-        Some(self.0.get(name)?.trim()).filter(|value| !value.is_empty())
+        let value = self.variables.get(name)?.trim();
+        (!value.is_empty() && !image::is_injected(name, value)).then_some(value)
     }
 
     fn words(&self, name: &str) -> impl Iterator<Item = &str> {
@@ -162,13 +264,24 @@ fn read<'a>(parser: &mut Parser, source: &str, lines: impl IntoIterator<Item = &
     }
 }
 
-/// Returns whether a volume is mounted at `dir`, or `dir` already contains data.
-///
-/// The official image always keeps the log in its own directory. A user who mounts only the data
-/// directory then loses the log with the container.
-fn is_volume(dir: &Path) -> bool {
-    let device = |path: &Path| Some(keepright_platform::fs::FileId::at(path).ok()?.volume);
-    dir.join("version-2").exists() || dir.is_dir() && device(dir) != device(&dir.join(".."))
+/// Returns the parser, or the first error that it has found.
+fn without_errors(mut parser: Parser) -> Result<Parser, ConfigError> {
+    let first_error = std::mem::take(&mut parser.errors).into_iter().next();
+    first_error.map_or(Ok(parser), Err)
+}
+
+/// Returns whether a variable sets keys, unless there is a configuration file.
+fn sets_keys(name: &str) -> bool {
+    [SERVERS, PORT, EXTRA].contains(&name) || KEYS.iter().any(|it| it.0 == name)
+}
+
+/// Returns the instruction that sets a key with a variable.
+fn instruction_for(key: &str, value: &str) -> String {
+    match KEYS.iter().find(|it| it.1 == key) {
+        Some((name, _)) => format!("set {name}={value}"),
+        None if key == "clientPort" => format!("set {PORT}={value}"),
+        None => format!("add {key}={value} to {EXTRA}"),
+    }
 }
 
 #[cfg(test)]
@@ -178,7 +291,10 @@ mod tests {
 
     fn load(variables: &[(&str, &str)]) -> Result<Config, String> {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        let environment = Environment(variables.iter().map(owned).collect());
+        let environment = Environment {
+            variables: variables.iter().map(owned).collect(),
+            mounts: Vec::new(),
+        };
         environment.load(&[]).map_err(|error| error.to_string())
     }
 
@@ -223,11 +339,27 @@ mod tests {
     }
 
     #[test]
+    fn the_client_port_has_a_default_unless_a_line_or_a_key_names_one() {
+        let port = |more: &[_]| {
+            let servers = (SERVERS, "server.1=a:1:2 server.2=b:1:2;4");
+            let config = load(&[&[servers, (SERVER_ID, "1")], more].concat());
+            config.unwrap().client_port
+        };
+        assert_eq!(port(&[]), Some(2181));
+        assert_eq!(port(&[(PORT, "2182")]), Some(2182));
+        assert_eq!(port(&[(PORT, "tcp://10.0.0.1:2182")]), Some(2181));
+        assert_eq!(port(&[(PORT, "2182"), (SERVER_ID, "2")]), Some(4));
+        assert_eq!(port(&[(PORT, "2182"), (EXTRA, "clientPort=5")]), Some(5));
+    }
+
+    #[test]
     fn an_error_names_its_variable() {
         for (name, value) in [
             ("ZOO_TICK_TIME", "soon"),
             (SERVER_ID, "-1"),
             (SERVERS, "server.1=a"),
+            (SERVERS, "a,b,c"),
+            (PORT, "65536"),
             ("JVMFLAGS", "-Dzookeeper.fips-mode=true"),
         ] {
             let error = load(&[(name, value)]).unwrap_err();

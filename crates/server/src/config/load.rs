@@ -75,6 +75,7 @@ impl Default for Parser {
             values: BTreeMap::new(),
             members: Draft::default(),
             given_id: None,
+            default_port: None,
             errors: Vec::new(),
             warnings: Vec::new(),
             misspelled: Vec::new(),
@@ -214,6 +215,10 @@ impl Parser {
         };
         let tick_time = Duration::from_millis(self.get_or("tickTime", 3000));
         let (my_id, members) = self.ensemble(&data_dir)?;
+        let has_port = self.text("clientPort").or(self.text("secureClientPort"));
+        if let (Some(port), None) = (self.default_port, has_port) {
+            self.set("clientPort", port.to_string());
+        }
         let mut config = Config {
             security: self.security()?,
             peers: self.peers(members.as_ref())?,

@@ -11,6 +11,7 @@ mod ensemble;
 mod environment;
 mod error;
 mod four_letter;
+mod image;
 pub mod jaas;
 mod keys;
 mod load;

@@ -18,6 +18,8 @@ pub(crate) struct Parser {
     pub(crate) members: Draft,
     /// The server id from the command line.
     pub(crate) given_id: Option<u64>,
+    /// The client port of a server for which no key and no server line names one.
+    pub(crate) default_port: Option<u16>,
     /// The errors in individual lines.
     pub(crate) errors: Vec<ConfigError>,
     pub(crate) warnings: Vec<String>,

@@ -13,6 +13,8 @@ pub(crate) struct Row {
     /// Other spellings of the first key.
     pub(crate) aliases: &'static [&'static str],
     pub(crate) kind: Kind,
+    /// The heading under which the reference page lists the row.
+    pub(crate) section: &'static str,
     /// Stores a validated value in its field. `None` if a function combines the key with others.
     pub(crate) store: Option<fn(&mut Config, &str)>,
     #[cfg(test)]
@@ -22,7 +24,6 @@ pub(crate) struct Row {
 /// The texts from which a test generates the reference page.
 #[cfg(test)]
 pub(crate) struct BookEntry {
-    pub(crate) section: &'static str,
     pub(crate) meaning: &'static str,
     pub(crate) default: &'static str,
     pub(crate) zookeeper: &'static str,
@@ -52,6 +53,7 @@ macro_rules! rows {
             names: &[$($name),+],
             aliases: &[$($alias)?],
             kind: $kind,
+            section: $section,
             $(store: {
                 let fits = $crate::config::row::fits($kind, |config| &config$(.$field)+);
                 assert!(fits, concat!("wrong kind for config", $(".", stringify!($field)),+));
@@ -63,7 +65,6 @@ macro_rules! rows {
             },)?
             #[cfg(test)]
             book: $crate::config::row::BookEntry {
-                section: $section,
                 meaning: concat!($($meaning),+),
                 default: $default,
                 zookeeper: $zookeeper,

@@ -13,8 +13,8 @@ use std::path::Path;
 fn book_tables_are_included_in_the_page() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/src/reference/keys.md");
     let page = fs::read_to_string(path).unwrap();
-    for rows in KEYS.chunk_by(|a, b| a.book.section == b.book.section) {
-        let section = rows[0].book.section.to_lowercase().replace(' ', "-");
+    for rows in KEYS.chunk_by(|a, b| a.section == b.section) {
+        let section = rows[0].section.to_lowercase().replace(' ', "-");
         let file = format!("keys-{section}.md");
         assert!(page.contains(&file), "keys.md does not include {file}");
         if let Some(directory) = std::env::var_os("BOOK_TABLES") {
