@@ -7,6 +7,7 @@ mod data;
 mod docs;
 mod ensemble;
 mod history;
+mod image;
 mod keygen;
 mod log;
 mod options;
@@ -186,6 +187,17 @@ fn parse_and_run() -> ExitCode {
     let command = || docs::with_groups(Arguments::command(), &GROUPS);
     let matches = with_all_positionals(command()).try_get_matches();
     let matches = matches.or_else(|_| command().try_get_matches());
+    if matches
+        .as_ref()
+        .is_err_and(|it| it.kind() == ErrorKind::InvalidSubcommand)
+        && let Some(first) = std::env::args_os().nth(1)
+        && !first.to_string_lossy().starts_with('-')
+        && first != "help"
+        && command().find_subcommand(first).is_none()
+        && let Some(code) = image::run_other_program()
+    {
+        return code;
+    }
     let arguments = matches.and_then(|it| parse(&it));
     let Arguments { command, global } = arguments.unwrap_or_else(|error| {
         // clap also returns the output of --help and --version as an error.

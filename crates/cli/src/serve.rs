@@ -1,6 +1,6 @@
 //! `keepright server`: loads the configuration and runs one server.
 
-use crate::log;
+use crate::{image, log};
 use keepright_server::RunError;
 use keepright_server::config::{Config, ConfigFile, Environment};
 use std::path::PathBuf;
@@ -21,10 +21,11 @@ Signals:
 Keys and certificates are reloaded automatically when their files change.
 
 Environment:
-  RUST_LOG       the log level, unless the configuration sets logLevel
-  NOTIFY_SOCKET  where to send readiness and watchdog notifications; systemd sets it
-  OTEL_*         export traces with OpenTelemetry
-  ZOO_*          without --config: ZOO_MY_ID, ZOO_SERVERS, ZOO_DATA_DIR, ZOO_CFG_EXTRA and others";
+  RUST_LOG        the log level, unless the configuration sets logLevel
+  KEEPRIGHT_USER  the id of the user who owns the data and runs the server, if root starts it
+  NOTIFY_SOCKET   where to send readiness and watchdog notifications; systemd sets it
+  OTEL_*          export traces with OpenTelemetry
+  ZOO_*           without --config: ZOO_MY_ID, ZOO_SERVERS, ZOO_DATA_DIR, ZOO_CFG_EXTRA and others";
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -52,12 +53,14 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         Some(path) => Config::load_with(path, &options.define),
         None => environment.load(&options.define),
     };
-    let mut config = load()?;
+    let mut config = environment.load_for_start(options.config.as_deref(), &options.define)?;
+    let missing_logs = crate::config_check::check_logs(&config)?;
+    image::leave_root(&config)?;
     config.awaits_snapshot = std::env::var_os(AWAITS_SNAPSHOT).is_some_and(|it| it == "1");
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }
-    if let Some(note) = crate::config_check::check_logs(&config)? {
+    if let Some(note) = missing_logs {
         tracing::warn!(%note, "recovery warning");
     }
     let on_hangup = || match load() {
@@ -84,7 +87,7 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         let error = keepright_platform::process::restart(&[(AWAITS_SNAPSHOT, value)]);
         tracing::error!(%error, "failed to restart");
     }
-    Ok(result?)
+    result.map_err(image::name_owner)
 }
 
 /// Replaces this process with one whose allocator reuses the memory of old snapshots.
