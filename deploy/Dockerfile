@@ -1,7 +1,7 @@
-# An image that contains only the static keepright binary, which runs as an unprivileged user.
+# An image that replaces the official ZooKeeper image: the static keepright binary and a few tools.
 #   docker build -f deploy/Dockerfile -t keepright:0.1.0 .
 #   docker run --rm -p 2181:2181 keepright:0.1.0
-# cargo xtask release replaces the stage `build` with a directory that has the binary.
+# cargo xtask release replaces the stages `build` and `tools` with directories.
 # Rust on Alpine builds for musl.
 FROM rust:1-alpine AS build
 RUN apk add --no-cache build-base
@@ -25,15 +25,28 @@ COPY --from=build-check /out/bin/check /out/bin/check-server /usr/local/bin/
 USER 10001:10001
 CMD ["check", "--help"]
 
+FROM debian:stable-slim AS tools
+RUN apt-get update && apt-get install -y --no-install-recommends busybox curl netcat-openbsd
+COPY deploy/image /image
+RUN /image/tools.sh /tools
+
 FROM scratch
+COPY --from=tools /tools/bin /bin
+COPY --from=tools /tools/etc /etc
+COPY --from=tools /tools/lib /lib
+COPY --from=tools /tools/lib64 /lib64
+COPY --from=tools /tools/usr /usr
+COPY --from=tools /tools/var /var
 COPY --from=build /out/keepright /keepright
-# A new volume inherits the owner of its directory. /datalog is used only if a volume is mounted.
-COPY --from=build --chown=10001:10001 /empty /data
-COPY --from=build --chown=10001:10001 /empty /datalog
-COPY --from=build --chown=10001:10001 /empty /tmp
-ENV PATH=/
-USER 10001:10001
-VOLUME /data
+# A new volume inherits the owner of its directory.
+COPY --from=build --chown=1000:1000 /empty /conf
+COPY --from=build --chown=1000:1000 /empty /data
+COPY --from=build --chown=1000:1000 /empty /datalog
+COPY --from=build --chown=1000:1000 /empty /tmp
+# Compose passes an anonymous volume on only to an image that declares it too.
+VOLUME /data /datalog
+# As in the official image, the server starts as root, takes over its volumes and becomes user 1000.
+ENV PATH=/bin:/ KEEPRIGHT_IMAGE=true KEEPRIGHT_USER=1000
 # The variables of the official ZooKeeper image. With ZOO_SERVERS, even if it is empty, the server
 # listens on all addresses.
 ENV ZOO_CONF_DIR=/conf ZOO_DATA_DIR=/data ZOO_SERVERS=""

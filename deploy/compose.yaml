@@ -6,6 +6,7 @@ x-server: &server
   image: keepright:0.1.0
   pull_policy: never
   restart: unless-stopped
+  user: "1000:1000"
   read_only: true
   cap_drop: [ALL]
 

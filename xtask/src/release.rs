@@ -41,7 +41,14 @@ impl Package {
 
 /// Writes all packages and their checksums to `directory`.
 pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> {
-    for tool in ["dpkg-deb", "python3", "npm"] {
+    for tool in [
+        "dpkg-deb",
+        "python3",
+        "npm",
+        "busybox",
+        "curl",
+        "nc.openbsd",
+    ] {
         ensure!(tools::exists(tool), "{tool} is missing; install it");
     }
     ensure!(
@@ -213,10 +220,11 @@ pub fn npm(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> 
     Ok(cmd!(sh, "npm pack --silent --pack-destination {out}").run()?)
 }
 
-/// Builds the image from `work/build`, which replaces the Dockerfile's stage of that name. The
-/// archive has Docker's format, because the OCI format cannot store a health check.
+/// Builds the image from `work/build` and `work/tools`, which replace the Dockerfile's stages of
+/// those names. The archive has Docker's format, because the OCI format has no health check.
 fn image(sh: &Shell, out: &Path, work: &Path, version: &str) -> Result<()> {
     cmd!(sh, "install -d -m 755 {work}/build/empty").run()?;
+    cmd!(sh, "deploy/image/tools.sh {work}/tools/tools").run()?;
     // Older builders also run the replaced stage, so they get only the last one.
     let stages = sh.read_file("deploy/Dockerfile")?;
     let last = stages
@@ -226,8 +234,9 @@ fn image(sh: &Shell, out: &Path, work: &Path, version: &str) -> Result<()> {
 
     let tag = format!("keepright:{version}");
     let archive = out.join(format!("keepright-{version}-image.tar"));
-    let context = format!("--build-context=build={}/build", work.display());
-    let build = ["build", "--quiet", &context, "--tag", &tag];
+    let [program, programs] =
+        ["build", "tools"].map(|name| format!("--build-context={name}={}/{name}", work.display()));
+    let build = ["build", "--quiet", &program, &programs, "--tag", &tag];
     if tools::exists("buildah") {
         let _isolation = sh.push_env("BUILDAH_ISOLATION", "chroot");
         // With a temporary store, no image remains on this machine.

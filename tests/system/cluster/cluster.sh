@@ -38,13 +38,17 @@ build_images() {
     local work=$CLUSTER/images binary=${KEEPRIGHT:-target/release/keepright}
     mkdir -p "$work"/{build/empty,build/out,keepright/libraries,pause}
     strip -o "$work/build/out/keepright" "$binary"
+    apt-get install -qq -y --no-install-recommends busybox curl netcat-openbsd
+    deploy/image/tools.sh "$work/tools/tools"
     for library in $(ldd "$binary" | grep -o '/[^ ]*'); do cp -L --parents "$library" "$work/keepright/libraries"; done
     { sed -n '/^FROM scratch/,$ p' deploy/Dockerfile; echo 'COPY libraries /'; } >"$work/keepright/Dockerfile"
     echo 'int pause(void); int main(void) { for (;;) pause(); }' | gcc -static -x c -o "$work/pause/pause" -
     printf 'FROM scratch\nCOPY pause /\nENTRYPOINT ["/pause"]\n' >"$work/pause/Dockerfile"
     local buildah=(buildah --storage-driver vfs --root "$work/store" --runroot "$work/run")
     for name in keepright pause; do
-        "${buildah[@]}" build -q --isolation chroot --format docker --build-context "build=$work/build" -t "$name" "$work/$name"
+        "${buildah[@]}" build -q --isolation chroot --format docker \
+            --build-context "build=$work/build" --build-context "tools=$work/tools" \
+            -t "$name" "$work/$name"
         "${buildah[@]}" push -q "$name" "docker-archive:$work/$name.tar:$name:0.1.0"
     done
 }

@@ -30,6 +30,7 @@ BUILDAH = "buildah --storage-driver vfs --root images --runroot run"
 @pytest.fixture(scope="module")
 def artifacts(static_keepright, tmp_path_factory):
     packages.debian("buildah")
+    packages.debian("image")
     directory = tmp_path_factory.mktemp("artifacts")
     run("cargo", "xtask", "release", directory, "--binary", static_keepright, cwd=ROOT)
     return directory
@@ -102,16 +103,16 @@ def test_image_and_compose(compose):
 
     def container(name, options=""):
         """Creates a container with a data volume, and returns the prefix of its commands."""
-        sh(f"{BUILDAH} from --name {name} {image} && install -d -o 10001 {name}")
-        # Otherwise buildah mounts an anonymous volume over this one.
-        sh(f"{BUILDAH} config --volume /data- {name}")
+        sh(f"{BUILDAH} from --name {name} {image} && install -d {name}")
+        # Otherwise buildah mounts an anonymous volume over those of the test.
+        sh(f"{BUILDAH} config --volume /data- --volume /datalog- {name}")
         return f"{BUILDAH} run --isolation chroot --volume $PWD/{name}:/data {options} {name} --"
 
-    sh("install -d -o 10001 datalog && ip address add 10.0.0.1/32 dev lo")
+    sh("install -d datalog && ip address add 10.0.0.1/32 dev lo")
     for name, options in [("alone", ""), ("split", "--volume $PWD/datalog:/datalog")]:
         run = container(name, options)
         if options:
-            sh("mount -t tmpfs -o uid=10001 tmpfs datalog")
+            sh("mount -t tmpfs tmpfs datalog")
         for command in ["create /kept text", "get /kept"]:
             process = start(f"{run} {server}")
             wait_for(f"{run} {health_check}")
@@ -119,7 +120,7 @@ def test_image_and_compose(compose):
             stop(process)
         log_dir = Path("datalog" if options else name, "version-2")
         owners = {log.stat().st_uid for log in log_dir.glob("log.*")}
-        assert owners == {10001}, sh(f"find {name} datalog; tail servers.log")
+        assert owners == {1000}, sh(f"find {name} datalog; tail servers.log")
 
     services = json.loads(sh(f"{compose} -f {COMPOSE_FILE} config --format json"))["services"]
     addresses = {name: f"10.1.0.{n}" for n, name in enumerate(services, 2)}

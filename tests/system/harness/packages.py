@@ -82,6 +82,7 @@ DEBIAN = {
         "go": "golang-go",
         "/usr/share/gocode/src/github.com/samuel": "golang-github-samuel-go-zookeeper-dev",
     },
+    "image": {"/bin/busybox": "busybox", "/usr/bin/curl": "curl", "nc.openbsd": "netcat-openbsd"},
     "jar": {
         "javac": "default-jdk-headless",
         "/usr/share/java/junit-jupiter-api.jar": "junit5",
