@@ -261,7 +261,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 .filter(|(id, _)| self.state.counts_toward_quorum(*id))
         };
         let configured = &self.zab.config.membership;
-        let voters = self.state.storage.history.voter_config(configured);
+        let voters = self.state.storage.voter_config(configured);
         mutant!(self.hooks, voters = commit_voters(configured));
         let has_quorum = |zxid: &Zxid| {
             let holders = acks().filter(|(_, acked)| acked >= zxid);
@@ -373,7 +373,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
     fn may_vote_at(&self, zxid: Zxid) -> bool {
         let history = &self.state.storage.history;
         let is_known = history.snapshot().zxid <= zxid && history.contains(zxid);
-        let voters = history.voter_config_at(&self.zab.config.membership, zxid);
+        let voters = self.zab.voter_config_at(self.state, zxid);
         !is_known || voters.votes(self.me)
     }
 

@@ -19,9 +19,13 @@ const MIN_CONSULTATION: Duration = Duration::from_secs(1);
 /// The membership, timeouts and limits of a server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Config {
-    /// The voters, the observers and the definition of a quorum. It applies until the history
-    /// contains a membership of its own.
+    /// The voters, the observers and the definition of a quorum in the configuration file. They
+    /// start a new ensemble. Afterwards they are only a
+    /// [request](crate::extensions::configuration_files).
     pub membership: Membership,
+    /// Whether clients may change the membership (`reconfigEnabled`). The file then requests
+    /// nothing once the history contains a reconfiguration.
+    pub reconfig_enabled: bool,
     /// The interval at which a server repeats its status, which also shows that it is alive.
     pub heartbeat: Duration,
     /// The time without a message after which a peer is considered failed (ZooKeeper's syncLimit).
@@ -135,6 +139,7 @@ impl Config {
             flow_control: Some(FlowControl::default()),
             strict_reconfig: true,
             elections: Elections::Held,
+            reconfig_enabled: false,
             membership,
         }
     }

@@ -54,7 +54,7 @@ impl<P: Payload> Step<'_, '_, P> {
         // An epoch that a voter cannot promise would make the leader depend on the others, whose
         // disks may hang. A voter that is unavailable now would end that epoch when it joins.
         let accepted = self.state.storage.accepted_epoch;
-        let voters = self.voter_config().voters();
+        let voters = self.zab.voters_for_discovery(self.state);
         let may_join = voters.difference(&self.state.rejected_peers());
         let statuses = may_join
             .iter()

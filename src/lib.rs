@@ -198,11 +198,12 @@ mod testing;
 pub use actor::{Out, Timer, Zab};
 pub use config::{Bootstrap, Config, Elections, Feature, FlowControl, Settings};
 pub use extensions::readiness::Readiness;
+pub use extensions::startup::{Admission, Refusal, Startup};
 pub use handler::{BroadcastHandler, Handler, LeaderHandler, Leads, LearnerHandler};
 pub use history::{
     Batch, Change, Corruption, Difference, DiskId, DiskState, DiskTable, Divergence, DurableMark,
-    EnsembleId, Entry, EpochRecord, Gap, History, Lineage, Payload, Run, Serializable, Snapshot,
-    StateSummary, Storage, VoterConfig, VoterInfo, lineage, retained,
+    EnsembleId, Entry, EpochRecord, Gap, History, Lineage, MembershipSource, Payload, Run,
+    Serializable, Snapshot, StateSummary, Storage, VoterConfig, VoterInfo, lineage, retained,
 };
 pub use inflow::{Early, Inflow};
 pub use keepright_types::mutant;

@@ -9,7 +9,7 @@
 use crate::actor::Zab;
 use crate::extensions::disk_identity::Disk;
 use crate::extensions::recovering::DiskGroups;
-use crate::history::{DiskId, History, Lineage, Payload, VoterConfig, VoterInfo};
+use crate::history::{DiskId, History, Lineage, MembershipSource, Payload, VoterConfig, VoterInfo};
 use crate::mutant;
 use crate::state::State;
 use crate::step::Step;
@@ -51,6 +51,11 @@ impl<P: Payload> Zab<P> {
         let own_disk = state.own_disk(me);
         let own = self.voter_info(&state.storage.history, &state.storage.lineage);
         let voters = own.voter_config().voters();
+        let participants: ServerSet = promises
+            .iter()
+            .map(|it| it.disk.server)
+            .chain([me])
+            .collect();
         let observers = observers(&own, promises);
         let promises = (promises.iter()).filter(|it| !observers.contains(it.disk.server));
 
@@ -75,8 +80,13 @@ impl<P: Payload> Zab<P> {
             let (mut disks, diverged): (Vec<_>, Vec<_>) =
                 behind.partition(|disk| may_follow(disk.server, source.server));
             disks.push(own_disk);
+            let awaited = self.awaited_membership(voter_info.voter_config(), voter_info.source);
+            let compatible =
+                || participants.difference(&diverged.iter().map(|it| it.server).collect());
+            let has_awaited = awaited.is_none_or(|it| it.is_quorum(&compatible()));
             let disks = DiskGroups::of(&disks, &voter_info.disks, &voters);
-            if let Some(plan) = self.count_promises(source.server, voter_info, disks) {
+            if has_awaited && let Some(plan) = self.count_promises(source.server, voter_info, disks)
+            {
                 return Some(plan);
             }
             if diverged.is_empty() {
@@ -169,7 +179,10 @@ impl<P: Payload> Zab<P> {
             history: facts.history,
         };
         let mut newer = (facts.history > state.summary()).then(|| facts.voter_info.clone());
-        if let Some(voter_info) = newer.as_mut().filter(|it| !it.has_membership) {
+        if let Some(voter_info) = newer
+            .as_mut()
+            .filter(|it| it.source == MembershipSource::File)
+        {
             // The leader would adopt the history, but not the peer's configuration file.
             voter_info.now = self.config.membership.clone();
         }
@@ -178,7 +191,7 @@ impl<P: Payload> Zab<P> {
 
     /// Returns the voters and disks that count for an epoch that starts with `history`.
     pub(crate) fn voter_info(&self, history: &History<P>, lineage: &Lineage) -> VoterInfo {
-        VoterInfo::of(self.voter_config_of(history), history, lineage)
+        VoterInfo::of(self.voter_config_of(history, lineage), history, lineage)
     }
 
     /// Returns whether `servers` are a quorum of each membership in `voters`. Any two quorums share

@@ -205,7 +205,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let config = &self.zab.config;
         let history = &self.state.storage.history;
         // A snapshot records one membership, so it cannot be taken during a reconfiguration.
-        let voters = history.voter_config_at(&config.membership, snapshot.zxid);
+        let voters = self.zab.voter_config_at(self.state, snapshot.zxid);
         let is_usable = snapshot.zxid > history.snapshot().zxid
             && snapshot.zxid <= self.state.committed
             && voters.next.is_none()

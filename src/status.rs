@@ -3,7 +3,7 @@
 //! Spec: `spec/protocol/election.md`.
 
 use crate::history::{DiskId, DiskState, EnsembleId, StateSummary, VoterInfo};
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,9 @@ pub struct Facts {
     pub committed: Zxid,
     /// The voters and disks that count for an epoch that starts with the server's history.
     pub voter_info: VoterInfo,
+    /// The membership that the server's file [requests](crate::extensions::configuration_files), if
+    /// it differs from the active one.
+    pub requested: Option<Membership>,
     /// Whether the server's disk holds all its promises.
     pub disk_state: DiskState,
     /// The identity of the server's disk.
@@ -258,4 +261,7 @@ pub enum TransferReason {
     /// The successor has a much shorter round trip to a quorum.
     #[error("it is much closer to a quorum")]
     Distance,
+    /// The successor's file has the member list that a quorum requests, and the leader's does not.
+    #[error("its configuration has the new member list")]
+    Members,
 }

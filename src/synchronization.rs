@@ -32,7 +32,8 @@ use keepright_types::{Epoch, ServerId, Zxid};
 
 /// The start of synchronization.
 impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
-    /// Makes the leader's history the initial history of `epoch`, and adopts the epoch.
+    /// Makes the leader's history the initial history of `epoch`, and adopts the epoch. The first
+    /// leader also stores the membership of its configuration file.
     pub(crate) fn begin_synchronization(
         &mut self,
         epoch: Epoch,
@@ -45,11 +46,6 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
             epoch,
             id: storage.epoch_id(self.me),
             after: initial,
-            voters: if storage.history.has_membership() {
-                ServerSet::EMPTY
-            } else {
-                self.voter_config().voters()
-            },
         };
         self.leader_mut().stage = Stage::Broadcast(Broadcast {
             epoch,
@@ -63,7 +59,10 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
             established: false,
         });
         let is_recovering = recovering.contains(self.me);
-        let whole = self.state.storage.lineage.begin(record);
+        let storage = &self.state.storage;
+        let membership = storage.initial_membership(&self.zab.config.membership);
+        let whole = storage.lineage.begin(record);
+        let whole = whole.with_initial_membership(membership.clone());
         let lineage = whole.newest(self.zab.config.remembered_epochs);
         let storage = self.storage_mut();
         storage.lineage = lineage;

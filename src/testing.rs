@@ -121,7 +121,7 @@ pub fn history(numbers: &[u8]) -> History<Numbers> {
 }
 
 /// Returns the record of an epoch that server 1 started after the zxid `after`.
-pub fn record(epoch: u32, after: Zxid, voters: &[u64]) -> EpochRecord {
+pub fn record(epoch: u32, after: Zxid) -> EpochRecord {
     EpochRecord {
         epoch: Epoch(epoch),
         id: EpochId {
@@ -129,6 +129,5 @@ pub fn record(epoch: u32, after: Zxid, voters: &[u64]) -> EpochRecord {
             incarnation: 7,
         },
         after,
-        voters: set(voters),
     }
 }

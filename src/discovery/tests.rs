@@ -109,7 +109,7 @@ fn non_voter_does_not_return_to_an_epoch_before_its_current_one() {
 /// Returns the report of a learner that has `txns` from the epoch 1 with this incarnation id. The
 /// leader has the transactions up to `common`.
 fn report(txns: &[u8], incarnation: u64, common: Zxid) -> Report<Numbers> {
-    let mut first = record(1, Zxid::ZERO, &[]);
+    let mut first = record(1, Zxid::ZERO);
     first.id.incarnation = incarnation;
     let last_zxid = at(txns.len() as u32);
     let difference = history(txns).difference(common, last_zxid);
@@ -236,7 +236,7 @@ fn history_of_a_non_voter_is_adopted_only_if_it_makes_that_server_a_voter() {
 
 #[test]
 fn reported_lineage_omits_epochs_without_transactions() {
-    let [first, next] = [record(1, Zxid::ZERO, &[1]), record(2, at(2), &[1])];
+    let [first, next] = [record(1, Zxid::ZERO), record(2, at(2))];
     let storage = crate::Storage {
         history: history(&[1, 2]),
         lineage: Lineage::of(vec![first.clone(), next]),
@@ -288,7 +288,7 @@ fn learner_does_not_return_the_data_that_its_leader_sent() {
 
 #[test]
 fn learner_stores_the_record_of_an_epoch_only_after_adopting_it() {
-    let records = [record(0, Zxid::ZERO, &[1]), record(1, at(7), &[1])];
+    let records = [record(0, Zxid::ZERO), record(1, at(7))];
     let stored = |current| {
         let mut server = with_epochs(1, current);
         receive_snapshot(&mut server, &records);
@@ -303,8 +303,8 @@ fn learner_stores_the_record_of_an_epoch_only_after_adopting_it() {
 #[test]
 fn learner_with_transactions_of_the_proposed_epoch_is_compatible() {
     let zxid = |epoch, counter| Zxid::new(Epoch(epoch), counter);
-    let previous = record(2, at(3), &[1, 2, 3]);
-    let proposed = record(3, zxid(2, 4), &[1, 2, 3]);
+    let previous = record(2, at(3));
+    let proposed = record(3, zxid(2, 4));
     let snapshot = Snapshot {
         zxid: zxid(3, 5),
         state: 3,

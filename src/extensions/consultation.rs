@@ -3,13 +3,14 @@
 //! A server that has missed a reconfiguration counts the wrong quorums. Together with a voter whose
 //! disk was rolled back, it can even start a second ensemble. Therefore:
 //!
-//! 1. A server is *outdated* if it lacks a transaction that a peer with other voters knows to be
-//!    committed. An outdated server is not a candidate, and no server votes for it. Every quorum
-//!    has a server with that transaction, so a better candidate exists.
+//! 1. A server is *outdated* if it lacks a transaction that a peer knows to be committed, and a
+//!    reconfiguration has given that peer other voters. An outdated server is not a candidate, and
+//!    no server votes for it. Every quorum has a server with that transaction, so a better
+//!    candidate exists.
 //! 2. After a start, a server with data casts no vote until it has the statuses of all its voters,
 //!    or until [`Config::consultation_wait`](crate::Config::consultation_wait) has passed.
 //! 3. A voter does not vote for a server that it does not know as a voter (ZOOKEEPER-3769), unless
-//!    that server has a more recent history with a membership.
+//!    that server has a more recent history with a reconfiguration.
 //!
 //! A server lists its vetoes in its status, so no candidate counts on a vote that it cannot get.
 //! These three rules never keep a server from an established leader. Safety depends on them only if
@@ -19,7 +20,7 @@
 
 use crate::actor::{Out, Zab};
 use crate::extensions::disk_identity::replaced_disks;
-use crate::history::{Change, EnsembleId, Payload};
+use crate::history::{Change, EnsembleId, MembershipSource, Payload};
 use crate::mutant;
 use crate::outcome::StepOutcome;
 use crate::state::State;
@@ -45,6 +46,7 @@ impl Facts {
     /// Returns whether these facts show that `other` is outdated.
     fn supersedes(&self, other: &Self) -> bool {
         self.may_belong_to(other.ensemble)
+            && self.voter_info.source == MembershipSource::Reconfiguration
             && self.committed > other.history.last_zxid
             && self.voters() != other.voters()
     }
@@ -86,6 +88,7 @@ impl<P: Payload> Zab<P> {
                 state.is_consulting()
                     || state.superseding_peer(&status.facts).is_some()
                     || !self.may_be_voter(me, state, peer, &status.facts)
+                    || self.would_start_other_ensemble(state, &status.facts)
             };
             state.repair.is_some()
                 || state.diverged.contains_key(&peer)
@@ -99,7 +102,12 @@ impl<P: Payload> Zab<P> {
     /// non-voter accepts every peer, and the peer decides whether that vote counts.
     fn may_be_voter(&self, me: ServerId, state: &State<P>, peer: ServerId, facts: &Facts) -> bool {
         let voters = self.voter_config(state);
-        let may_be_added = facts.voter_info.has_membership && facts.history > state.summary();
+        let may_be_added = facts.history > state.summary()
+            && match facts.voter_info.source {
+                MembershipSource::File => false,
+                MembershipSource::FirstEpoch => !state.storage.has_membership(),
+                MembershipSource::Reconfiguration => true,
+            };
         let is_valid = voters.votes(peer) || may_be_added || !voters.votes(me);
         mutant!(self.hooks, is_valid = vote_is_valid(voters.votes(me)));
         is_valid
@@ -151,11 +159,15 @@ impl<P: Payload> State<P> {
     }
 
     /// Returns a peer whose status shows that the server with these `facts` is outdated. The status
-    /// may have expired, because a commit is permanent.
+    /// of a voter may have expired, because a commit is permanent. A non-member that has stopped
+    /// must not prevent an election.
     pub fn superseding_peer(&self, facts: &Facts) -> Option<ServerId> {
         let mut statuses = self.election.statuses.iter();
-        let found = statuses
-            .find(|(peer, it)| !self.diverged.contains_key(peer) && it.facts.supersedes(facts));
+        let found = statuses.find(|(peer, it)| {
+            it.facts.supersedes(facts)
+                && !self.diverged.contains_key(peer)
+                && (facts.voters().contains(**peer) || self.status_of(**peer).is_some())
+        });
         found.map(|(peer, _)| *peer)
     }
 

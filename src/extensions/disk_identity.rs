@@ -81,13 +81,6 @@ impl<P: Payload> Step<'_, '_, P> {
         if id == DiskId::NONE || table.get(self.me) == Some(id) {
             return;
         }
-        // A voter that the operator has just added to the configuration had no earlier disk.
-        let is_added = self.is_voter(self.me)
-            && !storage.history.has_membership()
-            && storage
-                .lineage
-                .last()
-                .is_some_and(|it| !it.voters.contains(self.me));
         let related = Vec::from_iter(table.iter().filter(|(_, disk)| disk.has_origin_of(id)));
         self.storage_mut().disk_id = match related[..] {
             // A forced recovery has discarded the table.
@@ -95,7 +88,6 @@ impl<P: Payload> Step<'_, '_, P> {
             // The directory is back at its server, and has not joined under another one.
             [(server, recorded)] if server == self.me => recorded,
             _ if related.iter().all(|(_, disk)| *disk != id) => id,
-            _ if is_added => DiskId::new(storage.incarnation),
             _ => id.for_copy(storage.incarnation),
         };
     }

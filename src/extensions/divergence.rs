@@ -94,21 +94,14 @@ impl<P: Payload> Step<'_, '_, P> {
         ours.may_follow(HistoryId { lineage, last }, self.known_committed())
     }
 
-    /// Returns the highest zxid that this server knows to be committed. A server that wrote its
-    /// last transaction while it was a quorum by itself has committed its entire history.
+    /// Returns the highest zxid that this server knows to be committed. A server that is a quorum
+    /// by itself has committed its entire history.
     pub(crate) fn known_committed(&self) -> Zxid {
         let storage = &self.state.storage;
-        let last = storage.end();
-        let record = storage.lineage.epoch_of(last);
-        // The lineage records no weights, so those of the configuration apply.
-        let (me, configured) = (ServerSet::of(self.me), &self.zab.config.membership);
-        let was_quorum = record.is_some_and(|it| {
-            it.voters == me || (it.voters == configured.voters && configured.is_quorum(&me))
-        });
-        if was_quorum && !storage.history.has_membership() {
-            last
+        if storage.has_membership() && self.is_quorum_with_me(&ServerSet::EMPTY) {
+            storage.end()
         } else {
-            self.state.committed
+            self.state.committed.max(self.state.evidently_committed())
         }
     }
 }

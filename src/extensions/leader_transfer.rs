@@ -23,7 +23,9 @@ use crate::status::{
     DiskHealth, Facts, Fitness, LeaderTransfer, Placement, RoundTrips, Status, TransferReason,
 };
 use crate::step::Step;
-use TransferReason::{Behind, Distance, Priority, Requested, SlowDisk, StalledDisk, Stopping};
+use TransferReason::{
+    Behind, Distance, Members, Priority, Requested, SlowDisk, StalledDisk, Stopping,
+};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use std::cmp::Reverse;
@@ -272,7 +274,14 @@ impl<P: Payload> Step<'_, '_, P> {
         self.zab.config.leader_transfer_wait?;
         let state = &**self.state;
         let own = self.zab.facts(state);
-        let reason = status.facts.advantage_over(&own)?;
+        // Only a server that has a member list in its file can propose it.
+        let agreed = self.zab.agreed_request(self.me, state);
+        let has_list = |it: &Facts| agreed.is_some_and(|list| it.presents(list));
+        let reason = match (has_list(&own), has_list(&status.facts)) {
+            (false, true) => Members,
+            (true, false) => return None,
+            (false, false) | (true, true) => status.facts.advantage_over(&own)?,
+        };
         let healthy = state.servers_with_disk(self.me, |it| it == DiskHealth::Healthy);
         let ready = self.zab.up_to_date_servers(state, self.me);
         let ready = ready.intersection(&healthy);
@@ -286,7 +295,8 @@ impl<P: Payload> Step<'_, '_, P> {
             && stranded.is_empty()
             && state.transferring.difference(&state.learners()).is_empty()
             && self.voter_config().next.is_none();
-        (is_harmless && (reason == SlowDisk || !state.election.is_pinned)).then_some(reason)
+        let is_due = matches!(reason, SlowDisk | Members) || !state.election.is_pinned;
+        (is_harmless && is_due).then_some(reason)
     }
 
     /// Returns whether a quorum is not ahead of the sender of `status`, which therefore has every

@@ -117,6 +117,7 @@ impl<P: Payload> Zab<P> {
             history: storage.summary(),
             committed: state.committed.max(state.evidently_committed()),
             voter_info: self.voter_info(&storage.history, &storage.lineage),
+            requested: self.requested_membership(state).cloned(),
             disk_state: storage.disk_state,
             disk_id: storage.disk_id,
             disk_health: state.disk_health,

@@ -12,6 +12,7 @@
 //! | A replaced server returns with its old disk. | [`disk_identity`] |
 //! | Empty servers could start a second ensemble. | [`bootstrap`] |
 //! | Servers are added or removed. | [`reconfiguration`], [`readiness`] |
+//! | An operator edits the member list in the files. | [`configuration_files`], [`startup`] |
 //! | A server has missed a change of the membership. | [`consultation`] |
 //! | Only some servers can reach each other. | [`links`] |
 //! | Another server would be a better leader. | [`leader_transfer`] |
@@ -21,6 +22,7 @@
 
 pub mod backstop;
 pub mod bootstrap;
+pub mod configuration_files;
 pub mod consultation;
 pub mod disk_identity;
 pub mod divergence;
@@ -31,4 +33,5 @@ pub mod readiness;
 pub mod reconfiguration;
 pub mod recovering;
 pub mod repair;
+pub mod startup;
 pub mod state_transfer;

@@ -71,6 +71,16 @@ impl<P: Payload> Zab<P> {
         let ready = ready.difference(&broadcast.unconfirmed);
         running.union(&ServerSet::of(me)).difference(&ready)
     }
+
+    /// Returns whether the leader `me` may propose the membership `next` now. A proposal that
+    /// changes only addresses need not wait, because it cannot make the ensemble weaker.
+    pub(crate) fn is_ready_for(&self, me: ServerId, state: &State<P>, next: &Membership) -> bool {
+        let up_to_date = self.up_to_date_servers(state, me);
+        let catching_up = self.catching_up_servers(state, me);
+        !self.config.strict_reconfig
+            || next == self.voter_config(state).now
+            || Readiness::of(next, me, up_to_date, catching_up) == Readiness::Ready
+    }
 }
 
 impl<P: Payload> State<P> {
@@ -87,16 +97,6 @@ impl<P: Payload> State<P> {
 }
 
 impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
-    /// Returns whether it may propose the membership `next` now. A proposal that changes
-    /// only addresses need not wait, because it cannot make the ensemble weaker.
-    pub(crate) fn is_ready_for(&self, next: &Membership) -> bool {
-        let up_to_date = self.zab.up_to_date_servers(self.state, self.me);
-        let catching_up = self.zab.catching_up_servers(self.state, self.me);
-        !self.zab.config.strict_reconfig
-            || next == self.voter_config().now
-            || Readiness::of(next, self.me, up_to_date, catching_up) == Readiness::Ready
-    }
-
     /// Records whether a learner that has acknowledged `zxid` is still recovering. Call
     /// this before the Ack itself is recorded.
     pub(crate) fn record_recovery(&mut self, peer: ServerId, zxid: Zxid, is_recovering: bool) {

@@ -11,14 +11,15 @@
 //! ([`Zab::deliverable`]).
 //!
 //! A server always uses the membership at the end of its own history, whether that is committed or
-//! not. The configured membership applies only until the history contains one.
+//! not. The first leader stores the initial membership in the lineage, so this holds from the first
+//! epoch on.
 //!
 //! Spec: `spec/extensions/reconfiguration.md`. Departs from ZooKeeper: D44 in
 //! `spec/deviations.toml`.
 
 use crate::actor::Zab;
 use crate::handler::BroadcastHandler;
-use crate::history::{Change, History, Payload, VoterConfig};
+use crate::history::{Change, History, Lineage, Payload, VoterConfig};
 use crate::mutant;
 use crate::outcome::Ignored;
 use crate::state::State;
@@ -28,14 +29,25 @@ use keepright_types::{ServerId, Zxid};
 impl<P: Payload> Zab<P> {
     /// Returns the voter configuration that a server uses in this state.
     pub fn voter_config<'a>(&'a self, state: &'a State<P>) -> VoterConfig<'a> {
-        self.voter_config_of(&state.storage.history)
+        self.voter_config_of(&state.storage.history, &state.storage.lineage)
     }
 
-    /// Returns the voter configuration that a server with this history uses.
-    pub(crate) fn voter_config_of<'a>(&'a self, history: &'a History<P>) -> VoterConfig<'a> {
-        let voters = history.voter_config(&self.config.membership);
+    /// Returns the voter configuration that a server with this history and lineage uses.
+    pub(crate) fn voter_config_of<'a>(
+        &'a self,
+        history: &'a History<P>,
+        lineage: &'a Lineage,
+    ) -> VoterConfig<'a> {
+        let initial = lineage.initial_membership();
+        let voters = history.voter_config(initial.unwrap_or(&self.config.membership));
         mutant!(self.hooks, voters = voter_config());
         voters
+    }
+
+    /// Returns the voter configuration after the transaction `end` of a server's history.
+    pub(crate) fn voter_config_at<'a>(&'a self, state: &'a State<P>, end: Zxid) -> VoterConfig<'a> {
+        let initial = state.storage.initial_membership(&self.config.membership);
+        state.storage.history.voter_config_at(initial, end)
     }
 
     /// Returns the last zxid that the service may apply and acknowledge. This is the commit point,
@@ -47,7 +59,7 @@ impl<P: Payload> Zab<P> {
     pub fn deliverable(&self, state: &State<P>) -> Zxid {
         let history = &state.storage.history;
         let committed = state.committed;
-        let voters = history.voter_config_at(&self.config.membership, committed);
+        let voters = self.voter_config_at(state, committed);
         let before_proposal = |(proposed, _): (Zxid, _)| history.floor(Zxid(proposed.0 - 1));
         voters.next.and_then(before_proposal).unwrap_or(committed)
     }
@@ -72,7 +84,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         match P::change(txn) {
             Some(Change::Activate) => Err(Ignored::MembershipChanging),
             Some(Change::Propose(_)) if is_changing() => Err(Ignored::MembershipChanging),
-            Some(Change::Propose(next)) if !self.is_ready_for(&next) => {
+            Some(Change::Propose(next)) if !self.zab.is_ready_for(self.me, self.state, &next) => {
                 Err(Ignored::VotersNotReady)
             }
             Some(Change::Propose(_)) | None => Ok(()),
@@ -82,9 +94,9 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     /// Activates a proposed membership if it is committed. Returns the handler if the epoch
     /// continues.
     pub(crate) fn activate_membership(self) -> Option<Self> {
-        let history = &self.state.storage.history;
+        let storage = &self.state.storage;
         let committed = self.state.committed;
-        if let Some((proposed, _)) = history.voter_config(&self.zab.config.membership).next
+        if let Some((proposed, _)) = storage.voter_config(&self.zab.config.membership).next
             && proposed <= committed
             && let Some(activation) = P::activation()
         {
@@ -97,7 +109,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     pub(crate) fn is_removed(&self) -> bool {
         let history = &self.state.storage.history;
         let committed = self.state.committed;
-        let voters = history.voter_config(&self.zab.config.membership);
+        let voters = self.state.storage.voter_config(&self.zab.config.membership);
         let is_committed = history.changes().iter().all(|(zxid, _)| *zxid <= committed);
         voters.next.is_none() && is_committed && !voters.now.voters.contains(self.me)
     }

@@ -5,8 +5,8 @@
 //! and a committed transaction could be lost. Therefore:
 //!
 //! 1. An epoch starts only with a quorum of servers whose disks hold all their promises. The
-//!    exceptions are the first start of an ensemble (see [`bootstrap`](super::bootstrap)), a change
-//!    of its configured members, and intact servers that share a member with every quorum.
+//!    exceptions are the first start of an ensemble (see [`bootstrap`](super::bootstrap)), a forced
+//!    recovery, and intact servers that share a member with every quorum.
 //! 2. The leader synchronizes a recovering voter normally, but does not count its Acks.
 //! 3. The voter counts again when a transaction that was proposed after it caught up has been
 //!    committed without it. An intact quorum has then followed this leader since the loss, so no
@@ -91,17 +91,14 @@ impl<P: Payload> Zab<P> {
         // disks may count. At least one disk must not be wiped: with `db.autocreate=false`, the
         // operator has to declare a server as new.
         let is_complete = voters.difference(&all).is_empty() && all != disks.wiped;
-        // New disks also count if the configured voters have changed and a majority of the previous
-        // voters takes part with their data. This lets a single server grow into an ensemble.
-        let previous = voter_info.last_voters.as_ref().filter(|it| **it != voters);
-        let resized = previous.filter(|previous| trusted.is_majority_of(previous));
         // An operator has just created this ensemble from the data of another one, and has reset
         // the other servers. They have made no promise to this ensemble.
-        let is_forced = resized.is_some() && voter_info.is_forced;
-        let may_be_new = is_bootstrap || resized.is_some();
-        let mut counted = if (may_be_new && is_complete) || is_forced {
+        let is_forced = voter_info
+            .restored_on
+            .is_some_and(|it| trusted.contains(it));
+        let mut counted = if (is_bootstrap && is_complete) || is_forced {
             all.clone()
-        } else if may_be_new {
+        } else if is_bootstrap {
             trusted.union(&disks.new)
         } else {
             trusted.clone()
@@ -110,10 +107,9 @@ impl<P: Payload> Zab<P> {
         // If the other voters are not a quorum, every past quorum included a trusted server, which
         // still has its promises and transactions. The empty disks have then lost nothing that
         // matters. This is the case if one of two voters is wiped.
-        let others = |voters: &ServerSet| voters.difference(&trusted);
         let mut memberships = voter_config.memberships();
-        let is_in_every_quorum = memberships.all(|one| !one.is_quorum(&others(&one.voters)))
-            && previous.is_none_or(|previous| !others(previous).is_majority_of(previous));
+        let is_in_every_quorum =
+            memberships.all(|it| !it.is_quorum(&it.voters.difference(&trusted)));
         if is_in_every_quorum && !self.is_quorum(voter_config, &counted) {
             counted = all.clone();
         }

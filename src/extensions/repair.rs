@@ -67,7 +67,7 @@ impl<P: Payload> Zab<P> {
     /// The result is only a report. The server `me` keeps asking, because a copy may return.
     pub fn lost(&self, me: ServerId, state: &State<P>) -> Option<Vec<Gap>> {
         let repair = state.repair()?;
-        let voters = self.voter_config_of(&repair.storage.history);
+        let voters = repair.storage.voter_config(&self.config.membership);
         let peers = voters.voters().union(&state.links().unwrap_or_default());
         let is_durable = !repair.has_unsaved_parts && state.pending.is_empty();
         if !is_durable || !repair.has_exhausted(me, &peers) {
@@ -142,7 +142,7 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     fn known_members(&self, repair: &Repair<P>) -> ServerSet {
-        let config = self.zab.voter_config_of(&repair.storage.history);
+        let config = repair.storage.voter_config(&self.zab.config.membership);
         config.voters().union(&config.observers())
     }
 
@@ -262,12 +262,11 @@ impl<P: Payload> Step<'_, '_, P> {
     fn without_uncommitted_tail(&self) -> Option<Storage<P>> {
         let repair = self.state.repair()?;
         let own = &repair.storage;
-        let epoch = epoch_of_tail(own)?;
-        let config = self.zab.voter_config_of(&own.history);
-        let has_same_voters = own.history.has_membership() || epoch.voters == config.voters();
+        epoch_of_tail(own)?;
+        let config = own.voter_config(&self.zab.config.membership);
         let mut memberships = config.memberships();
-        let is_uncommitted = has_same_voters
-            && memberships.all(|it| !it.is_quorum(&it.voters.difference(&repair.behind)));
+        let is_uncommitted =
+            memberships.all(|it| !it.is_quorum(&it.voters.difference(&repair.behind)));
         let servers = self
             .known_members(repair)
             .union(&self.repair_sources(repair));

@@ -8,19 +8,16 @@
 //! [`Lineage`] that lists its epochs. [`HistoryId::may_follow`] compares two lineages and decides
 //! whether one history may be truncated to match the other without losing an acknowledged write.
 //!
-//! A lineage remembers only the newest epochs, and those in which the voters have changed. Its
-//! [`EnsembleId`] distinguishes histories with different origins, however old those are.
+//! A lineage remembers only the newest epochs. Its [`EnsembleId`] and its initial membership
+//! distinguish histories with different origins, however old those are.
 //!
 //! Spec: `spec/extensions/lineage.md`.
 
 use super::disks::DiskTable;
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, EpochId, Zxid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-/// The number of changes of the configured voters that a lineage keeps before its newest epochs.
-const REMEMBERED_VOTER_CHANGES: usize = 16;
 
 /// The identity of an ensemble, like etcd's cluster id. It is the number and the id of the epoch
 /// that started the ensemble. Every later epoch inherits it.
@@ -58,10 +55,6 @@ pub struct EpochRecord {
     pub id: EpochId,
     /// The last zxid of the epoch's initial history.
     pub after: Zxid,
-    /// The configured voters when the epoch started. The set is empty if the initial history
-    /// contains a membership, because the history then determines the voters and the configuration
-    /// does not.
-    pub voters: ServerSet,
 }
 
 impl EpochRecord {
@@ -79,13 +72,19 @@ impl EpochRecord {
 /// The ensemble to which a history belongs, and the newest epochs that have transactions in it,
 /// oldest first. They are followed by the current epoch, which may have none yet.
 ///
-/// Older records remain where the voters have changed. Each also stands for the forgotten epochs
-/// that follow it, which had the same voters. The [`after`](EpochRecord::after) of the next record
-/// states where those end.
-///
-/// A lineage also contains the [`DiskTable`], which thus accompanies the history wherever it goes.
+/// A lineage also contains the initial membership and the [`DiskTable`], which thus accompany the
+/// history wherever it goes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Lineage(Arc<(EnsembleId, Vec<EpochRecord>, DiskTable)>);
+pub struct Lineage(Arc<Parts>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+struct Parts {
+    ensemble: EnsembleId,
+    is_restored: bool,
+    initial_membership: Option<Membership>,
+    records: Vec<EpochRecord>,
+    disks: DiskTable,
+}
 
 /// Evidence that one history must not be truncated to match another.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -107,9 +106,9 @@ pub enum Reason {
     DuplicateEpoch(Epoch),
     /// Truncation would remove transactions that are known to be committed, up to this zxid.
     Committed(Zxid),
-    /// After their common prefix, the histories were written by these two sets of voters, whose
-    /// majorities need not intersect. Both may have been acknowledged to clients.
-    DisjointQuorums(ServerSet, ServerSet),
+    /// The same data has started two ensembles, with these two sets of voters. Both may have
+    /// acknowledged writes to clients.
+    OtherVoters(ServerSet, ServerSet),
     /// The histories belong to these two different ensembles.
     OtherEnsemble(EnsembleId, EnsembleId),
 }
@@ -142,9 +141,9 @@ impl std::fmt::Display for Divergence {
                 "truncation would lose transactions committed up to {}",
                 show(zxid)
             ),
-            Reason::DisjointQuorums(one, two) => write!(
+            Reason::OtherVoters(one, two) => write!(
                 f,
-                "one was written by the voters {one:?}, the other by {two:?}"
+                "one has started with the voters {one:?}, the other with {two:?}"
             ),
             Reason::OtherEnsemble(one, two) => {
                 write!(
@@ -159,7 +158,7 @@ impl std::fmt::Display for Divergence {
 impl Lineage {
     /// Creates a lineage without an ensemble id from its records, oldest first.
     pub fn of(records: Vec<EpochRecord>) -> Self {
-        Self(Arc::new((EnsembleId::NONE, records, DiskTable::default())))
+        Self::default().with_records(records)
     }
 
     /// Creates the lineage of a new ensemble whose first epoch is `record`. Servers that pass the
@@ -170,36 +169,60 @@ impl Lineage {
 
     /// Returns the ensemble id, even if it is not binding yet; see [`HistoryId::ensemble`].
     pub fn ensemble(&self) -> EnsembleId {
-        self.0.0
+        self.0.ensemble
     }
 
-    /// Returns the same records with another ensemble id.
-    pub fn with_ensemble(&self, ensemble: EnsembleId) -> Self {
-        Self(Arc::new((
-            ensemble,
-            self.records().to_vec(),
-            self.disks().clone(),
-        )))
+    /// Returns whether an operator has created the ensemble's first epoch from the data of another
+    /// ensemble.
+    pub fn is_restored(&self) -> bool {
+        self.0.is_restored
     }
 
-    /// Returns a lineage of the same ensemble with other records.
-    pub fn with_records(&self, records: Vec<EpochRecord>) -> Self {
-        Self(Arc::new((self.ensemble(), records, self.disks().clone())))
-    }
-
-    /// Returns the same lineage with another disk table.
-    pub fn with_disks(&self, disks: DiskTable) -> Self {
-        Self(Arc::new((self.ensemble(), self.records().to_vec(), disks)))
+    /// Returns the membership before the first reconfiguration, which the first leader has taken
+    /// from its configuration file. An empty, imported or restored history has none yet.
+    pub fn initial_membership(&self) -> Option<&Membership> {
+        self.0.initial_membership.as_ref()
     }
 
     /// Returns the disks of the servers.
     pub fn disks(&self) -> &DiskTable {
-        &self.0.2
+        &self.0.disks
     }
 
     /// Returns the records, oldest first.
     pub fn records(&self) -> &[EpochRecord] {
-        &self.0.1
+        &self.0.records
+    }
+
+    /// Returns the same records with another ensemble id.
+    pub fn with_ensemble(&self, ensemble: EnsembleId) -> Self {
+        self.with(|it| it.ensemble = ensemble)
+    }
+
+    /// Returns the same lineage, marked as [restored](Self::is_restored).
+    pub fn restored(&self) -> Self {
+        self.with(|it| it.is_restored = true)
+    }
+
+    /// Returns the same lineage with another initial membership.
+    pub fn with_initial_membership(&self, membership: Membership) -> Self {
+        self.with(|it| it.initial_membership = Some(membership))
+    }
+
+    /// Returns a lineage of the same ensemble with other records.
+    pub fn with_records(&self, records: Vec<EpochRecord>) -> Self {
+        self.with(|it| it.records = records)
+    }
+
+    /// Returns the same lineage with another disk table.
+    pub fn with_disks(&self, disks: DiskTable) -> Self {
+        self.with(|it| it.disks = disks)
+    }
+
+    fn with(&self, change: impl FnOnce(&mut Parts)) -> Self {
+        let mut parts = Parts::clone(&self.0);
+        change(&mut parts);
+        Self(Arc::new(parts))
     }
 
     /// Returns the newest record.
@@ -219,23 +242,14 @@ impl Lineage {
         if ensemble == EnsembleId::NONE && record.id != EpochId::NONE {
             (ensemble.epoch, ensemble.founder) = (record.epoch, record.id);
         }
-        Self(Arc::new((ensemble, records, self.disks().clone())))
+        self.with(|it| (it.ensemble, it.records) = (ensemble, records))
     }
 
-    /// Returns the newest record, at most `earlier` records before it, and the older records in
-    /// which the voters have changed. Without those, a server that has run standalone for many
-    /// epochs would appear to continue the history of its ensemble.
+    /// Returns the newest record, and at most `earlier` records before it.
     pub fn newest(&self, earlier: usize) -> Self {
-        let excess = self
-            .records()
-            .len()
-            .saturating_sub(1)
-            .saturating_sub(earlier);
-        let (old, recent) = self.records().split_at(excess);
-        let mut changes = old.to_vec();
-        changes.dedup_by(|later, first| later.voters == first.voters);
-        let forgotten = changes.len().saturating_sub(REMEMBERED_VOTER_CHANGES);
-        self.with_records([&changes[forgotten..], recent].concat())
+        let records = self.records();
+        let excess = records.len().saturating_sub(1).saturating_sub(earlier);
+        self.with_records(records[excess..].to_vec())
     }
 
     /// Returns the records of the epochs that have transactions in a history that ends at `last`.
@@ -255,8 +269,7 @@ impl Lineage {
         self.with_records(records.cloned().collect())
     }
 
-    /// Returns the record of the epoch that wrote the transaction `zxid`. If that epoch has no
-    /// record, returns the last one before it.
+    /// Returns the record of the epoch that wrote the transaction `zxid`, unless it is forgotten.
     #[inline]
     pub fn epoch_of(&self, zxid: Zxid) -> Option<&EpochRecord> {
         self.records()
@@ -272,12 +285,6 @@ impl Lineage {
         let ends = ends.chain([last]).map(move |end| end.min(last));
         let spans = self.records().iter().zip(ends);
         spans.filter(|(record, end)| record.after < *end)
-    }
-
-    /// Returns the epoch of the first transaction after `zxid` in a history that ends at `last`.
-    fn epoch_after(&self, zxid: Zxid, last: Zxid) -> Option<&EpochRecord> {
-        let mut spans = self.spans(last);
-        spans.find(|(_, end)| *end > zxid).map(|(record, _)| record)
     }
 }
 
@@ -303,30 +310,30 @@ impl<'a> HistoryId<'a> {
         (id != EnsembleId::NONE && is_used).then_some(id)
     }
 
+    /// Returns whether the last transaction is the one with which an operator has restored the data.
+    pub(crate) fn is_just_restored(self) -> bool {
+        self.lineage.is_restored() && self.last.epoch() == self.lineage.ensemble().epoch
+    }
+
+    /// Returns the initial membership if a transaction was written under it. Until then, the first
+    /// epoch may fail, and a leader with another file may store another one.
+    fn initial_membership(self) -> Option<&'a Membership> {
+        let is_used = self.lineage.epoch_of(self.last).is_some() && !self.is_just_restored();
+        self.lineage.initial_membership().filter(|_| is_used)
+    }
+
     fn spans(self) -> impl Iterator<Item = (&'a EpochRecord, Zxid)> {
         self.lineage.spans(self.last)
     }
 
     /// Returns whether `record` can describe an epoch of this history that the lineage omits.
     fn may_have_forgotten(self, record: &EpochRecord) -> bool {
-        let earlier = self.spans().filter(|(own, _)| own.epoch <= record.epoch);
-        match earlier.last() {
-            // The maximum zxid stands for the unknown end of a leader's current epoch.
-            Some((_, Zxid(u64::MAX))) => false,
-            Some((own, end)) => {
-                own.epoch < record.epoch
-                    && record.epoch <= end.epoch()
-                    && own.voters == record.voters
-            }
-            None => self
-                .spans()
-                .next()
-                .is_some_and(|(oldest, _)| record.epoch <= oldest.after.epoch()),
-        }
+        let oldest = self.spans().next();
+        oldest.is_some_and(|(oldest, _)| record.epoch <= oldest.after.epoch())
     }
 
     /// Returns the last zxid that both histories can have in common, or `None` if a lineage is
-    /// missing. Epochs that a lineage has forgotten are compared only by their zxids and voters.
+    /// missing. Epochs that a lineage has forgotten are compared only by their zxids.
     fn common_prefix(self, other: Self) -> Option<Zxid> {
         let shorter = self.last.min(other.last);
         if shorter > Zxid::ZERO {
@@ -393,7 +400,20 @@ impl<'a> HistoryId<'a> {
                 other: other.last,
             });
         }
-        let Some(common) = self.common_prefix(other) else {
+        let common = self.common_prefix(other);
+        if let (Some(ours), Some(theirs)) = (
+            self.initial_membership(),
+            other.lineage.initial_membership(),
+        ) && !ours.has_quorums_of(theirs)
+        {
+            return Err(Divergence {
+                reason: Reason::OtherVoters(ours.voters.clone(), theirs.voters.clone()),
+                common: common.unwrap_or_default(),
+                last: self.last,
+                other: other.last,
+            });
+        }
+        let Some(common) = common else {
             return Ok(()); // There is no evidence of a divergence, so rely on zxids as Zab does.
         };
         let diverge = |reason| {
@@ -414,25 +434,8 @@ impl<'a> HistoryId<'a> {
         if common < committed {
             return diverge(Reason::Committed(committed));
         }
-        let after = |history: Self| history.lineage.epoch_after(common, history.last);
-        match (after(self), after(other)) {
-            (Some(ours), Some(theirs)) if disjoint_quorums(&ours.voters, &theirs.voters) => {
-                diverge(Reason::DisjointQuorums(
-                    ours.voters.clone(),
-                    theirs.voters.clone(),
-                ))
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
-}
-
-/// Returns whether a majority of `one` and a majority of `other` can be disjoint. Returns false if
-/// either set is empty, which means that the voters were not recorded.
-fn disjoint_quorums(one: &ServerSet, other: &ServerSet) -> bool {
-    let majority = |set: &ServerSet| set.len() / 2 + 1;
-    let known = !one.is_empty() && !other.is_empty();
-    known && majority(one) + majority(other) <= one.union(other).len()
 }
 
 #[cfg(test)]
@@ -440,9 +443,7 @@ mod tests {
     use super::*;
     use keepright_types::ServerId;
 
-    const ALL: [u64; 3] = [1, 2, 3];
-
-    fn record(epoch: u32, incarnation: u64, after: Zxid, voters: &[u64]) -> EpochRecord {
+    fn record(epoch: u32, incarnation: u64, after: Zxid) -> EpochRecord {
         EpochRecord {
             epoch: Epoch(epoch),
             id: EpochId {
@@ -450,7 +451,6 @@ mod tests {
                 incarnation,
             },
             after,
-            voters: voters.iter().copied().map(ServerId).collect(),
         }
     }
 
@@ -469,20 +469,20 @@ mod tests {
 
     #[test]
     fn prefix_may_follow() {
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let later = [first.clone(), record(2, 8, at(1, 3), &ALL)];
+        let first = record(1, 7, Zxid::ZERO);
+        let later = [first.clone(), record(2, 8, at(1, 3))];
         assert_eq!(check((&[first], at(1, 3)), (&later, at(2, 5))), Ok(()));
         assert_eq!(check((&[], Zxid::ZERO), (&later, at(2, 5))), Ok(()));
     }
 
     #[test]
     fn epoch_without_id_matches_any_epoch_with_its_number() {
-        let named = record(1, 7, Zxid::ZERO, &ALL);
+        let named = record(1, 7, Zxid::ZERO);
         let unnamed = EpochRecord {
             id: EpochId::NONE,
             ..named.clone()
         };
-        let later = |first| [first, record(2, 8, at(1, 2), &ALL)];
+        let later = |first| [first, record(2, 8, at(1, 2))];
         for (one, other) in [(named.clone(), unnamed.clone()), (unnamed, named)] {
             assert_eq!(check((&[one], at(1, 3)), (&later(other), at(2, 1))), Ok(()));
         }
@@ -495,7 +495,7 @@ mod tests {
             if after == last {
                 Lineage::default()
             } else {
-                Lineage::of(vec![record(last.epoch().0, incarnation, after, &ALL)])
+                Lineage::of(vec![record(last.epoch().0, incarnation, after)])
             }
         };
         let mine = lineage(one, 7);
@@ -525,16 +525,16 @@ mod tests {
 
     #[test]
     fn uncommitted_tail_may_be_truncated() {
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let later = [first.clone(), record(2, 8, at(1, 3), &ALL)];
+        let first = record(1, 7, Zxid::ZERO);
+        let later = [first.clone(), record(2, 8, at(1, 3))];
         assert_eq!(check((&[first], at(1, 4)), (&later, at(2, 5))), Ok(()));
     }
 
     #[test]
     fn initial_history_of_an_epoch_is_not_truncated() {
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let ours = [first.clone(), record(2, 8, at(1, 4), &ALL)];
-        let theirs = [first, record(3, 9, at(1, 3), &ALL)];
+        let first = record(1, 7, Zxid::ZERO);
+        let ours = [first.clone(), record(2, 8, at(1, 4))];
+        let theirs = [first, record(3, 9, at(1, 3))];
         assert_eq!(
             check((&ours, at(2, 1)), (&theirs, at(3, 5))),
             Err(Reason::Committed(at(1, 4)))
@@ -543,9 +543,9 @@ mod tests {
 
     #[test]
     fn reused_epoch_number_is_detected() {
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let ours = record(2, 8, at(1, 3), &ALL);
-        let theirs = record(2, 9, at(1, 3), &ALL);
+        let first = record(1, 7, Zxid::ZERO);
+        let ours = record(2, 8, at(1, 3));
+        let theirs = record(2, 9, at(1, 3));
         assert_eq!(
             check(
                 (&[first.clone(), ours], at(2, 1)),
@@ -556,38 +556,30 @@ mod tests {
     }
 
     #[test]
-    fn standalone_writes_diverge_from_the_ensemble() {
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let alone = [first.clone(), record(2, 8, at(1, 3), &[1])];
-        let together = [first];
-        let disjoint_quorums = |verdict| matches!(verdict, Err(Reason::DisjointQuorums(..)));
-        assert!(disjoint_quorums(check(
-            (&alone, at(2, 9)),
-            (&together, at(1, 5))
+    fn same_data_with_other_initial_voters_has_diverged() {
+        let imported = at(1, 3);
+        let [alone, together] = [(3, &[1][..]), (2, &[1, 2, 3])].map(|(epoch, voters)| {
+            let lineage = Lineage::of(vec![record(epoch, 7, imported)]);
+            lineage.with_initial_membership(Membership::majority(crate::testing::set(voters)))
+        });
+        let has_other_voters = |verdict| matches!(verdict, Err(Reason::OtherVoters(..)));
+        for end in [imported, at(3, 9)] {
+            assert!(has_other_voters(follows(
+                (&together, at(2, 5)),
+                (&alone, end)
+            )));
+        }
+        assert!(has_other_voters(follows(
+            (&alone, at(3, 9)),
+            (&together, at(2, 5))
         )));
-        assert!(disjoint_quorums(check(
-            (&together, at(1, 5)),
-            (&alone, at(2, 9))
-        )));
-        assert_eq!(check((&together, at(1, 3)), (&alone, at(2, 9))), Ok(()));
-    }
-
-    #[test]
-    fn quorums_intersect_after_adding_one_server() {
-        let set = |ids: &[u64]| ids.iter().copied().map(ServerId).collect::<ServerSet>();
-        assert!(!disjoint_quorums(&set(&ALL), &set(&[1, 2, 3, 4])));
-        assert!(disjoint_quorums(&set(&ALL), &set(&[1, 2, 3, 4, 5])));
-        assert!(disjoint_quorums(&set(&ALL), &set(&[1])));
-        // An empty set means that the history contains its own membership.
-        assert!(
-            !disjoint_quorums(&set(&ALL), &set(&[])) && !disjoint_quorums(&set(&[]), &set(&ALL))
-        );
+        assert_eq!(follows((&alone, imported), (&together, at(2, 5))), Ok(()));
     }
 
     #[test]
     fn begun_by_drops_epochs_beyond_the_history() {
-        let first = record(1, 7, Zxid::ZERO, &ALL);
-        let lineage = Lineage::of(vec![first.clone(), record(2, 8, at(1, 3), &ALL)]);
+        let first = record(1, 7, Zxid::ZERO);
+        let lineage = Lineage::of(vec![first.clone(), record(2, 8, at(1, 3))]);
         assert_eq!(lineage.begun_by(at(1, 3)), lineage);
         assert_eq!(lineage.begun_by(at(1, 2)).records(), [first]);
     }
@@ -595,9 +587,9 @@ mod tests {
     #[test]
     fn empty_epoch_is_dropped_when_the_next_starts() {
         let lineage = Lineage::default()
-            .begin(record(1, 7, Zxid::ZERO, &ALL))
-            .begin(record(2, 8, at(1, 3), &ALL))
-            .begin(record(3, 9, at(1, 3), &ALL));
+            .begin(record(1, 7, Zxid::ZERO))
+            .begin(record(2, 8, at(1, 3)))
+            .begin(record(3, 9, at(1, 3)));
         let epochs: Vec<_> = lineage
             .records()
             .iter()
@@ -620,9 +612,8 @@ mod tests {
             let mut last = Zxid::ZERO;
             let mut members = Vec::new();
             for epoch in 1..=8 {
-                let voters = &[1, 2, 3, 4][..if epoch < 4 { 3 } else { 4 }];
-                lineage = lineage.begin(record(epoch, 7, last, voters)).newest(limit);
-                assert!(lineage.records().len() <= limit + 3);
+                lineage = lineage.begin(record(epoch, 7, last)).newest(limit);
+                assert!(lineage.records().len() <= limit + 1);
                 for (earlier, end) in &members {
                     for now in [lineage.clone(), lineage.up_to(last)] {
                         assert_eq!(follows((earlier, *end), (&now, last)), Ok(()));
@@ -638,8 +629,8 @@ mod tests {
     }
 
     #[test]
-    fn end_of_the_epoch_before_a_gap_is_unknown() {
-        let records = vec![record(1, 7, Zxid::ZERO, &ALL), record(5, 7, at(4, 1), &ALL)];
+    fn end_of_a_forgotten_epoch_is_unknown() {
+        let records = vec![record(5, 7, at(4, 1))];
         let mut storage = crate::testing::TestServer::new().state.storage.clone();
         storage.lineage = Lineage::of(records);
         let runs = Vec::new();
@@ -651,9 +642,9 @@ mod tests {
 
     #[test]
     fn other_ensemble_is_rejected_even_if_one_history_is_a_prefix() {
-        let old = Lineage::new_ensemble(record(1, 7, Zxid::ZERO, &ALL));
-        let restored = Lineage::new_ensemble(record(9, 8, at(1, 5), &ALL));
-        let later = restored.begin(record(10, 9, at(9, 1), &ALL)).newest(0);
+        let old = Lineage::new_ensemble(record(1, 7, Zxid::ZERO));
+        let restored = Lineage::new_ensemble(record(9, 8, at(1, 5)));
+        let later = restored.begin(record(10, 9, at(9, 1))).newest(0);
         let reason = Reason::OtherEnsemble(old.ensemble(), restored.ensemble());
         assert_eq!(follows((&old, at(1, 2)), (&later, at(10, 1))), Err(reason));
         assert!(follows((&later, at(10, 1)), (&old, at(1, 2))).is_err());
@@ -662,7 +653,7 @@ mod tests {
     #[test]
     fn ensemble_id_is_binding_only_with_a_transaction() {
         // Two leaders continue a history from ZooKeeper, and the first one fails.
-        let [failed, next] = [5, 6].map(|epoch| record(epoch, epoch.into(), at(4, 1), &ALL));
+        let [failed, next] = [5, 6].map(|epoch| record(epoch, epoch.into(), at(4, 1)));
         let [failed, next] = [failed, next].map(Lineage::new_ensemble);
         assert_eq!(follows((&failed, at(4, 1)), (&next, at(6, 1))), Ok(()));
         assert!(follows((&failed, at(5, 1)), (&next, at(6, 1))).is_err());

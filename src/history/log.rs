@@ -60,15 +60,6 @@ pub trait Payload: Clone + Debug + PartialEq + Eq + Hash + 'static {
     fn membership(_: &Self::Snapshot) -> Option<Membership> {
         None
     }
-
-    /// Returns the configured membership that the last leader has recorded in a snapshot and the
-    /// transactions after it, if leaders record it.
-    fn leaders_membership<'a>(
-        _: &'a Self::Snapshot,
-        _: impl Iterator<Item = &'a Self::Txn>,
-    ) -> Option<Membership> {
-        None
-    }
 }
 
 /// A payload whose transactions and snapshots can be serialized, as those of a real server must.
@@ -173,16 +164,13 @@ impl<P: Payload> History<P> {
             })
             .is_some();
         let later = entries.iter().filter(|entry| entry.zxid > snapshot.zxid);
-        let mut history = Self {
+        let history = Self {
             start,
             membership_log: MembershipLog::of::<P>(&snapshot.state, later),
             entries: entries.into(),
             snapshot,
         };
-        (ordered && history.contains(history.snapshot.zxid)).then(|| {
-            history.index_first_membership();
-            history
-        })
+        (ordered && history.contains(history.snapshot.zxid)).then_some(history)
     }
 
     /// Returns the zxid of the last transaction, or [`Zxid::ZERO`] if the history is empty.
@@ -250,7 +238,6 @@ impl<P: Payload> History<P> {
         );
         if let Some(change) = P::change(&txn) {
             MembershipLog::push(&mut self.membership_log, zxid, change);
-            self.index_first_membership();
         }
         self.entries.push(Entry { zxid, txn });
     }
@@ -294,7 +281,6 @@ impl<P: Payload> History<P> {
         self.snapshot = snapshot.into();
         self.membership_log =
             MembershipLog::of::<P>(&self.snapshot.state, self.after(self.snapshot.zxid));
-        self.index_first_membership();
     }
 
     /// Returns the index of the entry with this zxid, or as the error the index at which it would

@@ -1,6 +1,6 @@
 //! The memberships that a history contains, and the voter configuration that follows from them.
 //!
-//! The result depends only on the history and, before its first membership, on the configured
+//! The result depends only on the history and, before its first reconfiguration, on the initial
 //! membership. The protocol uses it to decide which servers form a quorum.
 //!
 //! Spec: `spec/extensions/reconfiguration.md`.
@@ -26,8 +26,6 @@ pub enum Change {
 pub(crate) struct MembershipLog {
     /// The membership in the snapshot.
     base: Option<Membership>,
-    /// Without a `base`, the configured membership of the leader that proposed the first change.
-    first: Option<Membership>,
     /// The changes after the snapshot, in order.
     changes: Vec<(Zxid, Change)>,
 }
@@ -103,7 +101,6 @@ impl MembershipLog {
         let changes = later.filter_map(|entry| Some((entry.zxid, P::change(&entry.txn)?)));
         let log = Self {
             base: P::membership(snapshot),
-            first: None,
             changes: changes.collect(),
         };
         (log != Self::default()).then(|| Arc::new(log))
@@ -117,9 +114,8 @@ impl MembershipLog {
     /// Removes the changes after `zxid`.
     pub(crate) fn truncate(log: &mut Option<Arc<Self>>, zxid: Zxid) {
         if let Some(known) = log {
-            let MembershipLog { changes, first, .. } = Arc::make_mut(known);
+            let changes = &mut Arc::make_mut(known).changes;
             changes.retain(|(at, _)| *at <= zxid);
-            first.take_if(|_| changes.is_empty());
             if **known == Self::default() {
                 *log = None;
             }
@@ -127,11 +123,8 @@ impl MembershipLog {
     }
 
     /// Returns the voter configuration after all changes up to `end`.
-    fn voter_config<'a>(&'a self, configured: &'a Membership, end: Zxid) -> VoterConfig<'a> {
-        let has_change = self.changes.first().is_some_and(|(zxid, _)| *zxid <= end);
-        let first = self.first.as_ref().filter(|_| has_change);
-        let base = self.base.as_ref().or(first);
-        let mut voter_config = VoterConfig::single(base.unwrap_or(configured));
+    fn voter_config<'a>(&'a self, initial: &'a Membership, end: Zxid) -> VoterConfig<'a> {
+        let mut voter_config = VoterConfig::single(self.base.as_ref().unwrap_or(initial));
         for (zxid, change) in self.changes.iter().filter(|(zxid, _)| *zxid <= end) {
             match change {
                 Change::Propose(membership) => voter_config.next = Some((*zxid, membership)),
@@ -147,33 +140,18 @@ impl MembershipLog {
 }
 
 impl<P: Payload> History<P> {
-    /// Returns the voter configuration at the end of this history. The `configured` membership
-    /// applies until the history contains one.
-    pub fn voter_config<'a>(&'a self, configured: &'a Membership) -> VoterConfig<'a> {
-        self.voter_config_at(configured, Zxid(u64::MAX))
+    /// Returns the voter configuration at the end of this history. The `initial` membership
+    /// applies until the first reconfiguration.
+    pub fn voter_config<'a>(&'a self, initial: &'a Membership) -> VoterConfig<'a> {
+        self.voter_config_at(initial, Zxid(u64::MAX))
     }
 
     /// Returns the voter configuration after the transaction `end`, which must not precede the
     /// snapshot.
-    pub fn voter_config_at<'a>(&'a self, configured: &'a Membership, end: Zxid) -> VoterConfig<'a> {
+    pub fn voter_config_at<'a>(&'a self, initial: &'a Membership, end: Zxid) -> VoterConfig<'a> {
         match &self.membership_log {
-            None => VoterConfig::single(configured),
-            Some(log) => log.voter_config(configured, end),
-        }
-    }
-
-    /// Records which membership the first change replaces. The configured one may differ, because
-    /// the file of a joiner also lists the joiner.
-    pub(crate) fn index_first_membership(&mut self) {
-        let log = self.membership_log.as_ref().filter(|it| it.base.is_none());
-        let Some(&(proposed, _)) = log.and_then(|it| it.changes.first()) else {
-            return;
-        };
-        let snapshot = self.snapshot();
-        let earlier = (self.after(snapshot.zxid)).take_while(|it| it.zxid < proposed);
-        let first = P::leaders_membership(&snapshot.state, earlier.map(|it| &it.txn));
-        if let Some(log) = &mut self.membership_log {
-            Arc::make_mut(log).first = first;
+            None => VoterConfig::single(initial),
+            Some(log) => log.voter_config(initial, end),
         }
     }
 
@@ -187,8 +165,8 @@ impl<P: Payload> History<P> {
         self.changes().last().map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
 
-    /// Returns whether this history contains a membership, which overrides the configured one.
-    pub fn has_membership(&self) -> bool {
+    /// Returns whether this history contains a reconfiguration.
+    pub fn is_reconfigured(&self) -> bool {
         self.membership_log.is_some()
     }
 }

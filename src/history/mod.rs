@@ -29,4 +29,4 @@ pub use lineage::{Divergence, EnsembleId, EpochRecord, Lineage};
 pub use log::{Difference, Entry, History, Payload, Serializable, Snapshot, retained};
 pub use membership::{Change, VoterConfig};
 pub use storage::{DiskState, DurableMark, StateSummary, Storage};
-pub use voter_info::VoterInfo;
+pub use voter_info::{MembershipSource, VoterInfo};

@@ -6,6 +6,8 @@ use super::corruption::{Corruption, Gap, Run};
 use super::disks::DiskId;
 use super::lineage::{EnsembleId, EpochRecord, HistoryId, Lineage};
 use super::log::{History, Payload, Snapshot};
+use super::membership::VoterConfig;
+use keepright_types::quorum::Membership;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -23,8 +25,8 @@ pub struct Storage<P: Payload> {
     pub current_epoch: Epoch,
     /// The logged transactions (the paper's `h.f`).
     pub history: History<P>,
-    /// The ensemble id, and the newest epochs that have transactions in the history, followed by
-    /// the current epoch.
+    /// The ensemble id, the initial membership, and the newest epochs that have transactions in the
+    /// history, followed by the current epoch.
     pub lineage: Lineage,
     /// Whether the disk holds everything that this server has ever promised.
     pub disk_state: DiskState,
@@ -66,6 +68,23 @@ impl<P: Payload> Storage<P> {
             current_epoch: self.current_epoch,
             last_zxid: self.end(),
         }
+    }
+
+    /// Returns the membership before the first reconfiguration. The `configured` one applies only
+    /// until a leader has stored one.
+    pub fn initial_membership<'a>(&'a self, configured: &'a Membership) -> &'a Membership {
+        self.lineage.initial_membership().unwrap_or(configured)
+    }
+
+    /// Returns the voter configuration at the end of the history.
+    pub fn voter_config<'a>(&'a self, configured: &'a Membership) -> VoterConfig<'a> {
+        self.history
+            .voter_config(self.initial_membership(configured))
+    }
+
+    /// Returns whether the data determines the voters, so that no configuration file does.
+    pub fn has_membership(&self) -> bool {
+        self.lineage.initial_membership().is_some() || self.history.is_reconfigured()
     }
 
     /// Returns the lineage that this server reports to peers: only the epochs that have
@@ -270,8 +289,7 @@ pub enum DiskState {
     #[default]
     Intact,
     /// The disk was empty at startup, and it is unknown whether it held data before. The server
-    /// counts toward a quorum if no other server in the discovery has data either, or if the
-    /// configured voters have changed.
+    /// counts toward a quorum if no other server in the discovery has data either.
     New,
     /// The disk was empty while other servers had data, or while `db.autocreate` was false. The
     /// server counts toward a quorum only after a leader has readmitted it, or if all voters start
@@ -300,8 +318,6 @@ pub struct DurableMark {
     pub current_epoch: Epoch,
     /// The last zxid of the history.
     pub last_zxid: Zxid,
-    /// Whether the history contains a membership.
-    pub has_membership: bool,
     /// Whether the disk is marked as [`DiskState::Wiped`].
     pub is_wiped: bool,
 }
@@ -312,7 +328,6 @@ impl<P: Payload> From<&Storage<P>> for DurableMark {
             accepted_epoch: storage.accepted_epoch,
             current_epoch: storage.current_epoch,
             last_zxid: storage.history.last_zxid(),
-            has_membership: storage.history.has_membership(),
             is_wiped: storage.disk_state == DiskState::Wiped,
         }
     }

@@ -3,11 +3,11 @@
 //! Spec: `spec/protocol/discovery.md`.
 
 use super::disks::DiskTable;
-use super::lineage::Lineage;
+use super::lineage::{HistoryId, Lineage};
 use super::log::{History, Payload};
 use super::membership::VoterConfig;
-use keepright_types::Zxid;
-use keepright_types::quorum::{Membership, ServerSet};
+use keepright_types::quorum::Membership;
+use keepright_types::{ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 
 /// The voters of a history, and the facts that decide which of their disks count.
@@ -17,17 +17,27 @@ pub struct VoterInfo {
     pub now: Membership,
     /// The proposed membership, with the zxid of the transaction that proposes it.
     pub next: Option<(Zxid, Membership)>,
-    /// Whether the history contains the membership. Otherwise it is the configured one.
-    pub has_membership: bool,
+    /// Where these memberships come from.
+    pub source: MembershipSource,
     /// Whether the history contains any transaction.
     pub has_transactions: bool,
-    /// The configured voters in the epoch of the last transaction, unless the history contains a
-    /// membership or that epoch has no record.
-    pub last_voters: Option<ServerSet>,
-    /// Whether that epoch has created this ensemble from the data of another one.
-    pub is_forced: bool,
+    /// The server on which an operator has created this ensemble from the data of another one, if
+    /// the history has no later transaction.
+    pub restored_on: Option<ServerId>,
     /// The disk with which each server has joined most recently.
     pub disks: DiskTable,
+}
+
+/// The origin of a server's membership.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum MembershipSource {
+    /// The server's own configuration file, because its data has no membership yet.
+    #[default]
+    File,
+    /// The [initial membership](Lineage::initial_membership).
+    FirstEpoch,
+    /// A transaction.
+    Reconfiguration,
 }
 
 impl VoterInfo {
@@ -37,17 +47,19 @@ impl VoterInfo {
         history: &History<P>,
         lineage: &Lineage,
     ) -> Self {
-        let last = lineage.epoch_of(history.last_zxid());
-        let last = last.filter(|_| !history.has_membership());
+        let last = history.last_zxid();
+        let is_restored = HistoryId { lineage, last }.is_just_restored();
+        let source = match lineage.initial_membership() {
+            _ if history.is_reconfigured() => MembershipSource::Reconfiguration,
+            Some(_) => MembershipSource::FirstEpoch,
+            None => MembershipSource::File,
+        };
         Self {
             now: voters.now.clone(),
             next: voters.next.map(|(zxid, next)| (zxid, next.clone())),
-            has_membership: history.has_membership(),
-            has_transactions: history.last_zxid() > Zxid::ZERO,
-            last_voters: last.map(|record| record.voters.clone()),
-            is_forced: last.is_some_and(|record| {
-                record.epoch == lineage.ensemble().epoch && record.after > Zxid::ZERO
-            }),
+            source,
+            has_transactions: last > Zxid::ZERO,
+            restored_on: is_restored.then_some(lineage.ensemble().founder.leader),
             disks: lineage.disks().clone(),
         }
     }

@@ -154,6 +154,7 @@ pub fn config(voters: u64, observers: u64) -> Config {
         establish_timeout: Duration::from_millis(2000),
         finalize_wait: Duration::from_millis(200),
         candidate_timeout: Duration::from_millis(400),
+        reconfig_enabled: true,
         ..Config::new(Membership::majority(voters).with_observers(observers))
             .without(keepright_zab::Feature::ALL)
     }

@@ -9,6 +9,7 @@ use keepright_properties::runtime::Input;
 use keepright_properties::{Envelope, Writes};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
+use keepright_zab::MembershipSource::{File, FirstEpoch, Reconfiguration};
 use keepright_zab::lineage::Reason;
 use keepright_zab::{
     Difference, DiskHealth, Elections, Entry, Facts, Fitness, Message, Msg, Out, PeerRole,
@@ -115,12 +116,15 @@ impl Forger<'_> {
             voter_info: VoterInfo {
                 now: Membership::majority(self.servers()),
                 next: self.random.chance(20).then_some(next),
-                has_membership: self.random.chance(50),
+                source: [File, FirstEpoch, Reconfiguration][self.random.below(3)],
                 has_transactions: self.random.chance(50),
-                last_voters: self.random.chance(50).then(|| self.servers()),
-                is_forced: self.random.chance(20),
+                restored_on: self.servers().iter().next(),
                 ..VoterInfo::default()
             },
+            requested: self
+                .random
+                .chance(20)
+                .then(|| Membership::majority(self.servers())),
             disk_state: self.disk_state(),
             disk_health: healths[self.random.below(3)],
             ..Facts::default()
@@ -171,9 +175,13 @@ impl Forger<'_> {
             epoch: self.epoch(),
             id: self.name(),
             after: self.zxid(),
-            voters: self.servers(),
         });
-        Lineage::of(terms.collect())
+        let lineage = Lineage::of(terms.collect());
+        match self.random.below(3) {
+            0 => lineage.restored(),
+            1 => lineage.with_initial_membership(Membership::majority(self.servers())),
+            _ => lineage,
+        }
     }
 
     fn disk_state(&mut self) -> DiskState {

@@ -171,30 +171,28 @@ fn earlier_copy_of_the_same_disk_is_not_detected() {
 
 #[test]
 fn one_directory_can_be_copied_to_all_voters() {
-    for voters in [1, 3] {
-        let disk = remove(&mut ensemble(3, 1), s(2));
-        let mut cluster = Cluster::new(config(voters, 0)).with_seed(2);
-        cluster.ignore_invariants();
-        for id in cluster.ids() {
-            start_with(&mut cluster, id, disk.clone());
-        }
-        settle(&mut cluster);
-        assert!(all_have(&cluster, 1));
+    let disk = remove(&mut ensemble(3, 1), s(2));
+    let mut cluster = Cluster::new(config(3, 0)).with_seed(2);
+    cluster.ignore_invariants();
+    for id in cluster.ids() {
+        start_with(&mut cluster, id, disk.clone());
     }
+    settle(&mut cluster);
+    assert!(all_have(&cluster, 1));
 }
 
 #[test]
-fn any_quorum_starts_from_copies_of_a_standalone_directory() {
+fn copies_of_a_standalone_directory_wait_for_its_voter() {
     let disk = remove(&mut ensemble(1, 1), s(1));
     let mut cluster = Cluster::new(config(3, 0)).with_seed(2);
     cluster.ignore_invariants();
-    start_with(&mut cluster, s(1), disk.clone());
     start_with(&mut cluster, s(2), disk.clone());
-    commit(&mut cluster, 2);
-    remove(&mut cluster, s(1));
-    start_with(&mut cluster, s(3), disk);
+    start_with(&mut cluster, s(3), disk.clone());
+    cluster.run_ms(20_000);
+    assert_eq!(cluster.leader(), None);
+    start_with(&mut cluster, s(1), disk);
     settle(&mut cluster);
-    assert!(cluster.delivered(s(3)).contains(&2));
+    assert!(all_have(&cluster, 1));
 }
 
 #[test]

@@ -427,7 +427,6 @@ fn in_epoch_2(counters: u32, name: EpochId) -> Storage<Writes> {
         epoch: Epoch(epoch),
         id: name,
         after,
-        voters: ServerSet::EMPTY,
     };
     storage.lineage = Lineage::of(vec![epoch_record(1, Zxid::ZERO), epoch_record(2, z(1, 2))]);
     storage

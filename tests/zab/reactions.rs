@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, s, z};
 use keepright_properties::{Envelope, Writes};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
-use keepright_types::{Epoch, EpochId, ServerId, Zxid};
+use keepright_types::{Epoch, EpochId, Zxid};
 use keepright_zab::{Entry, EpochRecord, Lineage, Message, Role, Stage, State, Timer, display};
 use std::fmt::Write as _;
 use std::path::Path;
@@ -184,7 +184,6 @@ fn epoch_record(epoch: u32, incarnation: u64, after: Zxid) -> EpochRecord {
         epoch: Epoch(epoch),
         id: name(incarnation),
         after,
-        voters: [1, 2, 3].map(ServerId).into_iter().collect(),
     }
 }
 

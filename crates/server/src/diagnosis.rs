@@ -4,7 +4,7 @@
 
 use crate::peer::status::Problem;
 use crate::peer::transport::Transport;
-use crate::state_log::list;
+use crate::state_log::{FORCE_NEW_CLUSTER, list};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{DiskHealth, DiskState, Fitness, Gap, Payload, Search, State, Status, Zab};
@@ -20,10 +20,6 @@ const QUIET_INTERVALS: u32 = 3;
 const START_INTERVALS: u32 = 7;
 /// The number of examinations after which an unchanged problem is logged again.
 const REPEAT_INTERVALS: u32 = 60;
-
-const FORCE_NEW_CLUSTER: &str = "stop the remaining servers, list the new members in zoo.cfg (or \
-    in its dynamicConfigFile), and run `keepright restore --config zoo.cfg` on the one \
-    with the newest data";
 
 /// The statuses of the peers to which a server has a link.
 type Peers = BTreeMap<ServerId, Status>;
@@ -171,6 +167,7 @@ impl Obstacle {
             .or_else(|| Self::of_this_server(state, links))
             .or_else(|| Self::of_existing_leader(me, zab, state, links))
             .or_else(|| Self::of_membership(me, zab, state))
+            .or_else(|| Self::of_files(me, zab, state))
             .or_else(|| Self::of_quorum(me, zab, state, links))
             .unwrap_or_else(|| {
                 Self::new(
@@ -293,6 +290,38 @@ impl Obstacle {
         ))
     }
 
+    /// Explains a wait that is due to the configuration files.
+    fn of_files<P: Payload>(me: ServerId, zab: &Zab<P>, state: &State<P>) -> Option<Self> {
+        let config = zab.voter_config(state);
+        let usable = zab.possible_supporters(me, state).union(&ServerSet::of(me));
+        if let Some(file) = zab.requested_membership(state)
+            && config.is_quorum(&ServerSet::of(me))
+            && !file.is_quorum(&usable)
+            && state.diverged().is_empty()
+        {
+            return Some(Self::new(
+                format!(
+                    "this server was the only voter, and its configuration now also lists servers {}",
+                    list(&file.voters.difference(&usable))
+                ),
+                "start those servers, or remove their lines",
+            ));
+        }
+        let others = state.peers_with(|_, it| zab.would_start_other_ensemble(state, &it.facts));
+        let peer = others
+            .iter()
+            .next()
+            .filter(|_| !state.storage().has_membership())?;
+        Some(Self::new(
+            format!(
+                "the configuration of this server lists voters {}, and that of server {peer} lists {}",
+                list(&config.voters()),
+                list(&state.status_of(peer)?.facts.voters())
+            ),
+            "give all servers the same server.N, group.N and weight.N lines",
+        ))
+    }
+
     /// Removes each kind of unusable voter in turn, and reports the kind that breaks the quorum.
     fn of_quorum<P: Payload>(
         me: ServerId,
@@ -331,9 +360,8 @@ impl Obstacle {
                 );
             }
             let lists = Vec::from_iter(config.memberships().map(|it| list(&it.voters)));
-            let origin = if state.storage().history.has_membership() {
-                "; a reconfiguration stored the voters in the data, so editing the configuration \
-                 does not change them"
+            let origin = if *config.now != zab.config.membership {
+                "; the data has these voters, and editing the configuration needs their quorum too"
             } else {
                 ""
             };
@@ -606,7 +634,6 @@ mod tests {
                 epoch: Epoch(1),
                 id: keepright_types::EpochId::NONE,
                 after: Zxid::ZERO,
-                voters: (1..=3).map(ServerId).collect(),
             });
         let down = server.diagnose(None, Problem::PortClosed);
         assert_mentions(&down, &["2,3 are unreachable", "restore"], &[]);

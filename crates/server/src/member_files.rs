@@ -1,6 +1,6 @@
 //! Keeps the configuration files and the member list in the history consistent.
 //!
-//! The history decides who votes, and it also holds the addresses. An address in the configuration
+//! With `reconfigEnabled`, the history also holds the addresses of the members. An address in the configuration
 //! files replaces the stored one only if an operator has *edited* it. The server recognizes an edit
 //! with a record in its data directory, which lists the addresses that it already knows. A file
 //! that is outdated, read-only or regenerated at each start contains only known addresses.
@@ -120,8 +120,6 @@ pub(crate) struct MemberFiles {
     record: Record,
     record_path: PathBuf,
     file: ConfigFile,
-    /// Whether the files are rewritten. As in ZooKeeper, that needs `reconfigEnabled`.
-    rewrites: bool,
     /// The addresses at which this server accepts clients.
     ports: ClientPorts,
     /// The member list that was last handed to a writer.
@@ -135,13 +133,17 @@ pub(crate) struct MemberFiles {
 impl MemberFiles {
     /// Compares the files with the recovered history. Sets the addresses in `config` on which this
     /// server listens to the result, so that it never binds a port that it has left. Returns
-    /// `None` for a standalone server.
+    /// `None` without `reconfigEnabled`, because the files then supply all addresses.
     pub(crate) fn open(
         config: &mut Config,
         mut file: ConfigFile,
         history: &History<ZooKeeper>,
     ) -> Option<Self> {
-        let listed = config.members.as_ref()?.servers().clone();
+        let listed = config
+            .members
+            .as_ref()
+            .filter(|_| config.service.reconfig)?;
+        let listed = listed.servers().clone();
         let record_path = config.data_dir.join(RECORD_FILE);
         let mut record = Record::read(&record_path);
         let mut configured = listed.clone();
@@ -185,7 +187,6 @@ impl MemberFiles {
             record,
             record_path,
             file,
-            rewrites: config.service.reconfig,
             ports,
             written: None,
             checked: None,
@@ -193,12 +194,9 @@ impl MemberFiles {
         })
     }
 
-    /// Writes the record, if the ensemble is or can be reconfigured. The server must own the data
-    /// directory.
-    pub(crate) fn write_record(&self, history: &History<ZooKeeper>) {
-        if self.rewrites || !reconfig::servers(None, history, self.moves()).is_empty() {
-            self.record.write(&self.record_path);
-        }
+    /// Writes the record. The server must own the data directory.
+    pub(crate) fn write_record(&self) {
+        self.record.write(&self.record_path);
     }
 
     /// Returns the addresses at which this server accepts clients.
@@ -267,11 +265,11 @@ impl MemberFiles {
         let me = self.me;
         let ports = self.ports.clone();
         let previous = self.writer.take();
-        let job = self.rewrites.then(|| self.file.clone()).zip(members);
+        let file = self.file.clone();
         let write = move || {
             let has_warned = previous.is_some_and(|writer| writer.join().unwrap_or_default());
             record.write(&path);
-            let Some((file, members)) = job else {
+            let Some(members) = members else {
                 return has_warned;
             };
             let result = file.write_members(&members, me, &ports);

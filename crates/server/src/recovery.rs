@@ -3,6 +3,7 @@
 //! Spec: `spec/server/storage.md`.
 
 use crate::config::{Config, ConfigFile};
+use crate::error::RunError;
 use crate::member_files::MemberFiles;
 use crate::port::StartupTimes;
 use crate::runtime::bootstrap;
@@ -11,12 +12,11 @@ use keepright_service::{ZooKeeper, reconfig};
 use keepright_storage::{
     ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
 };
-use keepright_types::Zxid;
-use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::storage::DiskSpace;
+use keepright_types::{ServerId, Zxid};
 use keepright_wire::members::{Moves, PeerAddress};
 use keepright_wire::znode::Tree;
-use keepright_zab::{DiskState, History, Payload, Snapshot, Storage};
+use keepright_zab::{DiskState, History, Snapshot, Storage};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -26,9 +26,6 @@ use tokio::sync::mpsc::UnboundedSender;
 ///
 /// Departs from ZooKeeper: D189 in `spec/deviations.toml`.
 const MAX_REPLAY_BYTES: usize = 256 << 20;
-
-/// The file in `dataDir` with which an operator confirms that ZooKeeper had no other voter.
-const SOLE_VOTER_FILE: &str = "keepright.solevoter";
 
 /// The queue for the log writer's events, each with the time at which it occurred.
 type LogEvents = UnboundedSender<TimedLogEvent>;
@@ -60,7 +57,7 @@ enum Source {
 }
 
 /// Reads the data directory. Updates the addresses in `config`.
-pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined, crate::RunError> {
+pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined, RunError> {
     log_warnings(config);
     let layout = Layout::from(&*config);
     if !config.create_directories {
@@ -70,7 +67,7 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let begin = Instant::now();
     let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
     if let Some(storage) = dir.storage() {
-        check_data(config, storage)?;
+        config.set_id(check_data(config, storage)?);
     }
     crate::version::check(config, dir.history())?;
     Ok(Examined {
@@ -80,53 +77,22 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     })
 }
 
-/// Checks that a server with this configuration may start from `storage`.
+/// Checks that a server with this configuration may start from `storage`, and returns its id.
 ///
 /// # Errors
 /// Fails if the start could lose data or split an ensemble.
-pub fn check_data(config: &Config, storage: &Storage<ZooKeeper>) -> Result<(), crate::RunError> {
+pub fn check_data(config: &Config, storage: &Storage<ZooKeeper>) -> Result<ServerId, RunError> {
     let history = &storage.history;
     let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
     // A log can be corrupt or lost, and the repair then fetches its transactions.
     let is_complete = storage.corruption.is_none();
     if has_data && is_complete && history.last_zxid() == Zxid::ZERO && !config.is_standalone() {
-        return Err(crate::RunError::UnnamedSnapshot(config.data_dir.clone()));
+        return Err(RunError::UnnamedSnapshot(config.data_dir.clone()));
     }
-    // Alone, a member would start an epoch without its quorum. That epoch would win the next
-    // discovery, and erase what the other members have committed meanwhile.
-    let may_start = is_complete || on_corruption(config) == OnCorruption::Repair;
-    if !may_start || config.membership().voters != ServerSet::of(config.my_id) {
-        return Ok(());
+    if !is_complete && on_corruption(config) == OnCorruption::Fail {
+        return Ok(config.my_id); // Recovery fails, and describes the corruption.
     }
-    if omits_voters(config, storage) {
-        return Err(crate::RunError::MemberAlone(config.data_dir.clone()));
-    }
-    // ZooKeeper does not log an edit of its server lines, so its data does not show the voters.
-    let is_imported = storage.lineage.last().is_none() && storage.disk_state == DiskState::Intact;
-    let confirmation = config.data_dir.join(SOLE_VOTER_FILE);
-    if is_imported && Layout::from(config).has_current_epoch() && !confirmation.exists() {
-        return Err(crate::RunError::ImportAlone(confirmation));
-    }
-    Ok(())
-}
-
-/// Returns whether `storage` was written with voters that a sole configured voter would not wait for.
-fn omits_voters(config: &Config, storage: &Storage<ZooKeeper>) -> bool {
-    let history = &storage.history;
-    let configured = config.membership();
-    if history.has_membership() {
-        // The stored list overrides the file, but a standalone server cannot reach its peers.
-        return config.is_standalone() && history.voter_config(&configured).voters().len() > 1;
-    }
-    let snapshot = history.snapshot();
-    let later = history.after(snapshot.zxid).map(|it| &it.txn);
-    let listed = ZooKeeper::leaders_membership(&snapshot.state, later);
-    storage.lineage.last().is_some_and(|epoch| {
-        // A standalone server has no fixed id, so only a listed observer is recognized by its id.
-        let is_learner =
-            |it: Membership| it.voters == epoch.voters && it.observers.contains(config.my_id);
-        epoch.voters.len() > 1 || listed.is_some_and(is_learner)
-    })
+    Ok(bootstrap::admit(config, storage)?.id)
 }
 
 /// Returns whether a server with this configuration can fetch missing transactions from its peers.
@@ -158,6 +124,7 @@ impl Examined {
     pub(crate) fn own_address(&self, config: &Config) -> Option<PeerAddress> {
         let listed = config.members.as_ref()?.servers().get(&config.my_id)?;
         let stored = reconfig::servers(None, &self.history, &self.moves()).remove(&config.my_id);
+        let stored = stored.filter(|_| config.service.reconfig);
         Some(stored.unwrap_or_else(|| listed.clone()))
     }
 
@@ -176,7 +143,7 @@ impl Examined {
         };
         let opened = reading + begin.elapsed();
         if let (Some(files), None) = (&self.files, &dir.storage().corruption) {
-            files.write_record(&dir.storage().history);
+            files.write_record();
         }
         for note in dir.warnings() {
             tracing::warn!(%note, "recovery warning");

@@ -241,6 +241,11 @@ impl StateLogger {
     }
 }
 
+/// The advice for an ensemble that has permanently lost its quorum.
+pub(crate) const FORCE_NEW_CLUSTER: &str = "stop the remaining servers, list the new members in \
+    zoo.cfg (or in its dynamicConfigFile), and run `keepright restore --config zoo.cfg` on the one \
+    with the newest data";
+
 /// Formats server ids as a comma-separated list.
 pub(crate) fn list(servers: &ServerSet) -> String {
     let ids: Vec<_> = servers.iter().map(|id| id.to_string()).collect();

@@ -78,8 +78,7 @@ impl Service {
 
     /// Returns the peer address of `server` in `/zookeeper/config`.
     fn shown_address(&self, server: ServerId) -> Option<Address> {
-        let text = reconfig::published(&self.tree)?;
-        let shown = Members::parse(std::str::from_utf8(text).ok()?).ok()?;
+        let shown = crate::payload::parse(reconfig::published(&self.tree)?)?;
         peer_address(&shown, server)
     }
 }

@@ -55,24 +55,6 @@ impl Payload for ZooKeeper {
     fn membership(tree: &Tree) -> Option<Membership> {
         Some(agreed(tree)?.membership().clone())
     }
-
-    /// Each leader writes its list to `/zookeeper/config` before it handles a request.
-    fn leaders_membership<'a>(
-        tree: &'a Tree,
-        later: impl Iterator<Item = &'a Arc<Txn>>,
-    ) -> Option<Membership> {
-        let written = later.filter_map(|txn| match &txn.body {
-            TxnBody::SetData {
-                path,
-                data,
-                version: -1,
-            } if path == CONFIG => Some(&data[..]),
-            TxnBody::Reconfigure { data } => Some(&data[..]),
-            _ => None,
-        });
-        let text = std::str::from_utf8(written.last().or(published(tree))?).ok()?;
-        Some(Members::parse(text).ok()?.membership().clone())
-    }
 }
 
 /// Returns a transaction without a digest.
@@ -87,7 +69,7 @@ pub(crate) fn new_txn(session: SessionId, cxid: i32, time: i64, body: TxnBody) -
 }
 
 /// Returns the membership that a reconfiguration has stored in the tree, or `None` if the
-/// configured membership still applies.
+/// initial membership still applies.
 pub fn agreed(tree: &Tree) -> Option<Members> {
     read(published(tree)?)
 }
@@ -118,6 +100,10 @@ pub(crate) fn listed(body: &TxnBody) -> Option<Members> {
 /// Parses a membership that a keepright reconfiguration wrote. Returns `None` for any other data,
 /// such as a list that ZooKeeper wrote or a copy of the configured membership.
 fn read(data: &[u8]) -> Option<Members> {
-    let members = Members::parse(std::str::from_utf8(data).ok()?).ok()?;
-    members.version().is_some().then_some(members)
+    parse(data).filter(|members| members.version().is_some())
+}
+
+/// Parses the data of `/zookeeper/config`.
+pub(crate) fn parse(data: &[u8]) -> Option<Members> {
+    Members::parse(std::str::from_utf8(data).ok()?).ok()
 }

@@ -63,10 +63,21 @@ pub struct QuorumStatus {
     pub membership: Membership,
     /// The proposed membership, during a reconfiguration.
     pub next_membership: Option<Membership>,
+    /// The request of this server's configuration file, if that differs from the active membership.
+    pub request: Option<FileRequest>,
     /// The ensemble version after the last applied transaction.
     pub version: EnsembleVersion,
     /// The latest version that this server supports.
     pub latest_version: EnsembleVersion,
+}
+
+/// A membership that a configuration file requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileRequest {
+    /// The membership in the file.
+    pub membership: Membership,
+    /// The servers that are known to request it, including this one.
+    pub requesters: ServerSet,
 }
 
 /// A server's role in the ensemble.
@@ -111,6 +122,7 @@ impl Replica {
     pub fn quorum(&self, state: &State) -> QuorumStatus {
         let zab = state.zab();
         let voter_config = self.zab().voter_config(zab);
+        let requested = self.zab().requested_membership(zab);
         let role = match zab.role() {
             Role::Looking => {
                 let candidate = zab.candidate();
@@ -162,6 +174,12 @@ impl Replica {
             mismatch: state.service().mismatch(),
             version: state.service().version(),
             latest_version: self.config().build().latest,
+            request: requested
+                .filter(|_| self.config().members.is_some())
+                .map(|it| FileRequest {
+                    requesters: self.zab().requesters(self.config().sid, zab, it),
+                    membership: it.clone(),
+                }),
             membership: voter_config.now.clone(),
             next_membership: voter_config.next.map(|(_, next)| next.clone()),
         }

@@ -6,7 +6,7 @@
 //! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
-use crate::payload::{ZooKeeper, listed};
+use crate::payload::{ZooKeeper, listed, parse};
 pub use crate::payload::{agreed, change, published};
 use crate::requests::prepare::{self, Requester};
 use crate::{Config, Env};
@@ -23,6 +23,8 @@ use std::collections::BTreeMap;
 pub struct EnsembleStatus {
     /// The voters and the observers.
     pub members: ServerSet,
+    /// The active membership, if the leader's configuration file has another one.
+    pub unlisted: Option<Membership>,
     /// Whether a reconfiguration is in progress.
     pub is_changing: bool,
     /// The leader and the servers that are synchronized with it.
@@ -104,7 +106,7 @@ pub(crate) fn validate(
     if !requester.config.reconfig {
         return Err(fail(ErrorCode::ReconfigDisabled));
     }
-    let Some(now) = current(requester.config, tree, moves) else {
+    let Some(now) = current(requester.config, tree, moves, ensemble.unlisted.as_ref()) else {
         return Err(fail(ErrorCode::Unimplemented)); // The server is standalone.
     };
     if ensemble.is_changing {
@@ -142,11 +144,41 @@ pub(crate) fn permit(tree: &Tree, requester: Requester) -> Result<(), ErrorCode>
     prepare::permit(&node, Perms::WRITE, requester)
 }
 
-/// Returns the member list that applies to `tree`, with the new addresses in `moves`. Returns
-/// `None` for a standalone server.
-pub(crate) fn current(config: &Config, tree: &Tree, moves: &Moves) -> Option<Members> {
+/// Returns the member list that applies to `tree`, with the new addresses in `moves`. `unlisted` is
+/// [`EnsembleStatus::unlisted`]. Returns `None` for a standalone server.
+pub(crate) fn current(
+    config: &Config,
+    tree: &Tree,
+    moves: &Moves,
+    unlisted: Option<&Membership>,
+) -> Option<Members> {
     let configured = config.members.as_ref()?;
-    Some(moves.apply_public(agreed(tree).as_ref().unwrap_or(configured)))
+    let members = match (agreed(tree), unlisted) {
+        (Some(agreed), _) if config.reconfig => agreed,
+        (Some(agreed), _) => agreed.with_addresses_of(configured),
+        (None, None) => configured.clone(),
+        (None, Some(active)) => configured.describing(active).or_else(|| {
+            let shown = parse(published(tree)?)?.describing(active)?;
+            Some(shown.with_addresses_of(configured))
+        })?,
+    };
+    Some(moves.apply_public(&members))
+}
+
+/// Returns the list in the leader's configuration file, if the leader can store it now. A wildcard
+/// must first be replaced by the address at which the learners reach the leader.
+pub(crate) fn requested(
+    config: &Config,
+    tree: &Tree,
+    moves: &Moves,
+    ensemble: &EnsembleStatus,
+) -> Option<Members> {
+    let configured = config.members.as_ref()?;
+    let now = current(config, tree, moves, ensemble.unlisted.as_ref());
+    let known = configured.with_addresses_of(now.as_ref().unwrap_or(configured));
+    let next = known.with_addresses_of(configured);
+    let large_enough = next.membership().voters.difference(&ensemble.too_small);
+    (next.ensure_reachable().is_ok() && next.membership().is_quorum(&large_enough)).then_some(next)
 }
 
 /// Returns the transaction that proposes `next` at `zxid`.
@@ -176,6 +208,23 @@ pub fn servers(
     let both = [now, next].into_iter().flatten();
     both.flat_map(|members| moves.apply(&members).servers().clone())
         .collect()
+}
+
+/// Returns the list that a leader has last written to `/zookeeper/config` before the first
+/// reconfiguration. It supplies the addresses that a configuration file lacks.
+pub fn last_published(history: &History<ZooKeeper>) -> Option<Members> {
+    let snapshot = history.snapshot();
+    let written = history
+        .after(snapshot.zxid)
+        .filter_map(|it| match &it.txn.body {
+            TxnBody::SetData {
+                path,
+                data,
+                version: -1,
+            } if path == CONFIG => Some(&data[..]),
+            _ => None,
+        });
+    parse(written.last().or(published(&snapshot.state))?)
 }
 
 fn list(text: &str) -> Vec<&str> {

@@ -42,6 +42,11 @@ pub trait Replication {
     /// Returns which servers are synchronized with this leader, and whether a reconfiguration is in
     /// progress.
     fn ensemble(&self) -> EnsembleStatus;
+    /// Returns whether this leader should propose the member list of its configuration file.
+    fn is_file_due(&self) -> bool {
+        false
+    }
+
     /// Returns the synchronized servers that do not have this transaction on disk yet.
     fn servers_behind(&self, _: Zxid) -> ServerSet {
         ServerSet::EMPTY
@@ -291,6 +296,7 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
     };
     if let ServingRole::Leader(leading) = &mut service.role {
         leading.waiting.on_saved(replication.saved());
+        leading.is_file_due = replication.is_file_due();
     }
     let mut batch = Vec::new();
     for counter in first.counter()..=replication.max_counter() {

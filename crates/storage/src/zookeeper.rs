@@ -65,7 +65,7 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
     }
 
     fn without_membership(&self, history: &History<ZooKeeper>) -> Option<History<ZooKeeper>> {
-        if !history.has_membership() {
+        if !history.is_reconfigured() {
             return None;
         }
         let (mut snapshot, _) = replay(history, history.last_change());

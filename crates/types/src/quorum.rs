@@ -84,6 +84,12 @@ impl Membership {
         self.groups.iter().map(|Group(voters)| voters)
     }
 
+    /// Returns whether both memberships have the same voters and weights. Their observers may
+    /// differ.
+    pub fn has_quorums_of(&self, other: &Self) -> bool {
+        (&self.voters, &self.groups) == (&other.voters, &other.groups)
+    }
+
     /// Returns whether `servers` contains a quorum. Servers that are not voters are ignored.
     pub fn is_quorum(&self, servers: &ServerSet) -> bool {
         if self.groups.is_empty() {

@@ -9,7 +9,7 @@
 
 use crate::invariants::Record;
 use crate::{Envelope, Process};
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use keepright_types::{EpochId, ServerId};
 use keepright_zab::lineage::Reason;
@@ -200,17 +200,33 @@ impl Rename for Lineage {
     fn rename(&mut self, names: Names<'_>) {
         let renamed = self.records().iter().map(|record| EpochRecord {
             id: record.id.renamed(names),
-            voters: record.voters.renamed(names),
             ..*record
         });
         let ensemble = self.ensemble().renamed(names);
         if ensemble != self.ensemble() || !renamed.clone().eq(self.records().iter().cloned()) {
             *self = self.with_records(renamed.collect()).with_ensemble(ensemble);
         }
+        let membership = self.initial_membership().map(|it| it.renamed(names));
+        if let Some(membership) = membership.filter(|it| Some(it) != self.initial_membership()) {
+            *self = self.with_initial_membership(membership);
+        }
         let disks = self.disks().renamed(names);
         if disks != *self.disks() {
             *self = self.with_disks(disks);
         }
+    }
+}
+
+impl Rename for Membership {
+    fn rename(&mut self, names: Names<'_>) {
+        let rename = |&(id, weight): &(ServerId, _)| (names(id), weight);
+        let groups = Vec::from_iter(self.groups().map(|it| it.iter().map(rename).collect()));
+        let quorums = if groups.is_empty() {
+            Self::majority(self.voters.renamed(names))
+        } else {
+            Self::weighted(groups)
+        };
+        *self = quorums.with_observers(self.observers.renamed(names));
     }
 }
 
@@ -229,7 +245,7 @@ impl Rename for EnsembleId {
 impl Rename for Divergence {
     fn rename(&mut self, names: Names<'_>) {
         match &mut self.reason {
-            Reason::DisjointQuorums(one, other) => {
+            Reason::OtherVoters(one, other) => {
                 one.rename(names);
                 other.rename(names);
             }

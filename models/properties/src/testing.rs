@@ -24,7 +24,7 @@ pub fn history(numbers: &[u8]) -> History<Writes> {
 }
 
 /// Returns the record of an epoch that server 1 started after the zxid `after`.
-pub fn record(epoch: u32, after: Zxid, voters: &[u8]) -> EpochRecord {
+pub fn record(epoch: u32, after: Zxid) -> EpochRecord {
     EpochRecord {
         epoch: Epoch(epoch),
         id: EpochId {
@@ -32,6 +32,5 @@ pub fn record(epoch: u32, after: Zxid, voters: &[u8]) -> EpochRecord {
             incarnation: 7,
         },
         after,
-        voters: set(voters),
     }
 }

@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn snapshot_replaces_history_and_lineage_atomically() {
-        let named = |epoch, end| Lineage::of(vec![record(epoch, end, &[1])]);
+        let named = |epoch, end| Lineage::of(vec![record(epoch, end)]);
         let before = Storage {
             lineage: named(1, Zxid::ZERO),
             ..storage(&[1, 2])
@@ -173,11 +173,11 @@ mod tests {
     fn server_can_restart_during_truncation_of_the_initial_history() {
         let before = Storage {
             current_epoch: Epoch(2),
-            lineage: Lineage::of(vec![record(1, Zxid::ZERO, &[1]), record(2, at(3), &[1])]),
+            lineage: Lineage::of(vec![record(1, Zxid::ZERO), record(2, at(3))]),
             ..storage(&[1, 2, 3])
         };
         let after = Storage {
-            lineage: Lineage::of(vec![record(1, Zxid::ZERO, &[1])]),
+            lineage: Lineage::of(vec![record(1, Zxid::ZERO)]),
             current_epoch: Epoch(2),
             ..storage(&[1])
         };

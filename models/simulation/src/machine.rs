@@ -14,7 +14,7 @@ use keepright_storage::metrics::DiskMonitor;
 use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{DiskState, EnsembleId, Storage};
+use keepright_zab::{DiskState, EnsembleId, Startup, Storage};
 use std::collections::VecDeque;
 
 use std::time::Duration;
@@ -300,7 +300,7 @@ impl Machine {
             label += ", serving";
         }
         let disk = state.map_or(&self.disk, |state| state.zab().storage());
-        let config = disk.history.voter_config(self.file.members.membership());
+        let config = disk.voter_config(self.file.members.membership());
         let voters: Vec<_> = config
             .memberships()
             .map(|it| format!("{:?}", it.voters))
@@ -319,15 +319,16 @@ impl Machine {
 
 /// Returns what a server recovers from an empty directory.
 pub fn empty_disk(setup: &Setup) -> Disk {
-    let disk_state = if setup.autocreates {
-        DiskState::New
-    } else {
-        DiskState::Wiped
-    };
-    Disk {
-        disk_state,
+    let mut disk = Disk {
+        disk_state: DiskState::New,
         ..Disk::default()
-    }
+    };
+    let startup = Startup {
+        autocreates: setup.autocreates,
+        ..Startup::new(setup.ids[0], Some(setup.initial.membership()))
+    };
+    disk.disk_state = startup.disk_state(&disk);
+    disk
 }
 
 /// Returns the real time in which a clock with this [rate](Machine::clock_rate) advances by

@@ -78,7 +78,10 @@ impl Witness {
             )) => Self::StalledLeader,
             StepOutcome::StartedElection(ElectionReason::LeaderTransfer(
                 _,
-                TransferReason::Distance | TransferReason::Priority | TransferReason::Requested,
+                TransferReason::Distance
+                | TransferReason::Members
+                | TransferReason::Priority
+                | TransferReason::Requested,
             )) => Self::BetterLeader,
             StepOutcome::StartedElection(ElectionReason::Removed) => Self::RemovedLeader,
             _ => return None,

@@ -1,8 +1,11 @@
 //! Tests of the rejection and readmission of diverged peers.
 
 use super::*;
-use crate::testing::{LEADING, LOOKING, PROPOSE_123, TestServer, at, history, record, set};
+use crate::testing::{
+    ACTIVATE, LEADING, LOOKING, PROPOSE_123, TestServer, at, history, record, set,
+};
 use crate::{Broadcast, EpochRecord, Msg};
+use keepright_types::quorum::Membership;
 use keepright_types::small::VecMap;
 
 const DIVERGENCE: Divergence = Divergence {
@@ -88,27 +91,27 @@ fn peer_is_readmitted_with_another_history_or_as_the_leader_of_a_later_epoch() {
 
 #[test]
 fn sole_voter_has_committed_its_entire_history() {
-    let committed =
-        |txns: &[u8], records: &[_]| with_history(txns, records).step().known_committed();
-    let [alone, together] = [&[1][..], &[1, 2, 3]].map(|voters| record(1, Zxid::ZERO, voters));
-    assert_eq!(committed(&[1, 2], std::slice::from_ref(&alone)), at(2));
-    assert_eq!(
-        committed(&[1, 2], std::slice::from_ref(&together)),
-        Zxid::ZERO
-    );
-    let empty_epoch = record(2, at(2), &[1]);
-    assert_eq!(committed(&[1, 2], &[together, empty_epoch]), Zxid::ZERO);
+    let committed = |txns: &[u8], voters: &[u64]| {
+        let mut server = with_history(txns, &[record(1, Zxid::ZERO)]);
+        let lineage = &mut server.state.to_mut().storage.lineage;
+        *lineage = lineage.with_initial_membership(Membership::majority(set(voters)));
+        server.step().known_committed()
+    };
+    assert_eq!(committed(&[1, 2], &[1]), at(2));
+    assert_eq!(committed(&[1, 2], &[1, 2, 3]), Zxid::ZERO);
     // The server was the sole voter only until it proposed other voters.
-    assert_eq!(committed(&[1, PROPOSE_123], &[alone]), Zxid::ZERO);
+    assert_eq!(committed(&[1, PROPOSE_123], &[1]), Zxid::ZERO);
+    // An activation shows that its proposal is committed.
+    assert_eq!(committed(&[1, PROPOSE_123, ACTIVATE], &[1]), at(2));
 }
 
 #[test]
 fn learner_rejects_a_leader_that_would_truncate_committed_transactions() {
-    let mut server = with_history(&[1, 2], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
+    let mut server = with_history(&[1, 2], &[record(1, Zxid::ZERO)]);
     let ours = server.state.storage.lineage.clone();
     assert!(server.step().check_truncation(&ours).is_ok());
     server.state.to_mut().committed = at(2);
-    let theirs = Lineage::of(vec![record(2, at(1), &[1, 2, 3])]);
+    let theirs = Lineage::of(vec![record(2, at(1))]);
     let result = server.step().check_truncation(&theirs);
     let divergence = result.expect_err("a committed transaction would be lost");
     server.step().follow(ServerId(2));
@@ -121,7 +124,7 @@ fn learner_rejects_a_leader_that_would_truncate_committed_transactions() {
 
 #[test]
 fn partly_synchronized_learner_accepts_a_prospective_leader_that_is_behind_it() {
-    let mut server = with_history(&[1, 2], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
+    let mut server = with_history(&[1, 2], &[record(1, Zxid::ZERO)]);
     server.state.to_mut().committed = at(2);
     assert_eq!(server.state.storage.current_epoch, Epoch(0));
     let mut lineage = server.state.storage.lineage.clone();
@@ -132,17 +135,14 @@ fn partly_synchronized_learner_accepts_a_prospective_leader_that_is_behind_it() 
     assert!(server.step().check_compatible(leader, &lineage).is_ok());
     // A leader that has already started an epoch without the second transaction has diverged.
     leader.current_epoch = Epoch(2);
-    lineage = Lineage::of(vec![
-        record(1, Zxid::ZERO, &[1, 2, 3]),
-        record(2, at(1), &[1, 2, 3]),
-    ]);
+    lineage = Lineage::of(vec![record(1, Zxid::ZERO), record(2, at(1))]);
     assert!(server.step().check_compatible(leader, &lineage).is_err());
 }
 
 #[test]
 fn epoch_ids_must_match_if_both_are_known() {
     let check = |current, epoch, id| {
-        let mut server = with_history(&[], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
+        let mut server = with_history(&[], &[record(1, Zxid::ZERO)]);
         server.state.to_mut().storage.current_epoch = Epoch(current);
         let result = server
             .step()
@@ -165,11 +165,11 @@ fn epoch_ids_must_match_if_both_are_known() {
 
 #[test]
 fn second_epoch_with_the_same_number_is_rejected_only_once_it_has_begun() {
-    let mut server = with_history(&[], &[record(1, Zxid::ZERO, &[1, 2, 3])]);
+    let mut server = with_history(&[], &[record(1, Zxid::ZERO)]);
     let storage = &mut server.state.to_mut().storage;
     (storage.accepted_epoch, storage.current_epoch) = (Epoch(1), Epoch(1));
     let leader = ServerId(2);
-    let mut other = record(1, Zxid::ZERO, &[1, 2, 3]);
+    let mut other = record(1, Zxid::ZERO);
     other.id.leader = leader;
     server.step().follow(leader);
     let proposal = NewEpoch {

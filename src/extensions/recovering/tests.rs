@@ -1,7 +1,7 @@
 //! Tests of the recovery of voters that have lost their disks.
 
 use super::*;
-use crate::testing::{Numbers, PROPOSE_123, TestServer, at, history, record, set};
+use crate::testing::{Numbers, TestServer, at, history, record, set};
 use crate::{Ack, Broadcast, DurableMark, EpochRecord, Leader, Role, StateSummary, StepOutcome};
 use crate::{Config, History, Lineage, Stage};
 use keepright_types::quorum::Membership;
@@ -25,7 +25,7 @@ fn recovering_voters(
     disks: DiskGroups,
 ) -> Option<ServerSet> {
     let counted = zab.counted_disks(&zab.voter_info(history, lineage), disks.clone());
-    let is_quorum = zab.is_quorum(zab.voter_config_of(history), &counted);
+    let is_quorum = zab.is_quorum(zab.voter_config_of(history, lineage), &counted);
     is_quorum.then(|| disks.empty().difference(&counted))
 }
 
@@ -120,56 +120,46 @@ fn bootstrap_counts_new_disks_and_counts_wiped_disks_only_if_all_voters_take_par
 
 #[test]
 fn empty_disks_do_not_count_once_there_is_data() {
-    let start = |disks| recovering(&[1], &[record(1, Zxid::ZERO, &[1, 2, 3])], disks);
+    let start = |disks| recovering(&[1], &[record(1, Zxid::ZERO)], disks);
     assert_eq!(start(disks(&[1, 2], &[], &[3], &[])), Some(set(&[3])));
     assert_eq!(start(disks(&[1], &[2], &[], &[3])), Some(set(&[3])));
     assert_eq!(start(disks(&[1], &[], &[2, 3], &[])), None);
 }
 
 #[test]
-fn new_disks_count_when_the_configured_voters_change() {
-    let alone = record(1, Zxid::ZERO, &[1]);
-    let start = |disks| recovering(&[1], std::slice::from_ref(&alone), disks);
-    let two_new = disks(&[1], &[], &[2, 3], &[]);
-    assert_eq!(start(two_new.clone()), Some(set(&[])));
-    assert_eq!(start(disks(&[1], &[], &[2], &[3])), Some(set(&[])));
-    assert_eq!(start(disks(&[1], &[], &[], &[3])), None);
-    assert_eq!(start(disks(&[], &[], &[2, 3], &[1])), None);
-    // The voters of an epoch without transactions are irrelevant.
-    let idle = [record(1, Zxid::ZERO, &[1, 2, 3]), record(2, at(1), &[1])];
-    assert_eq!(recovering(&[1], &idle, two_new.clone()), None);
-    // So are the configured voters if the history contains a membership.
-    assert_eq!(recovering(&[PROPOSE_123], &[alone], two_new), None);
-}
-
-#[test]
 fn wiped_disks_count_in_the_first_epoch_after_a_forced_recovery() {
-    let lineage = Lineage::new_ensemble(record(1, Zxid(5), &[1]));
+    let imported = Lineage::new_ensemble(record(1, Zxid(5)));
     let zab = TestServer::new().zab;
-    let disks = disks(&[1], &[], &[], &[2]);
-    let recovering = recovering_voters(&zab, &history(&[1]), &lineage, disks);
-    assert_eq!(recovering, Some(set(&[])));
+    let start = |lineage, disks| recovering_voters(&zab, &history(&[1]), &lineage, disks);
+    let with_restorer = disks(&[1], &[], &[], &[2]);
+    assert_eq!(
+        start(imported.restored(), with_restorer.clone()),
+        Some(set(&[]))
+    );
+    assert_eq!(
+        start(imported.restored(), disks(&[3], &[], &[], &[2])),
+        None
+    );
+    assert_eq!(start(imported, with_restorer), None);
 }
 
 #[test]
 fn empty_disks_count_if_the_intact_servers_are_in_every_quorum() {
-    let start = |previous: &[u64], voters: &[u64], disks| {
+    let start = |voters: &[u64], disks| {
         let zab = Zab::new(Config::new(Membership::majority(set(voters))));
-        let lineage = Lineage::of(vec![record(1, Zxid::ZERO, previous)]);
+        let lineage = Lineage::of(vec![record(1, Zxid::ZERO)]);
         recovering_voters(&zab, &history(&[1]), &lineage, disks)
     };
     let two = &[1, 2];
     let four = &[1, 2, 3, 4];
     let all_count = Some(set(&[]));
-    assert_eq!(start(two, two, disks(&[1], &[], &[], &[2])), all_count);
-    assert_eq!(start(four, four, disks(&[1, 2], &[], &[3], &[])), all_count);
+    assert_eq!(start(two, disks(&[1], &[], &[], &[2])), all_count);
+    assert_eq!(start(four, disks(&[1, 2], &[], &[3], &[])), all_count);
     assert_eq!(
-        start(four, four, disks(&[1, 2, 3], &[], &[4], &[])),
+        start(four, disks(&[1, 2, 3], &[], &[4], &[])),
         Some(set(&[4]))
     );
-    assert_eq!(start(four, four, disks(&[1], &[], &[2, 3, 4], &[])), None);
-    // Servers 2 and 3 were a quorum before the configuration changed.
-    assert_eq!(start(&[1, 2, 3], two, disks(&[1], &[], &[2], &[])), None);
+    assert_eq!(start(four, disks(&[1], &[], &[2, 3, 4], &[])), None);
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn intact(numbers: &[u8]) -> Storage<Numbers> {
         accepted_epoch: Epoch(1),
         current_epoch: Epoch(1),
         history: history(numbers),
-        lineage: Lineage::new_ensemble(record(1, Zxid::ZERO, &[1, 2, 3])),
+        lineage: Lineage::new_ensemble(record(1, Zxid::ZERO)),
         ..Storage::default()
     }
 }
@@ -71,7 +71,7 @@ fn server_joins_the_election_only_when_its_repair_is_durable() {
 
 #[test]
 fn same_zxids_of_another_epoch_or_ensemble_are_not_copies() {
-    let mut other = record(1, Zxid::ZERO, &[1, 2, 3]);
+    let mut other = record(1, Zxid::ZERO);
     other.id.incarnation += 1;
     let same_ensemble = intact(&[]).lineage.with_records(vec![other.clone()]);
     let snapshot = |zxid| History::from_snapshot(Snapshot { zxid, state: 9 });
@@ -99,7 +99,7 @@ fn snapshot_of_a_forgotten_epoch_is_a_copy() {
     own.history.append(first_of(3), 4);
     own.accepted_epoch = Epoch(3);
     own.current_epoch = Epoch(3);
-    let newest = record(3, first_of(2), &[1, 2, 3]);
+    let newest = record(3, first_of(2));
     own.lineage = own.lineage.with_records(vec![newest]);
     let zxid = at(2);
     let source = Storage {
@@ -212,7 +212,7 @@ fn tail_is_discarded_only_if_its_stopped_leader_lacked_a_quorum() {
     // Server 1 and all servers that are not `behind` have lost the second transaction.
     let discards = |count, leader, behind: &[u64], change: fn(&mut Storage<Numbers>)| {
         let voters = Vec::from_iter(1..=count);
-        let mut epoch = record(1, Zxid::ZERO, &voters);
+        let mut epoch = record(1, Zxid::ZERO);
         epoch.id.leader = ServerId(leader);
         let disk = |numbers| {
             let mut disk = intact(numbers);

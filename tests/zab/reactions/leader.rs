@@ -338,25 +338,6 @@ fn leader_reactions_match_the_recorded_ones() {
             rows: vec![(1, promise(5, true), "")],
         },
         Situation {
-            title: "Server 3 wrote its history standalone; others may have extended its first transaction.",
-            server: LEADER,
-            make: || {
-                let alone = EpochRecord {
-                    voters: [s(LEADER)].into_iter().collect(),
-                    ..epoch_record(1, 7, Zxid::ZERO)
-                };
-                let mut cluster = elected(config(3, 0), 2, Lineage::of(vec![alone]));
-                deliver_from(&mut cluster, 1, follower_info(4));
-                cluster.flush(s(LEADER), 1);
-                cluster
-            },
-            rows: vec![(
-                1,
-                extended_report(&[(2, 1)], epoch_record(2, 8, z(1, 1))),
-                "",
-            )],
-        },
-        Situation {
             title: "Of five servers, server 1 extends the first transaction and server 2 extends the second.",
             server: LEADER,
             make: || {

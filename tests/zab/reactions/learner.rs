@@ -3,9 +3,10 @@
 use super::{Situation, check_all, entry, epoch_record, foreign, name, ours, write_disk};
 use crate::cluster::{Cluster, config, s, z};
 use keepright_properties::{Envelope, Writes};
+use keepright_types::quorum::Membership;
 use keepright_types::{Epoch, Zxid};
 use keepright_zab::{
-    Difference, Divergence, EpochRecord, Lineage, Message, PeerRole, Snapshot, Status, lineage,
+    Difference, Divergence, Lineage, Message, PeerRole, Snapshot, Status, lineage,
 };
 
 const OBSERVER: u64 = 4;
@@ -149,21 +150,14 @@ fn rejection(epoch: u32) -> Message<Writes> {
     })
 }
 
-/// Returns the record of an epoch 1 in which server 1 was the only voter.
-fn alone() -> EpochRecord {
-    EpochRecord {
-        voters: [s(1)].into_iter().collect(),
-        ..epoch_record(1, 7, Zxid::ZERO)
-    }
-}
-
 /// Returns server 1 of three, which wrote its history standalone and now follows server 3.
 fn standalone_writer() -> Cluster {
     let mut cluster = Cluster::new(config(3, 0));
     cluster.ignore_invariants();
     write_disk(&mut cluster, 1, 2, 1, 1);
     let disk = cluster.disk_mut(s(1));
-    disk.lineage = Lineage::of(vec![alone()]);
+    let alone = Membership::majority([s(1)].into_iter().collect());
+    disk.lineage = Lineage::of(vec![epoch_record(1, 7, Zxid::ZERO)]).with_initial_membership(alone);
     cluster.start(s(1));
     follow(&mut cluster, 1);
     cluster
@@ -177,7 +171,10 @@ fn ensemble_new_epoch() -> Message<Writes> {
         id: name(9),
         current_epoch: Epoch(2),
         last_zxid: z(2, 1),
-        lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
+        lineage: Lineage::of(vec![
+            epoch_record(1, 7, Zxid::ZERO),
+            epoch_record(2, 8, z(1, 1)),
+        ]),
     })
 }
 
@@ -189,7 +186,10 @@ fn ensemble_trunc() -> Message<Writes> {
             from: z(1, 2),
             to: z(1, 1),
         },
-        lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
+        lineage: Lineage::of(vec![
+            epoch_record(1, 7, Zxid::ZERO),
+            epoch_record(2, 8, z(1, 1)),
+        ]),
     })
 }
 
@@ -197,7 +197,10 @@ fn ensemble_new_leader() -> Message<Writes> {
     Message::NewLeader(keepright_zab::NewLeader {
         epoch: Epoch(5),
         last_zxid: z(1, 2),
-        lineage: Lineage::of(vec![alone(), epoch_record(2, 8, z(1, 1))]),
+        lineage: Lineage::of(vec![
+            epoch_record(1, 7, Zxid::ZERO),
+            epoch_record(2, 8, z(1, 1)),
+        ]),
         counts: true,
     })
 }
@@ -398,7 +401,7 @@ fn learner_reactions_match_the_recorded_ones() {
                     id: name(9),
                     current_epoch: Epoch(1),
                     last_zxid: z(1, 2),
-                    lineage: Lineage::of(vec![alone()]),
+                    lineage: Lineage::of(vec![epoch_record(1, 7, Zxid::ZERO)]),
                 });
                 let src = s(3);
                 let dst = s(1);

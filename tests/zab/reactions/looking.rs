@@ -54,7 +54,7 @@ fn leads(sender: u64, is_serving: bool) -> Row {
 
 fn with_membership(sender: u64, counter: u32) -> Row {
     let (_, message, _) = status(sender, counter, |it| {
-        it.facts.voter_info.has_membership = true
+        it.facts.voter_info.source = keepright_zab::MembershipSource::Reconfiguration
     });
     (sender, message, " with a membership in its history")
 }

@@ -30,6 +30,8 @@ pub enum AlarmKind {
     DiskStalled,
     /// The data directory was empty, so the server does not count toward all quorums yet.
     DiskEmpty,
+    /// The configuration file lists other members than the data.
+    Members,
     /// Disk space is running out.
     DiskSpace,
     /// Memory is running out.
@@ -73,12 +75,13 @@ impl fmt::Display for Alarm {
 
 impl AlarmKind {
     /// The kinds that this release raises.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Corruption,
         Self::DigestMismatch,
         Self::Diverged,
         Self::DiskStalled,
         Self::DiskEmpty,
+        Self::Members,
         Self::DiskSpace,
         Self::Memory,
         Self::Snapshot,
@@ -95,6 +98,7 @@ impl AlarmKind {
             Self::Diverged => "diverged",
             Self::DiskStalled => "disk_stalled",
             Self::DiskEmpty => "disk_empty",
+            Self::Members => "members",
             Self::DiskSpace => "disk_space",
             Self::Memory => "memory",
             Self::Snapshot => "snapshot",

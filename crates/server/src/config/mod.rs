@@ -240,6 +240,12 @@ impl Config {
         }
     }
 
+    /// Replaces the id of this server.
+    pub(crate) fn set_id(&mut self, id: ServerId) {
+        self.my_id = id;
+        self.service.sid = id;
+    }
+
     /// Returns whether this server runs standalone, without peers.
     pub fn is_standalone(&self) -> bool {
         self.members.is_none()

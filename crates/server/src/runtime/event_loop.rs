@@ -83,6 +83,10 @@ enum Stage {
     Stopping(Instant, Exit),
 }
 
+/// The zxids of the snapshot and of the last reconfiguration, whether the server serves, the number
+/// of moves, and the pinned servers.
+type MembersVersion = ((Zxid, Zxid), bool, usize, ServerSet);
+
 /// The event loop of one server: the replica actor with its state, its timers and its I/O.
 pub struct EventLoop<S> {
     /// The machine that the server runs on.
@@ -116,9 +120,8 @@ pub struct EventLoop<S> {
     diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
     servers: BTreeMap<ServerId, PeerAddress>,
-    /// The snapshot, the last reconfiguration, the number of moves and the pinned servers from
-    /// which `servers` was computed.
-    members_version: Option<(Zxid, Zxid, usize, ServerSet)>,
+    /// The facts from which `servers` was computed.
+    members_version: Option<MembersVersion>,
     /// The ensemble version that the transport reports.
     version: EnsembleVersion,
 }
@@ -628,7 +631,9 @@ impl<S: Io> EventLoop<S> {
         let last_change = last_change.map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let moves = self.state().service().moves().as_slice().len();
         let pinned = self.pinned_servers();
-        let members_version = Some((history.snapshot().zxid, last_change, moves, pinned.clone()));
+        let zxids = (history.snapshot().zxid, last_change);
+        // A server that starts to serve has the leader's membership, and the addresses for it.
+        let members_version = Some((zxids, self.state().serving(), moves, pinned.clone()));
         if self.members_version == members_version {
             return;
         }

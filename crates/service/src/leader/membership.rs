@@ -1,5 +1,6 @@
 //! The leader's work on the member list: delaying a reconfiguration until the new voters are ready,
-//! and keeping `/zookeeper/config` up to date.
+//! proposing the list that the configuration files request, and keeping `/zookeeper/config` up to
+//! date.
 //!
 //! A proposed membership cannot be withdrawn, and a disk that has just begun to hang still looks
 //! healthy. The leader therefore first proposes a no-op, the *probe*. A server is ready only if it
@@ -81,7 +82,8 @@ impl LeaderState {
                     let (Ok(next), Ok(())) = (next, reconfig::permit(&self.tree, requester)) else {
                         return Some(item);
                     };
-                    let now = reconfig::current(config, &self.tree, moves);
+                    let unlisted = ensemble().unlisted;
+                    let now = reconfig::current(config, &self.tree, moves, unlisted.as_ref());
                     let voters =
                         now.map_or(ServerSet::EMPTY, |now| now.membership().voters.clone());
                     self.delayed = Some(Delayed {
@@ -99,6 +101,21 @@ impl LeaderState {
         }
     }
 
+    /// Returns the transaction that proposes the list in the configuration file, if that is due.
+    pub(super) fn propose_file(
+        &mut self,
+        config: &Config,
+        zxid: Zxid,
+        ensemble: &dyn Fn() -> EnsembleStatus,
+        moves: &Moves,
+    ) -> Option<TxnBody> {
+        if !std::mem::take(&mut self.is_file_due) || self.delayed.is_some() {
+            return None;
+        }
+        let next = reconfig::requested(config, &self.tree, moves, &ensemble())?;
+        Some(reconfig::proposal(next, zxid))
+    }
+
     /// Returns the transaction that writes the current member list to `/zookeeper/config`, from
     /// which clients read it. Returns `None` if the znode is up to date or cannot be changed now.
     pub(super) fn update_members(
@@ -108,9 +125,10 @@ impl LeaderState {
         ensemble: &dyn Fn() -> EnsembleStatus,
         moves: &Moves,
     ) -> Option<TxnBody> {
-        let members = reconfig::current(config, &self.tree, moves)?;
+        let ensemble = ensemble();
+        let members = reconfig::current(config, &self.tree, moves, ensemble.unlisted.as_ref())?;
         if let Some(agreed) = reconfig::agreed(&self.tree) {
-            return (members != agreed && !ensemble().is_changing)
+            return (members != agreed && !ensemble.is_changing)
                 .then(|| reconfig::proposal(members, zxid));
         }
         let text = |zxid| Data::from(members.shown_at(zxid).into_bytes());

@@ -87,6 +87,7 @@ impl LeaderState {
             inboxes: OrdMap::new(),
             waiting,
             delayed: None,
+            is_file_due: false,
             owners: OrdMap::new(),
             last_transactions,
             shares: Default::default(),
@@ -228,7 +229,12 @@ impl LeaderState {
         let time = clock.stamp_ms();
         let internal = |body| internal_txn(time, body);
         let prepared = self.prepared.take().map(|txn| *txn);
-        let mut next = prepared.or_else(|| self.initialization(config, ensemble));
+        let mut next = prepared
+            .or_else(|| self.initialization(config, ensemble))
+            .or_else(|| {
+                self.propose_file(config, zxid, ensemble, moves)
+                    .map(internal)
+            });
         // Skip the items that need no transaction, and the writes that must be dropped.
         while next.is_none() {
             next = match self.next_item(config, zxid, ensemble, moves)? {
@@ -389,11 +395,10 @@ impl LeaderState {
             Write::Operation(operation) => prepare::operation(&self.tree, requester, operation)
                 .and_then(|body| self.admit(zxid, requester, body)),
             Write::Multi(operations) => Ok(self.admit_multi(zxid, requester, operations)),
-            Write::MoveLeader { to } => transfer::validate(&self.tree, requester, ensemble(), to)
-                .map(|()| {
-                    self.pending_transfer = Some(Transfer { at: zxid, to });
-                    TxnBody::Error(None)
-                }),
+            Write::MoveLeader { to } => transfer::validate(requester, ensemble(), to).map(|()| {
+                self.pending_transfer = Some(Transfer { at: zxid, to });
+                TxnBody::Error(None)
+            }),
             Write::RaiseVersion { to } => self.raise_version(env, requester, &ensemble(), to),
             Write::EndSession { session } => {
                 match self.end_for_operator(env, requester, submission.cxid, session) {

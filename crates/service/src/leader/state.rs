@@ -48,6 +48,8 @@ pub struct LeaderState {
     pub(super) quota_count: QuotaCount,
     /// The reconfiguration request that waits for new voters, if any.
     pub(super) delayed: Option<Delayed>,
+    /// Whether the leader should propose the member list of its configuration file.
+    pub(crate) is_file_due: bool,
     /// The connection that owns each session that was created, resumed or reattached under this
     /// leader.
     pub(super) owners: OrdMap<SessionId, Owner>,

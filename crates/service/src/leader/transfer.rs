@@ -7,15 +7,14 @@
 
 use super::state::Transfer;
 use crate::Service;
-use crate::reconfig::{self, EnsembleStatus};
+use crate::reconfig::EnsembleStatus;
 use crate::requests::prepare::Requester;
 use crate::state::ServingRole;
 use keepright_types::ServerId;
-use keepright_wire::znode::{ErrorCode, Tree};
+use keepright_wire::znode::ErrorCode;
 
 /// Validates a transfer to the server `to`, or to any synchronized voter.
 pub(crate) fn validate(
-    tree: &Tree,
     requester: Requester,
     ensemble: EnsembleStatus,
     to: Option<ServerId>,
@@ -27,8 +26,10 @@ pub(crate) fn validate(
     if ensemble.is_changing {
         return Err(ErrorCode::ReconfigInProgress);
     }
-    let agreed = reconfig::agreed(tree);
-    let members = agreed.as_ref().unwrap_or(configured).membership();
+    let members = ensemble
+        .unlisted
+        .as_ref()
+        .unwrap_or(configured.membership());
     let mut others = members.voters.clone();
     others.remove(requester.config.sid);
     let able = others.intersection(&ensemble.synchronized);

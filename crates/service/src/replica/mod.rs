@@ -149,8 +149,10 @@ fn is_ready(zab: &keepright_zab::State<ZooKeeper>, lag: &Lag) -> bool {
 }
 
 impl Replica {
-    /// Creates the actor. It must run with the id `config.sid`.
-    pub fn new(zab: Zab<ZooKeeper>, config: Config) -> Self {
+    /// Creates the actor. It must run with the id `config.sid`. The service's setting for
+    /// reconfigurations also applies to `zab`.
+    pub fn new(mut zab: Zab<ZooKeeper>, config: Config) -> Self {
+        zab.config.reconfig_enabled = config.reconfig;
         Self { zab, config }
     }
 
@@ -195,22 +197,29 @@ impl Replica {
         state.service.stats(mode, learners, followers)
     }
 
-    /// Returns the addresses of the active members and of any proposed members. The map is empty
-    /// for a standalone server.
+    /// Returns the addresses of the active members, of any proposed members, and of those that the
+    /// configuration file requests. The map is empty for a standalone server.
     pub fn servers(&self, state: &State) -> BTreeMap<ServerId, PeerAddress> {
-        let history = &state.zab().storage().history;
+        let zab = state.zab();
+        let storage = zab.repair().map_or(zab.storage(), |it| &it.storage);
         let configured = self.config.members.as_ref();
-        let servers = |history| reconfig::servers(configured, history, state.service.moves());
-        let Some(repair) = state.zab().repair() else {
-            return servers(history);
+        let mut all = reconfig::servers(configured, &storage.history, state.service.moves());
+        let Some(configured) = configured else {
+            return BTreeMap::new();
         };
-        // The latest membership may be unreadable, and the configuration file may have it.
-        let mut all = servers(&repair.storage.history);
-        all.extend(
-            configured
-                .iter()
-                .flat_map(|members| members.servers().clone()),
-        );
+        // During a repair, the latest membership may be unreadable, and the file may have it.
+        if !self.config.reconfig || zab.repair().is_some() {
+            all.extend(configured.servers().clone());
+        }
+        let config = storage.voter_config(configured.membership());
+        let members = config.voters().union(&config.observers());
+        let missing = members.difference(&all.keys().copied().collect());
+        if !missing.is_empty()
+            && let Some(published) = reconfig::last_published(&storage.history)
+        {
+            let lines = published.servers().clone().into_iter();
+            all.extend(lines.filter(|(id, _)| missing.contains(*id)));
+        }
         all
     }
 }
@@ -433,11 +442,16 @@ impl Replication for ZabLayer<'_> {
         let config = self.actor.voter_config(self.state);
         EnsembleStatus {
             members: config.voters().union(&config.observers()),
+            unlisted: (*config.now != self.actor.config.membership).then(|| config.now.clone()),
             is_changing: config.next.is_some(),
             synchronized: self.actor.up_to_date_servers(self.state, self.me),
             catching_up: self.actor.catching_up_servers(self.state, self.me),
             too_small: ServerSet::EMPTY,
         }
+    }
+
+    fn is_file_due(&self) -> bool {
+        self.actor.due_membership(self.me, self.state).is_some()
     }
 
     fn servers_behind(&self, zxid: Zxid) -> ServerSet {

@@ -159,7 +159,7 @@ impl Service {
     /// the other members.
     fn session_prefix(&self, config: &Config) -> u8 {
         u8::try_from(config.sid.0).unwrap_or_else(|_| {
-            let members = crate::reconfig::current(config, &self.tree, &Default::default());
+            let members = crate::reconfig::current(config, &self.tree, &Default::default(), None);
             let ids = members.iter().flat_map(|it| it.servers().keys().copied());
             ServerSet::from_iter(ids).session_prefix(config.sid)
         })

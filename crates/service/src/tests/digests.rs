@@ -303,6 +303,7 @@ fn outvoting_needs_a_majority_of_synchronized_servers() {
         differing.insert(ServerId(99)); // This server is not synchronized.
         let ensemble = || EnsembleStatus {
             members: Default::default(),
+            unlisted: None,
             is_changing: false,
             synchronized: (1..=all).map(ServerId).collect(),
             catching_up: Default::default(),

@@ -64,6 +64,7 @@ impl crate::replication::Replication for StubReplication {
     fn ensemble(&self) -> EnsembleStatus {
         EnsembleStatus {
             members: Default::default(),
+            unlisted: None,
             is_changing: false,
             catching_up: Default::default(),
             too_small: Default::default(),

@@ -54,9 +54,9 @@ use std::time::Duration;
 /// The maximum number of attempts to copy a directory that keeps changing.
 const MAX_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// The only voter of the epoch that a restore creates. It is the same for all servers, so that they
+/// The leader of the epoch that a restore creates. It is the same for all servers, so that they
 /// derive the same ensemble id. No server can have this id.
-const RESTORE_VOTER: ServerId = ServerId(u64::MAX);
+const RESTORE_LEADER: ServerId = ServerId(u64::MAX);
 
 const SCRATCH: &str = "keepright.restoring";
 
@@ -764,7 +764,7 @@ fn restored_state(
     // The digest covers the zxids of all znodes, so the id differs if the data or the epoch does.
     let old = found.lineage.ensemble().founder.incarnation;
     new_ensemble::derive(&found, to, epoch, |digest| EpochId {
-        leader: RESTORE_VOTER,
+        leader: RESTORE_LEADER,
         incarnation: digest ^ old,
     })
 }

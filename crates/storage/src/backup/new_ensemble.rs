@@ -23,7 +23,6 @@ use crate::recovery::OnCorruption;
 use crate::zookeeper::{ZooKeeperCodec, replay};
 use keepright_service::ZooKeeper;
 use keepright_service::sessions::secret;
-use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_wire::znode;
 use keepright_wire::znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
@@ -69,8 +68,8 @@ pub(crate) fn is_empty(history: &History<ZooKeeper>) -> bool {
 
 /// Builds the initial state of a new ensemble from the transactions of `old` up to `to`.
 ///
-/// `founder` receives the digest of the new tree, and returns the id of the first epoch. The leader
-/// in that id is recorded as the epoch's only voter.
+/// `founder` receives the digest of the new tree, and returns the id of the first epoch. With the
+/// leader in that id, empty servers count toward the first quorum.
 pub(crate) fn derive(
     old: &Storage<ZooKeeper>,
     to: Zxid,
@@ -109,8 +108,8 @@ pub(crate) fn derive(
         epoch,
         id,
         after: last,
-        voters: ServerSet::of(id.leader),
-    });
+    })
+    .restored();
     let summary = Summary {
         id: lineage.ensemble(),
         last,
@@ -198,7 +197,7 @@ impl ForcedEnsemble {
     /// to the first gap. `epoch` overrides the first epoch.
     ///
     /// The ensemble id is random, so the other servers must join with empty directories. They count
-    /// toward the first quorum, because `me` is the only voter of the first epoch.
+    /// toward the first quorum, because the first epoch names `me` as its leader.
     ///
     /// # Errors
     /// Fails if the server is running, if its directory is invalid or has no data, or if `epoch` is

@@ -2,22 +2,29 @@
 //! disk was wiped.
 //!
 //! The line starts with the disk state: `kept` (intact), `new` or `forgot` (wiped). The ensemble
-//! id, the id of this disk and the disk table follow, if they exist. Then there is one field per
-//! epoch, oldest first. It contains the epoch's number, its id, the last zxid before it
-//! (hexadecimal) and the ids of its voters:
+//! id, the word `restored`, the initial membership, the id of this disk and the disk table follow,
+//! if they apply. Then there is one field per epoch, oldest first. It contains the epoch's number,
+//! its id, and the last zxid before it (hexadecimal):
 //!
 //! ```text
-//! kept ensemble=1/3-9f0c disk=5e disks=1/5e,2/c4,3/9f 1/3-9f0c/0/1,2,3 2/1-7aa1/100000005/1,2,3
+//! kept ensemble=1/3-9f0c members=1,2,3/4 disk=5e disks=1/5e,2/c4 1/3-9f0c/0 2/1-7aa1/100000005
 //! ```
+//!
+//! The membership lists the voters, and then the observers. A hierarchical quorum lists its groups
+//! in place of the voters, with the weight of each voter: `1*2,2*1+3*1`.
 //!
 //! Spec: `spec/server/storage.md`, `spec/extensions/lineage.md`.
 
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{DiskId, DiskState, DiskTable, EnsembleId, EpochRecord, Lineage};
 
 /// The prefix of the field that contains the ensemble id.
 const ENSEMBLE: &str = "ensemble=";
+/// The field that marks a restored ensemble.
+const RESTORED: &str = "restored";
+/// The prefix of the field that contains the initial membership.
+const MEMBERS: &str = "members=";
 /// The prefix of the field that contains the id of this disk.
 const DISK: &str = "disk=";
 /// The prefix of the field that contains the disk table.
@@ -43,13 +50,18 @@ pub(crate) fn format(disk_state: DiskState, disk_id: DiskId, lineage: &Lineage) 
         let epoch = record.epoch;
         let id = record.id;
         let after = record.after.0;
-        let voters: Vec<_> = record.voters.iter().map(|sid| sid.0.to_string()).collect();
-        format!(" {epoch}/{id}/{after:x}/{}", voters.join(","))
+        format!(" {epoch}/{id}/{after:x}")
     });
-    let ensemble = match lineage.ensemble() {
+    let mut ensemble = match lineage.ensemble() {
         EnsembleId::NONE => String::new(),
         EnsembleId { epoch, founder } => format!(" {ENSEMBLE}{epoch}/{founder}"),
     };
+    if lineage.is_restored() {
+        ensemble += &format!(" {RESTORED}");
+    }
+    if let Some(membership) = lineage.initial_membership() {
+        ensemble += &format!(" {MEMBERS}{}", format_membership(membership));
+    }
     let disk = match disk_id {
         DiskId::NONE => String::new(),
         id => format!(" {DISK}{id}"),
@@ -75,6 +87,8 @@ pub(crate) fn parse(line: &str) -> Option<(DiskState, DiskId, Lineage)> {
         Some(field) => ensemble(&field[ENSEMBLE.len()..])?,
         None => EnsembleId::NONE,
     };
+    let is_restored = fields.next_if_eq(&RESTORED).is_some();
+    let members = fields.next_if(|field| field.starts_with(MEMBERS));
     let disk_id = match fields.next_if(|field| field.starts_with(DISK)) {
         Some(field) => disk_id(&field[DISK.len()..])?,
         None => DiskId::NONE,
@@ -86,8 +100,47 @@ pub(crate) fn parse(line: &str) -> Option<(DiskState, DiskId, Lineage)> {
     let records: Vec<_> = fields.map(record).collect::<Option<_>>()?;
     let ordered =
         records.is_sorted_by(|one, next| one.epoch < next.epoch && one.after <= next.after);
-    let lineage = Lineage::of(records).with_ensemble(ensemble);
+    let mut lineage = Lineage::of(records).with_ensemble(ensemble);
+    if is_restored {
+        lineage = lineage.restored();
+    }
+    if let Some(field) = members {
+        lineage = lineage.with_initial_membership(membership(&field[MEMBERS.len()..])?);
+    }
     ordered.then(|| (disk_state, disk_id, lineage.with_disks(disks)))
+}
+
+fn format_membership(membership: &Membership) -> String {
+    let ids = |set: &ServerSet| Vec::from_iter(set.iter().map(|id| id.to_string())).join(",");
+    let groups = membership.groups().map(|group| {
+        Vec::from_iter(group.iter().map(|(id, weight)| format!("{id}*{weight}"))).join(",")
+    });
+    let mut voters = Vec::from_iter(groups).join("+");
+    if voters.is_empty() {
+        voters = ids(&membership.voters);
+    }
+    format!("{voters}/{}", ids(&membership.observers))
+}
+
+fn membership(word: &str) -> Option<Membership> {
+    let ids = |list: &str| -> Option<ServerSet> {
+        let ids = list.split(',').filter(|id| !id.is_empty());
+        ids.map(|id| id.parse().ok().map(ServerId)).collect()
+    };
+    let weighted = |voter: &str| {
+        let (id, weight) = voter.split_once('*')?;
+        Some((ServerId(id.parse().ok()?), weight.parse().ok()?))
+    };
+    let (voters, observers) = word.split_once('/')?;
+    let membership = if voters.contains('*') {
+        let groups = voters
+            .split('+')
+            .map(|it| it.split(',').map(weighted).collect());
+        Membership::weighted(groups.collect::<Option<Vec<_>>>()?)
+    } else {
+        Membership::majority(ids(voters)?)
+    };
+    Some(membership.with_observers(ids(observers)?))
 }
 
 fn disk_id(word: &str) -> Option<DiskId> {
@@ -115,13 +168,10 @@ fn record(word: &str) -> Option<EpochRecord> {
     let epoch = parts.next()?.parse().ok()?;
     let name = parts.next()?.parse().ok()?;
     let after = u64::from_str_radix(parts.next()?, 16).ok()?;
-    let ids = parts.next()?.split(',').filter(|id| !id.is_empty());
-    let voters: Option<ServerSet> = ids.map(|id| id.parse().ok().map(ServerId)).collect();
     parts.next().is_none().then_some(EpochRecord {
         epoch: Epoch(epoch),
         id: name,
         after: Zxid(after),
-        voters: voters?,
     })
 }
 
@@ -153,18 +203,30 @@ mod tests {
                         leader: ServerId(leader),
                         incarnation,
                     };
-                    EpochRecord {
+                    let record = EpochRecord {
                         epoch: Epoch(epoch),
                         id: name,
                         after: Zxid(last),
-                        voters: voters.into_iter().map(ServerId).collect(),
-                    }
+                    };
+                    (
+                        record,
+                        ServerSet::from_iter(voters.into_iter().map(ServerId)),
+                    )
                 });
-            records.fold(Lineage::default(), |lineage, record| {
-                let disks = record
-                    .voters
+            records.fold(Lineage::default(), |lineage, (record, voters)| {
+                let disks = voters.iter().map(|id| (id, DiskId(record.id.incarnation)));
+                let groups = voters
                     .iter()
-                    .map(|id| (id, DiskId(record.id.incarnation)));
+                    .map(|id| vec![(id, 2), (ServerId(id.0 + 10), 1)]);
+                let observers = ServerSet::of(ServerId(70));
+                let lineage = match record.id.incarnation % 4 {
+                    0 => lineage.restored(),
+                    1 => lineage.with_initial_membership(Membership::weighted(groups)),
+                    2 => lineage.with_initial_membership(
+                        Membership::majority(voters.clone()).with_observers(observers),
+                    ),
+                    _ => lineage,
+                };
                 lineage.with_disks(disks.collect()).begin(record)
             })
         })
@@ -195,7 +257,6 @@ mod tests {
                 epoch: Epoch(epoch),
                 id: name,
                 after: save.history.last_zxid(),
-                voters: ServerSet::of(ServerId(1)),
             });
             save.accepted_epoch = Epoch(epoch);
             save.current_epoch = Epoch(epoch);
@@ -275,8 +336,8 @@ mod tests {
 
     #[test]
     fn epochs_out_of_order_are_rejected() {
-        assert_eq!(parse("kept 2/1-a/0/1 1/1-a/5/1"), None);
-        assert_eq!(parse("kept 1/1-a/5/1 2/1-a/0/1"), None);
-        assert_eq!(parse("kept 1/1-a/0/1 1/1-b/5/1"), None);
+        assert_eq!(parse("kept 2/1-a/0 1/1-a/5"), None);
+        assert_eq!(parse("kept 1/1-a/5 2/1-a/0"), None);
+        assert_eq!(parse("kept 1/1-a/0 1/1-b/5"), None);
     }
 }

@@ -9,7 +9,6 @@ use crate::testing::{Fault, Faults, Plan};
 use crate::tests::{layout, scratch};
 use crate::{Compression, DataDir, ExaminedDir, OnCorruption, backup, scrub};
 use keepright_service::ZooKeeper;
-use keepright_types::quorum::ServerSet;
 use keepright_types::storage::Retention;
 use keepright_types::{EpochId, ServerId};
 use keepright_wire::jute;
@@ -146,14 +145,8 @@ impl Server {
             leader,
             incarnation: 1,
         };
-        let voters = ServerSet::of(leader);
         self.storage.history.truncate(after);
-        self.storage.lineage = self.storage.lineage.begin(EpochRecord {
-            epoch,
-            id,
-            after,
-            voters,
-        });
+        self.storage.lineage = self.storage.lineage.begin(EpochRecord { epoch, id, after });
         self.storage.accepted_epoch = epoch;
         self.storage.current_epoch = epoch;
     }

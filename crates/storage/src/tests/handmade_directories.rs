@@ -114,7 +114,7 @@ fn history_that_ends_before_its_current_epoch_is_rejected() {
     edit(&layout, |it| {
         it.accepted = keepright_types::Epoch(1);
         it.current = it.accepted;
-        it.lineage = lineage::parse("kept 1/1-a/3/1").unwrap().2;
+        it.lineage = lineage::parse("kept 1/1-a/3").unwrap().2;
     });
     assert!(matches!(
         recovery_error(&layout),

@@ -28,7 +28,6 @@ use crate::testing::{Fault, Faults, Plan};
 use crate::*;
 use keepright_types::Zxid;
 use keepright_types::persistent::Vector;
-use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, EpochId, ServerId};
 use keepright_zab::{DiskState, Payload, Storage};
 use keepright_zab::{Entry, EpochRecord, History, Snapshot};
@@ -208,7 +207,6 @@ impl Script {
                 incarnation: self.txn + 1,
             },
             after,
-            voters: ServerSet::of(ServerId(1)),
         };
         self.storage.lineage = self.storage.lineage.begin(record);
     }

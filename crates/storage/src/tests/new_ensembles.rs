@@ -8,10 +8,9 @@ use crate::testing::{Fault, Faults, Plan};
 use crate::{DataDir, Layout, ZooKeeperCodec};
 use keepright_service::ZooKeeper;
 use keepright_service::sessions::secret::{self, Secret};
-use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
-use keepright_zab::{DiskState, DurableMark, EpochRecord, Lineage, Storage};
+use keepright_zab::{DiskState, EpochRecord, Lineage, Storage};
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -68,13 +67,12 @@ fn fill(layout: &Layout) -> Storage<ZooKeeper> {
             incarnation: 9,
         },
         after: Zxid::ZERO,
-        voters: ServerSet::of(ME),
     });
     (storage.accepted_epoch, storage.current_epoch) = (epoch, epoch);
     storage.disk_state = DiskState::Intact;
     dir.store.apply(storage.clone()).unwrap();
     dir.store.flush().unwrap();
-    assert!(DurableMark::from(&storage).has_membership);
+    assert!(storage.has_membership());
     storage
 }
 
@@ -82,7 +80,7 @@ fn assert_is_detached(new: &Storage<ZooKeeper>, old: &Storage<ZooKeeper>) {
     let tree = &new.history.snapshot().state;
     assert!(tree.contains("/kept") && !tree.contains("/lock"));
     assert!(tree.sessions().is_empty() && Secret::of(tree).is_none());
-    assert!(!DurableMark::from(new).has_membership);
+    assert!(!new.has_membership());
     assert_eq!(new.history.last_zxid(), Zxid::new(Epoch(100_001), 1));
     assert!(new.ensemble().is_some() && new.ensemble() != old.ensemble());
 }

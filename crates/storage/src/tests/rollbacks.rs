@@ -2,7 +2,6 @@
 
 use crate::{DataDir, Layout, ZooKeeperCodec};
 use keepright_service::{ZooKeeper, reconfig};
-use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_wire::members::Members;
 use keepright_wire::znode::{SessionId, Txn, TxnBody};
@@ -28,7 +27,6 @@ fn write(layout: &Layout) -> Storage<ZooKeeper> {
             incarnation: 7,
         },
         after: Zxid::ZERO,
-        voters: ServerSet::of(ServerId(1)),
     });
     let members = Members::parse("server.1=a:1:2;3\nserver.2=b:1:2;3").unwrap();
     let data = members
@@ -79,7 +77,7 @@ fn later_epoch_of_zookeeper_outranks_the_metadata_and_the_membership() {
             );
             assert_eq!(found.ensemble(), None);
             assert_eq!(found.history.last_zxid(), old.history.last_zxid());
-            assert!(!found.history.has_membership());
+            assert!(!found.history.is_reconfigured());
             let snapshot = found.history.snapshot();
             assert!(
                 snapshot.zxid < old.history.last_zxid(),

@@ -123,7 +123,7 @@ fn truncation_removes_logs_that_start_above_it() {
 #[test]
 fn epoch_removed_by_a_truncation_is_restored_if_the_save_has_it() {
     let mut saves = script(&[Op::Append(2), Op::TruncateAndAppend(1, 1)]);
-    let names = lineage::parse("kept disk=5e disks=1/5e,258/c4 3/1-a/200000001/1").unwrap();
+    let names = lineage::parse("kept disk=5e disks=1/5e,258/c4 3/1-a/200000001").unwrap();
     for save in &mut saves {
         (save.disk_state, save.disk_id, save.lineage) = names.clone();
     }

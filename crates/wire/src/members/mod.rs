@@ -227,6 +227,41 @@ impl Members {
         draft.finish()
     }
 
+    /// Returns this list with the addresses that `other` has for its servers. A wildcard replaces no
+    /// peer address.
+    pub fn with_addresses_of(&self, other: &Self) -> Self {
+        let mut members = self.clone();
+        for (id, line) in &mut members.servers {
+            let Some(theirs) = other.servers.get(id) else {
+                continue;
+            };
+            if !theirs.addresses.iter().any(|it| it.peer.is_wildcard()) {
+                line.addresses.clone_from(&theirs.addresses);
+            }
+            line.client.clone_from(&theirs.client);
+            line.secure_client.clone_from(&theirs.secure_client);
+        }
+        members
+    }
+
+    /// Describes `membership` with the lines of this list. Returns `None` if a line is missing, or
+    /// if the groups differ.
+    pub fn describing(&self, membership: &Membership) -> Option<Self> {
+        if self.membership == *membership {
+            return Some(self.clone());
+        }
+        let mut draft = Draft::default();
+        for id in membership.voters.union(&membership.observers).iter() {
+            let mut line = self.servers.get(&id)?.clone();
+            line.observer = membership.observers.contains(id);
+            draft.servers.insert(id, line);
+        }
+        draft
+            .finish()
+            .ok()
+            .filter(|it| it.membership == *membership)
+    }
+
     /// Checks that the list is valid for every server, so that a reconfiguration may store it.
     ///
     /// # Errors

@@ -87,6 +87,12 @@ impl Observer {
             window.propose_given(disk.history.entries().iter());
         }
         let mut config = zab.config.clone();
+        if let Some(initial) = disks
+            .values()
+            .find_map(|it| it.lineage.initial_membership())
+        {
+            config.membership = initial.clone();
+        }
         if let Some(given) = disks
             .values()
             .max_by_key(|disk| disk.history.snapshot().zxid)

@@ -101,7 +101,11 @@ pub fn membership_activated<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 ///
 /// This reads the transactions themselves, so that it does not share a mistake with the protocol's
 /// index of memberships.
-fn memberships_at<P: Recorded>(zab: &Zab<P>, storage: &Storage<P>, end: Zxid) -> Vec<Membership> {
+fn memberships_at<P: Recorded>(
+    initial: &Membership,
+    storage: &Storage<P>,
+    end: Zxid,
+) -> Vec<Membership> {
     let mut active = None;
     let mut proposed = None;
     for entry in whole(storage).take_while(|entry| entry.zxid <= end) {
@@ -111,14 +115,18 @@ fn memberships_at<P: Recorded>(zab: &Zab<P>, storage: &Storage<P>, end: Zxid) ->
             None => {}
         }
     }
-    let active = active.unwrap_or_else(|| zab.config.membership.clone());
+    let active = active.unwrap_or_else(|| initial.clone());
     [active].into_iter().chain(proposed).collect()
 }
 
 /// Invariant: a server uses the memberships that its whole history defines.
 pub fn membership_follows_history<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
-        let expected = memberships_at(e.zab, state.storage(), state.summary().last_zxid);
+        let expected = memberships_at(
+            &e.zab.config.membership,
+            state.storage(),
+            state.summary().last_zxid,
+        );
         let used = e.zab.voter_config(state);
         let voters = |membership: &Membership| servers(membership.voters.clone());
         ensure!(
@@ -142,7 +150,9 @@ pub fn promised_by_quorum<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         let all = e.servers.iter();
         let promised = all.filter(|s| s.disk.accepted_epoch >= epoch);
         let promised: ServerSet = promised.map(|s| s.id).collect();
-        for membership in memberships_at(e.zab, state.storage(), broadcast.initial) {
+        for membership in
+            memberships_at(&e.zab.config.membership, state.storage(), broadcast.initial)
+        {
             ensure!(
                 membership.is_quorum(&promised),
                 "server {id} has started epoch {epoch} with {} and the promises of {}, which are \
@@ -159,7 +169,9 @@ pub fn promised_by_quorum<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
 /// Witness: a leader has started an epoch in the middle of a reconfiguration.
 pub fn epoch_started_while_joint<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     let mut all = e.epochs();
-    all.any(|(_, state, it)| memberships_at(e.zab, state.storage(), it.initial).len() > 1)
+    all.any(|(_, state, it)| {
+        memberships_at(&e.zab.config.membership, state.storage(), it.initial).len() > 1
+    })
 }
 
 /// Returns whether `message` is an Ack of an earlier epoch than `sender` has promised on `disk`,
@@ -172,7 +184,7 @@ pub fn breaks_promise<P: Recorded>(
 ) -> bool {
     let votes = |membership: &Membership| membership.voters.contains(sender);
     matches!(message, Message::Ack(ack) if ack.epoch < disk.accepted_epoch
-        && memberships_at(zab, disk, ack.zxid).iter().any(votes))
+        && memberships_at(disk.initial_membership(&zab.config.membership), disk, ack.zxid).iter().any(votes))
 }
 
 /// Invariant: no voter acknowledges an epoch after it has promised a later one; see

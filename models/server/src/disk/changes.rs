@@ -143,15 +143,5 @@ pub fn epoch_record(epoch: Epoch, after: Zxid) -> EpochRecord {
         leader: ServerId(12),
         incarnation: u64::MAX - u64::from(epoch.0),
     };
-    let voters = [12, 200, 3]
-        .into_iter()
-        .take(epoch.0 as usize % 4)
-        .map(ServerId)
-        .collect();
-    EpochRecord {
-        epoch,
-        id,
-        after,
-        voters,
-    }
+    EpochRecord { epoch, id, after }
 }

@@ -10,6 +10,7 @@ use keepright_engine::search::panics::NO_PANIC;
 use keepright_types::Zxid;
 use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
+use keepright_zab::Startup;
 use std::time::Duration;
 
 impl World<'_> {
@@ -32,8 +33,10 @@ impl World<'_> {
             return None;
         }
         let mut data = self.swap_data(self.empty_data(index), lasts / 8);
-        // A history that only extends the committed one would not diverge from it.
-        let is_behind = data.disk.end() < self.oracle.last() && !data.disk.history.has_membership();
+        // A history that only extends the committed one would not diverge from it. If the server
+        // refuses to start from its data, the operator gives it an empty disk.
+        let is_behind = data.disk.end() < self.oracle.last()
+            && Startup::new(id, None).admit(&data.disk).is_ok();
         if !is_behind {
             data = self.empty_data(index);
         }

@@ -357,7 +357,7 @@ pub const ALL: &[Spec] = &[
         subject: "a server that was run standalone",
         about: "the model zab, with one server that runs standalone for a while",
         bounds: &[
-            Bounds::new(3, 0, 0, 0).with(WIPE).with_por(),
+            Bounds::new(2, 1, 0, 0).with(WIPE).with_por(),
             Bounds::new(3, 1, 0, 0).with(WIPE).with_por(),
             Bounds::new(2, 2, 1, 0).with(WIPE).with_por(),
         ],

@@ -11,9 +11,10 @@ use super::model::{Disks, Environment};
 use super::state::{Budget, Process, World, Writes};
 use keepright_properties::Mutant;
 use keepright_properties::prelude::*;
-use keepright_types::quorum::ServerSet;
+use keepright_properties::runtime::{Input, Runtime};
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{DiskState, EpochRecord, Storage};
+use keepright_zab::{DiskState, Elections, Feature, Msg, Startup, Storage, Zab};
 
 /// Appends the faults that can affect one running server. Outages and replacements of a voter's
 /// disk depend on all servers, so they have their own functions.
@@ -32,14 +33,8 @@ pub fn of_server(
         let of_oldest = outcomes().map_while(|left| (left.kept == 0).then_some(left.torn));
         actions.extend(of_oldest.map(|torn| Action::DiskError { server, torn }));
     }
-    if budget.wipes > 0 {
-        let voter_disks_intact = model.setting.disks == Disks::Intact;
-        if voter_disks_intact && may_lose_disk(model, server) {
-            actions.push(Action::Wipe(server));
-        }
-        if model.setting.disks == Disks::UsedAlone {
-            actions.push(Action::Alone(server));
-        }
+    if budget.wipes > 0 && model.setting.disks == Disks::Intact && may_lose_disk(model, server) {
+        actions.push(Action::Wipe(server));
     }
 }
 
@@ -59,17 +54,24 @@ pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action
     if model.setting.bootstrap.is_some() {
         return bootstrap::actions(model, world, actions);
     }
-    if world.budget.wipes == 0 || model.setting.disks != Disks::Replaced {
+    if world.budget.wipes == 0 || model.setting.disks == Disks::Intact {
         return;
     }
+    let runs_alone = model.setting.disks == Disks::UsedAlone;
     let is_intact = |id: &ServerId| {
         let disk = &world.server(*id).get().process.disk;
-        disk.disk_state == DiskState::Intact && disk.current_epoch > Epoch(0)
+        // Only a transaction binds a server to its ensemble.
+        let is_bound = !runs_alone || disk.end() > Zxid::ZERO;
+        disk.disk_state == DiskState::Intact && disk.current_epoch > Epoch(0) && is_bound
     };
     for server in model.zab.config.membership.voters.iter() {
         let mut others = world.ids().filter(|id| *id != server);
         if world.server(server).state.is_some() && others.all(|id| is_intact(&id)) {
-            actions.push(Action::Wipe(server));
+            actions.push(if runs_alone {
+                Action::Alone(server)
+            } else {
+                Action::Wipe(server)
+            });
         }
     }
 }
@@ -77,26 +79,41 @@ pub fn replacements(model: &Environment, world: &World, actions: &mut Vec<Action
 /// The transaction that a server acknowledges to a client while it runs standalone.
 pub const ALONE: u8 = 100;
 
-/// Returns the disk of a server after it ran standalone, started its own epoch, and acknowledged
-/// one write.
-pub fn used_alone(disk: &Storage<Writes>, server: ServerId) -> Storage<Writes> {
-    let mut disk = disk.clone();
-    let Some(epoch) = disk.accepted_epoch.next() else {
-        return disk;
+/// Returns the disk of a server after it has run standalone. If it refuses to start from `disk`, the
+/// operator gives it an empty one.
+pub fn used_alone(model: &Environment, disk: &Storage<Writes>, id: ServerId) -> Storage<Writes> {
+    let mut next = replaced(model, disk);
+    if Startup::new(id, None).admit(disk).is_ok() {
+        next = Storage {
+            incarnation: next.incarnation,
+            ..disk.clone()
+        };
+    }
+    run_alone(&model.zab, next, id)
+}
+
+/// Runs `zab` as a standalone server until it has acknowledged one write, and returns its disk.
+pub fn run_alone(zab: &Zab<Writes>, mut disk: Storage<Writes>, id: ServerId) -> Storage<Writes> {
+    disk.disk_state = Startup::new(id, None).disk_state(&disk);
+    let mut zab = zab.clone();
+    zab.config.membership = Membership::majority(ServerSet::of(id));
+    zab.config.elections = Elections::External;
+    zab.config = zab
+        .config
+        .without(&[Feature::Bootstrap, Feature::Consultation]);
+    let runtime = Runtime {
+        zab: &zab,
+        id,
+        pending_saves: false,
+        checks_refinement: false,
+        on_handled: &|_, _, _| {},
     };
-    disk.incarnation += 1;
-    let record = EpochRecord {
-        epoch,
-        id: disk.epoch_id(server),
-        after: disk.history.last_zxid(),
-        voters: ServerSet::of(server),
-    };
-    disk.lineage = disk.lineage.begin(record);
-    disk.disk_state = DiskState::Intact;
-    disk.accepted_epoch = epoch;
-    disk.current_epoch = epoch;
-    disk.history.append(Zxid::new(epoch, 1), ALONE);
-    disk
+    let inputs = [Msg::Elected(id), Msg::Propose(vec![ALONE])].map(Input::Local);
+    let started = runtime.start(&disk).map(|it| it.process);
+    let last = inputs.into_iter().fold(started, |process, input| {
+        Some(runtime.handle(&process?, &[input])?.0.process)
+    });
+    last.map_or(disk, |it| it.disk)
 }
 
 /// Returns the empty disk that replaces `disk`.

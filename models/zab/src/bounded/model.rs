@@ -166,6 +166,7 @@ impl Environment {
             retain: 0,
             elections: setting.elections,
             strict_reconfig: setting.strict_reconfig,
+            reconfig_enabled: bounds.reconfigure.is_some(),
             heartbeat: durations::HEARTBEAT,
             finalize_wait: durations::FINALIZE,
             peer_timeout: durations::PEER,

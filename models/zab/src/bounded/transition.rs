@@ -189,7 +189,7 @@ impl Environment {
             }
             Action::Wipe(_) => fails(coverage::Input::Wipe, faults::replaced(self, &process.disk)),
             Action::Alone(_) => {
-                let disk = faults::used_alone(&process.disk, id);
+                let disk = faults::used_alone(self, &process.disk, id);
                 let alone = disk.history.entries().last().cloned();
                 fails(coverage::Input::Alone, disk).map(|step| Step { alone, ..step })
             }

@@ -52,7 +52,6 @@ impl Definition for ElectionModel {
             ("leader_not_preferred", Mutant::LeaderNotPreferred, plain),
             ("start_without_votes", Mutant::StartWithoutVotes, plain),
             ("followers_count_as_votes", Mutant::FollowersCountAsVotes, plain),
-            ("start_waits_for_all", Mutant::StartWaitsForAll, plain.with_edited_files()),
             ("follows_former_leader", Mutant::FollowsFormerLeader, plain),
             ("leader_never_stops", Mutant::LeaderNeverStops, plain),
             ("vetoes_not_reported", Mutant::VetoesNotReported, reconfigured),

@@ -75,8 +75,8 @@ fn subsets(count: usize) -> impl Iterator<Item = ServerSet> {
 }
 
 /// Returns whether some servers with working disks are all linked to each other, and are a quorum.
-/// They must be a quorum for each of them, or for a voter that has their most recent history. If
-/// their configuration files differ, each of them must be a voter in each of those files.
+/// They must be a quorum for each of them, or for a voter that has their most recent history. A
+/// server that is a quorum by itself also needs a quorum of its edited file.
 ///
 /// This is the premise of the promise of availability. It uses no rule of the election.
 pub fn has_healthy_quorum(servers: &[Server]) -> bool {
@@ -90,13 +90,12 @@ pub fn has_healthy_quorum(servers: &[Server]) -> bool {
         let latest = members().map(|it| it.state.summary()).max();
         let is_current =
             |it: &&Server| Some(it.state.summary()) == latest && it.voters().votes(it.id);
-        let has_quorum = |it: &Server| it.voters().is_quorum(&set);
-        let files = || members().map(|it| &it.zab.config.membership);
-        let is_quorum = if files().all(|it| Some(it) == files().next()) {
-            members().all(has_quorum) || members().filter(is_current).any(has_quorum)
-        } else {
-            members().all(has_quorum) && files().all(|it| set.difference(&it.voters).is_empty())
+        let has_quorum = |it: &Server| {
+            let is_alone = it.voters().is_quorum(&ServerSet::of(it.id))
+                && !it.state.storage.history.is_reconfigured();
+            it.voters().is_quorum(&set) && (!is_alone || it.zab.config.membership.is_quorum(&set))
         };
+        let is_quorum = members().all(has_quorum) || members().filter(is_current).any(has_quorum);
         is_quorum && members().all(is_usable)
     })
 }
@@ -188,7 +187,10 @@ impl Situation {
                 }
             }
             state.links = Some(host.links.clone());
-            let config = Config::new(Membership::majority(host.configured.clone()));
+            let config = Config {
+                reconfig_enabled: true,
+                ..Config::new(Membership::majority(host.configured.clone()))
+            };
             let zab = Writes::actor(mutant, config);
             Server {
                 id,
@@ -261,8 +263,9 @@ impl Situation {
             epoch: EPOCH,
             id: EpochId::NONE,
             after: Zxid::ZERO,
-            voters: self.voters.clone(),
         });
+        let initial = Membership::majority(self.voters.clone());
+        storage.lineage = storage.lineage.with_initial_membership(initial);
         for (counter, txn) in (1..).zip(&self.log[..length]) {
             storage.history.append(Zxid::new(EPOCH, counter), *txn);
         }
@@ -282,10 +285,7 @@ impl Situation {
 impl Server {
     /// Returns the memberships at the end of the server's history.
     pub fn voters(&self) -> VoterConfig<'_> {
-        self.state
-            .storage
-            .history
-            .voter_config(&self.zab.config.membership)
+        self.state.storage.voter_config(&self.zab.config.membership)
     }
 
     /// Returns the linked peers in ascending order.

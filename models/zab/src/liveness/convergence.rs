@@ -594,7 +594,7 @@ fn can_stay_down(model: &Environment, world: &World) -> bool {
     let up: ServerSet = world.ids().filter(is_up).collect();
     let suffices = |storage: &Storage<Writes>| {
         let configured = &model.zab.config.membership;
-        storage.history.voter_config(configured).is_quorum(&up)
+        storage.voter_config(configured).is_quorum(&up)
     };
     up.len() < world.nodes.len()
         && world.ids().all(|id| {

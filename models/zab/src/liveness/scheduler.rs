@@ -494,7 +494,7 @@ impl Scheduler<'_> {
         let disk = &process.disk;
         Some(disk.accepted_epoch) > leader.epoch()
             && !zab.voter_config(leader).votes(id)
-            && disk.history.voter_config(&zab.config.membership).votes(id)
+            && disk.voter_config(&zab.config.membership).votes(id)
             && disk.summary() < leader.summary()
     }
 

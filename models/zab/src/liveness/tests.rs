@@ -190,7 +190,7 @@ fn candidate_does_not_start_if_the_stop_rule_would_apply() {
         (status.role, status.fitness) = (role, Fitness::Unable);
         status.facts.history.last_zxid = Zxid::new(Epoch(1), counter);
         status.facts.voter_info.now = majority(voters);
-        status.facts.voter_info.has_membership = true;
+        status.facts.voter_info.source = keepright_zab::MembershipSource::Reconfiguration;
         state
             .election
             .statuses
@@ -217,10 +217,6 @@ fn begin(disk: &mut Storage<Writes>, epoch: Epoch) {
         epoch,
         id: EpochId::NONE,
         after: disk.history.last_zxid(),
-        // Server 3 has been added after epoch 1.
-        voters: (1..=if epoch.0 > 1 { 3 } else { 2 })
-            .map(ServerId)
-            .collect(),
     });
     (disk.accepted_epoch, disk.current_epoch) = (epoch, epoch);
 }

@@ -60,7 +60,7 @@ pub const ALL: &[Case] = &[
                 .with(PENDING)
                 .with_reconfiguration(1, 2, 2),
         )
-        .violates("committed_survives"),
+        .violates("promised_by_quorum"),
     case("reconfigured_by_old", Mutant::ReconfiguredByOld)
         .within(
             "reconfig",

@@ -133,7 +133,7 @@ fn the_numbers_of_states_are_as_recorded() {
                 disk_errors: 1,
                 ..Bounds::new(3, 1, 0, 0).with_pending_saves()
             },
-            42_608,
+            57_068,
             49,
         ),
         (
@@ -202,7 +202,7 @@ fn invariants_hold_with_weighted_votes() {
     }
     let recorded = "zab (3,1,1,0) weights 1,1,0 17926 33
 ensemble (3,0,1,0) weights 3 169447 38
-ensemble (3,0,1,0) weights 0 53863 33
+ensemble (3,0,1,0) weights 0 53943 33
 ";
     assert_eq!(counts, recorded);
 }

@@ -160,8 +160,9 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         epoch: EPOCH,
         id: name,
         after: AFTER,
-        voters: [1, 2, 3].map(ServerId).into_iter().collect(),
     }]);
+    let membership = keepright_types::quorum::Membership::majority(ids([1, 2, 3]));
+    let lineage = lineage.with_initial_membership(membership);
     let roles = [
         PeerRole::Looking(Some(ServerId(2))),
         PeerRole::Looking(None),
@@ -411,12 +412,12 @@ fn status(role: PeerRole) -> Status {
         voter_info: keepright_zab::VoterInfo {
             now: majority(ids([1, 2])),
             next: Some((ZXID, majority(ids([2, 3])))),
-            has_membership: true,
+            source: keepright_zab::MembershipSource::Reconfiguration,
             has_transactions: false,
-            last_voters: Some(ids([1])),
-            is_forced: true,
+            restored_on: Some(ServerId(1)),
             disks: [(ServerId(2), disk_id)].into_iter().collect(),
         },
+        requested: Some(majority(ids([1, 4]))),
         disk_state: DiskState::Wiped,
         disk_id,
         disk_health: keepright_zab::DiskHealth::Slow,

@@ -162,6 +162,7 @@ mod tests {
                 own: 1,
                 leader_digest: Some(2),
             }),
+            request: None,
             membership: now,
             next_membership: Some(Membership::majority([one, two].into_iter().collect())),
         };

@@ -6,10 +6,12 @@
 //! Spec: `spec/server/monitoring.md`, "Alarms".
 
 use crate::config::Config;
+use crate::state_log::{FORCE_NEW_CLUSTER, list};
 use keepright_client::status::{Alarm, AlarmKind};
 use keepright_security::tls::Expiry;
 use keepright_service::capacity::{ALARM_PERCENT, Resources};
-use keepright_service::quorum::QuorumStatus;
+use keepright_service::quorum::{FileRequest, QuorumStatus};
+use keepright_types::quorum::Membership;
 use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_zab::{DiskHealth, DiskState, Gap};
 use std::collections::BTreeMap;
@@ -90,6 +92,45 @@ impl AlarmInputs<'_> {
     }
 }
 
+/// Describes a configuration file that differs from the stored membership, and what will happen.
+fn of_request(quorum: &QuorumStatus, request: &FileRequest) -> String {
+    let describe = |it: &Membership| {
+        let mut text = format!("voters {}", list(&it.voters));
+        if it.groups().next().is_some() {
+            text += " in groups";
+        }
+        if !it.observers.is_empty() {
+            text += &format!(" and observers {}", list(&it.observers));
+        }
+        text
+    };
+    let (stored, file) = (&quorum.membership, &request.membership);
+    let others = stored
+        .voters
+        .union(&file.voters)
+        .difference(&request.requesters);
+    let next_step = if stored.is_quorum(&request.requesters) && file.is_quorum(&request.requesters)
+    {
+        "enough servers have this list, and the ensemble adopts it when they are up to date"
+            .to_owned()
+    } else {
+        format!(
+            "the ensemble adopts this list when a quorum of its old and of its new voters have it, \
+             so correct this file, or start more of the servers {} with it",
+            list(&others)
+        )
+    };
+    let mut text = format!(
+        "the configuration lists {}, but the data has {}; {next_step}",
+        describe(file),
+        describe(stored)
+    );
+    if !quorum.has_quorum() {
+        text += &format!("; if the old voters are permanently lost, {FORCE_NEW_CLUSTER}");
+    }
+    text
+}
+
 pub(crate) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
     let mut alarms = Vec::new();
     let mut raise = |kind, text: &str| alarms.push(Alarm::new(kind, text));
@@ -113,6 +154,9 @@ pub(crate) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
     for (peer, reason) in &quorum.diverged {
         let text = format!("the history has diverged from server {peer}: {reason}");
         raise(AlarmKind::Diverged, &text);
+    }
+    if let Some(request) = &quorum.request {
+        raise(AlarmKind::Members, &of_request(quorum, request));
     }
     if quorum.disk_health == DiskHealth::Stalled {
         let text = "the disk is stalled; check the devices of dataDir and dataLogDir, or raise \

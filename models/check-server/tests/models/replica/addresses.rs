@@ -29,6 +29,7 @@ type Pending = BTreeMap<usize, (Vec<usize>, usize)>;
 pub fn check(random: &mut Random) -> Outcome {
     let configured: Slots = [(); 4].map(|()| random.below(5));
     let mut bench = Bench::new(&text(configured));
+    bench.config.reconfig = true;
     let mut pending = Pending::new();
     for _ in 0..random.below(6) {
         let slot = random.below(4);

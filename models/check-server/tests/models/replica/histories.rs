@@ -26,8 +26,6 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
     let zab = Zab::<ZooKeeper>::new(keepright_zab::Config::new(configured.membership().clone()));
     // Each position since the snapshot has its zxid, the active list and any proposed one.
     let mut positions = vec![(Zxid::ZERO, 0, None)];
-    // The lists that leaders have written without a proposal.
-    let mut written = BTreeMap::from([(Zxid::ZERO, 0)]);
     for _ in 0..14 {
         let (_, now, next) = positions[positions.len() - 1];
         let at = random.below(positions.len());
@@ -41,12 +39,10 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
             // A list that ZooKeeper has written is not a membership.
             (4, None) if now == 0 => {
                 let zxid = log.append_list(&lists[new].text(), 0);
-                written.insert(zxid, new);
                 positions.push((zxid, 0, None));
             }
             (5, _) => {
                 log.history.truncate(positions[at].0);
-                written.retain(|zxid, _| *zxid <= positions[at].0);
                 positions.truncate(at + 1);
             }
             (6, _) if positions[at].2.is_none() => {
@@ -69,9 +65,7 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
         let mut deliverable = Zxid::ZERO;
         for &(zxid, now, next) in &positions {
             let found = log.history.voter_config_at(configured.membership(), zxid);
-            // The first proposal replaces the list of its leader, whatever is configured here.
-            let first = written.range(..zxid).last().filter(|_| now == 0);
-            let old = &lists[next.and(first).map_or(now, |it| *it.1)];
+            let old = &lists[now];
             let new = &lists[next.unwrap_or(now)];
             let set = some_servers(random, 70);
             let voters = old.voters().union(&new.voters());
@@ -96,7 +90,7 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
             .chain(lists[next.unwrap_or(now)].addresses());
         let used = reconfig::servers(Some(configured), &log.history, &config.moves);
         let used = BTreeMap::from_iter(used.iter().map(|(id, line)| (*id, line.to_string())));
-        let found = (used, log.history.has_membership());
+        let found = (used, log.history.is_reconfigured());
         let expected = (BTreeMap::from_iter(both), (now, next) != (0, None));
         same!(found, expected, "the addresses after {positions:?}");
     }

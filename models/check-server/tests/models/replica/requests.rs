@@ -236,6 +236,8 @@ fn leader(random: &mut Random) -> (Bench, List, Rights) {
     if random.one_in(2) {
         list = List::valid(random);
         bench.log.append_list(&list.text(), 16);
+        let active = keepright_wire::members::Members::parse(&list.text());
+        bench.log.status.unlisted = active.ok().map(|it| it.membership().clone());
     }
     let perms = Perms(random.below(32) as i32);
     let who = AuthId::digest(b"a:b");

@@ -8,9 +8,9 @@
 use super::quorums::{self, Deciders};
 use super::step::Step;
 use super::{Verdict, ensure};
-use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_zab::{DiskState, Message, Payload, Search, Stage, State, Storage, Zab};
+use keepright_types::{ServerId, Zxid};
+use keepright_zab::{DiskState, EpochRecord, Message, Payload, Search, Stage, State, Storage, Zab};
 
 /// Checks the disk that replaces the one of the server `id`.
 ///
@@ -65,12 +65,15 @@ impl<P: Payload> Step<'_, P> {
             || "trusts its wiped disk again without a NewLeader that counts it".to_owned(),
         )?;
         let last = old.history.last_zxid();
+        let initial = old.lineage.initial_membership();
+        ensure(
+            id,
+            last == Zxid::ZERO || initial.is_none() || initial == new.lineage.initial_membership(),
+            || "changes the initial membership of a history with transactions".to_owned(),
+        )?;
         let is_alone = || {
-            let record = old
-                .lineage
-                .epoch_of(last)
-                .filter(|_| !old.history.has_membership());
-            record.is_some_and(|record| record.voters == ServerSet::of(id))
+            let is_sole_voter = initial.is_some_and(|it| it.voters == ServerSet::of(id));
+            is_sole_voter && !old.history.is_reconfigured()
         };
         ensure(
             id,
@@ -116,14 +119,15 @@ impl<P: Payload> Step<'_, P> {
         if has_all_promises(self.old()) {
             intact.insert(self.id);
         }
-        // Empty disks may start an ensemble, or one whose configured voters have changed.
+        // Empty disks may start an ensemble, also from imported or restored data.
         let Storage {
             history, lineage, ..
         } = &self.after.storage;
         let deciders = Deciders::at(history, self.configured(), history.last_zxid());
         let record = lineage.epoch_of(history.last_zxid());
-        let continues = history.has_membership()
-            || record.is_some_and(|it| it.voters == deciders.active.voters);
+        let is_restored =
+            |it: &EpochRecord| lineage.is_restored() && it.epoch == lineage.ensemble().epoch;
+        let continues = history.is_reconfigured() || record.is_some_and(|it| !is_restored(it));
         let mut memberships = deciders.memberships();
         let is_missed = memberships.any(|it| quorums::is_quorum(it, |id| !intact.contains(id)));
         ensure(self.id, !continues || !is_missed, || {

@@ -126,8 +126,11 @@ impl<'a, P: Payload> Step<'a, P> {
         self.before.map_or(self.disk, State::storage)
     }
 
+    /// Returns the initial membership, which the specification calls `configured`. A server uses
+    /// that of its file until its data has one.
     pub(super) fn configured(&self) -> &'a Membership {
-        &self.zab.config.membership
+        let stored = self.after.storage.lineage.initial_membership();
+        stored.unwrap_or(&self.zab.config.membership)
     }
 
     pub(super) fn stage(&self) -> Option<&'a Stage<P>> {

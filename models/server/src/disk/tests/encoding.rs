@@ -36,9 +36,11 @@ pub fn lineage(state: DiskState, lineage: &Lineage) -> String {
     if id != EnsembleId::NONE {
         line += &format!(" ensemble={}/{}", id.epoch, id.founder);
     }
+    if lineage.is_restored() {
+        line += " restored";
+    }
     for it in lineage.records() {
-        let voters = Vec::from_iter(it.voters.iter().map(|id| id.0.to_string())).join(",");
-        line += &format!(" {}/{}/{:x}/{voters}", it.epoch, it.id, it.after.0);
+        line += &format!(" {}/{}/{:x}", it.epoch, it.id, it.after.0);
     }
     line
 }

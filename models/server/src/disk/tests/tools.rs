@@ -288,9 +288,9 @@ fn check_new_ensemble(
     );
     let [id, old_id] = [new, &old.storage].map(|it| it.lineage.ensemble().founder.incarnation);
     let records = new.lineage.records().iter();
-    let records = records.map(|it| (it.epoch, it.after, Vec::from_iter(it.voters.iter())));
+    let records = records.map(|it| (it.epoch, it.after, it.id.leader));
     require!(
-        id != old_id && records.eq([(epoch, old.tree.zxid, vec![voter])]),
+        id != old_id && new.lineage.is_restored() && records.eq([(epoch, old.tree.zxid, voter)]),
         "the new lineage is wrong"
     );
     Ok(())
