@@ -266,10 +266,10 @@ impl Expand for Lifecycle {
 
 impl Checked for Lifecycle {
     fn info(&self) -> ModelInfo {
-        let config = &self.actors[self.actors.len() - 1].config;
+        let config = &self.first.config;
         let notes = vec![
             "A transaction has one byte.",
-            "No congestion or long transfer is reported.",
+            "Congestion is reported only for a slow snapshot.",
         ];
         let server = Config::new(config.membership.clone());
         ModelInfo::unmodified(NAME, self.bounds.to_string(), self.bounds.flags())
@@ -302,7 +302,7 @@ impl Checked for Lifecycle {
 
     fn reason(&self, before: &World, action: &Action) -> Option<String> {
         let Next { server, input, .. } = self.single_step(before, action)?;
-        input.reason(self.actor(server), server, before.process(server))
+        input.reason(self.actor(before, server), server, before.process(server))
     }
 
     fn sent(&self, before: &World, after: &World) -> Vec<String> {
@@ -367,7 +367,9 @@ impl Checked for Lifecycle {
             if let Some(next) = taken.and_then(|(before, action)| self.single_step(before, action))
             {
                 let mark = match &next.input {
-                    Input::Crash(_) | Input::Wipe => Mark::Fault,
+                    Input::Crash(_) | Input::Wipe | Input::Copy(..) | Input::Foreign(_) => {
+                        Mark::Fault
+                    }
                     Input::Timeout(_) => Mark::Timeout,
                     _ => Mark::Step,
                 };

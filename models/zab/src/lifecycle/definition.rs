@@ -10,9 +10,6 @@ use keepright_engine::explore::flags::Flags;
 use keepright_engine::explore::registry::{Case, Definition, Description};
 use keepright_properties::Mutant;
 
-/// The highest id that a membership change can encode.
-const MAX_SERVERS: u8 = 6;
-
 /// The options of the model `lifecycle`.
 #[derive(Args)]
 #[group(id = "lifecycle")]
@@ -58,6 +55,9 @@ impl Definition for LifecycleModel {
             Bounds::new("short", 5, 0, 1),
             Bounds::new("growth", 1, 0, 1),
             Bounds::new("growth", 3, 0, 1),
+            Bounds::new("edits", 1, 0, 1),
+            Bounds::new("network", 3, 0, 1),
+            Bounds::new("foreign", 3, 0, 1),
             Bounds::new("backlog", 3, 0, 1),
             Bounds::new("rollover", 3, 0, 1),
             Bounds::new("handover", 3, 0, 1),
@@ -66,12 +66,17 @@ impl Definition for LifecycleModel {
     }
 
     fn mutants(&self) -> Vec<Case<Mutant, Bounds>> {
-        vec![Case {
-            name: "snapshot_not_sent",
-            mutant: Mutant::SnapshotNotSent,
+        let case = |(name, mutant, life)| Case {
+            name,
+            mutant,
             invariant: RECOVERS.id,
-            bounds: Bounds::new("backlog", 3, 0, 0),
-        }]
+            bounds: Bounds::new(life, 3, 0, 0),
+        };
+        let cases = [
+            ("snapshot_not_sent", Mutant::SnapshotNotSent, "backlog"),
+            ("start_waits_for_all", Mutant::StartWaitsForAll, "foreign"),
+        ];
+        cases.map(case).into()
     }
 
     fn bounds(&self, options: Options, flags: &Flags) -> Result<Bounds, Error> {
@@ -82,7 +87,7 @@ impl Definition for LifecycleModel {
             observers: flags.value("observers"),
             deviations: options.deviations,
         };
-        let most = MAX_SERVERS - life.joiners;
+        let most = life.max_members;
         if bounds.voters < life.min_voters || bounds.members() > most {
             return Err(Error::Usage(format!(
                 "the life {} needs at least {} --servers, and at most {most} with the --observers",

@@ -6,12 +6,13 @@
 use super::model::Lifecycle;
 use super::schedule::{DETECTION, Next, OUTAGE};
 use super::server::Input;
-use super::world::{Event, Millis, World};
+use super::world::{Event, File, Millis, World};
 use keepright_properties::prelude::*;
 use keepright_properties::{CrashOutcome, Writes};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId};
 use keepright_zab::{DiskState, Message, Timer, Zab};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The delay of a message or a save. The messages of the next heartbeat overtake it.
@@ -19,6 +20,9 @@ const DELAY: Millis = 200;
 
 /// The time for which a disk hangs. Its server reports that, and a leader may hand over.
 const HANG: Millis = 2_000;
+
+/// The time for which a server runs with a wrong file. It exceeds the waits before a first vote.
+const MISTAKE: Millis = 4_000;
 
 /// A departure from the fair schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +44,10 @@ pub enum Deviation {
     },
     /// The server crashes, and restarts with an empty disk.
     Wipe,
+    /// The server crashes, and restarts with a copy of the directory of this server.
+    Copy(ServerId),
+    /// The server restarts with this file, and the operator corrects it after [`MISTAKE`].
+    Mistake(File),
 }
 
 impl Lifecycle {
@@ -55,16 +63,28 @@ impl Lifecycle {
             Input::Flush => vec![Deviation::DelaySave, Deviation::HangDisk],
             _ => Vec::new(),
         };
+        let is_turning_point = is_turning_point(world, next);
+        if is_turning_point && !world.is_foreign(id) {
+            all.extend(self.mistakes(world, id).map(Deviation::Mistake));
+        }
         if world.state(id).is_none() || is_minor(world, next) {
             return all;
         }
         if matches!(next.input, Input::Deliver(_)) {
             all.push(Deviation::CutLink);
         }
-        for left in member.host.process.crash_outcomes(self.actor(id).mutant()) {
+        for left in member
+            .host
+            .process
+            .crash_outcomes(self.actor(world, id).mutant())
+        {
             all.extend([0, OUTAGE].map(|downtime| Deviation::Crash { left, downtime }));
         }
-        all.extend(may_wipe(self.actor(id), world, id).then_some(Deviation::Wipe));
+        if may_wipe(self.actor(world, id), world, id) {
+            all.push(Deviation::Wipe);
+            let others = world.ids().filter(|other| is_turning_point && *other != id);
+            all.extend(others.map(Deviation::Copy));
+        }
         // An input without any effect would only use up a deviation.
         let has_effect = |input: Input| {
             let transition = self.transition(world, id, &input);
@@ -77,6 +97,28 @@ impl Lifecycle {
         let earlier = earlier.filter(|(_, it)| has_effect(Input::Deliver((*it).clone())));
         all.extend(earlier.map(|(index, _)| Deviation::Duplicate(index)));
         all
+    }
+
+    /// Returns the wrong files that the server `id` can get: one without server lines, one with only
+    /// its own line, and those with a missing or an extra line.
+    fn mistakes(&self, world: &World, id: ServerId) -> impl Iterator<Item = File> + use<> {
+        let member = world.member(id);
+        let voters = member.file.voters();
+        let own = ServerSet::of(id);
+        let others = voters.difference(&own);
+        let lacking = others
+            .iter()
+            .map(|it| voters.difference(&ServerSet::of(it)));
+        let extra = voters.union(&ServerSet::of(ServerId(u64::from(self.size()) + 1)));
+        let mut all = BTreeSet::from_iter(lacking.chain([own, extra]).map(File::listing));
+        all.insert(File::STANDALONE);
+        // No protocol can keep an empty server that knows no peer from starting its own ensemble.
+        let is_protected = member.host.process.disk.has_membership() || others.is_empty();
+        all.retain(|file| {
+            let has_peers = file.voters().iter().any(|it| it != id);
+            *file != member.file && member.mistake.is_none() && (is_protected || has_peers)
+        });
+        all.into_iter()
     }
 
     /// Takes a deviation before the `next` step.
@@ -120,8 +162,15 @@ impl Lifecycle {
                 world.member_mut(server).hangs = true;
                 world.after(HANG, Event::Resume(server));
             }
-            (Deviation::Crash { downtime, .. }, _) => restart(world, server, downtime),
-            (Deviation::Wipe, _) => restart(world, server, OUTAGE),
+            (Deviation::Crash { downtime, .. }, _) => {
+                world.schedule(downtime, Event::Start(server))
+            }
+            (Deviation::Wipe | Deviation::Copy(_), _) => world.after(OUTAGE, Event::Start(server)),
+            (Deviation::Mistake(file), _) => {
+                world.member_mut(server).mistake = Some(file);
+                world.schedule(0, Event::Start(server));
+                world.restart_with(MISTAKE, server, None);
+            }
             (Deviation::CutLink | Deviation::Duplicate(_) | Deviation::Timeout(_), _) => {}
         }
         self.run_invisible(world);
@@ -136,6 +185,8 @@ impl Deviation {
             Self::Timeout(timer) => Some(Input::Timeout(timer)),
             Self::Crash { left, .. } => Some(Input::Crash(left)),
             Self::Wipe => Some(Input::Wipe),
+            Self::Copy(other) => Some(Input::Copy(other, world.member(other).host.clone())),
+            Self::Mistake(_) => Some(Input::Crash(CrashOutcome::default())),
             Self::LoseMessage
             | Self::DelayMessage
             | Self::CutLink
@@ -167,9 +218,29 @@ impl Deviation {
             Self::HangDisk => format!("{subject} completes no save for {HANG} ms"),
             Self::Timeout(_) => format!("{input} early"),
             Self::Crash { downtime, .. } => format!("{input}; it is down for {downtime} ms"),
-            Self::Wipe => input,
+            Self::Wipe | Self::Copy(_) => input,
+            Self::Mistake(File::STANDALONE) => {
+                format!("server {id} starts without its server lines for {MISTAKE} ms")
+            }
+            Self::Mistake(file) => {
+                format!(
+                    "server {id} starts with the voters {:?} for {MISTAKE} ms",
+                    file.voters()
+                )
+            }
         }
     }
+}
+
+/// Returns whether a step starts a server, submits a request, or changes whether a server serves.
+/// The operator's mistakes occur only before such steps, because each of them takes a long run.
+fn is_turning_point(world: &World, next: &Next) -> bool {
+    let before = world.state(next.server);
+    let after = next.transition.after.process.state.as_ref();
+    matches!(next.input, Input::Start(_) | Input::Propose(_))
+        || before
+            .zip(after)
+            .is_some_and(|(old, new)| old.serving() != new.serving())
 }
 
 /// Returns whether a step only exchanges statuses or counts time, and keeps the server's role and
@@ -193,15 +264,17 @@ fn is_minor(world: &World, next: &Next) -> bool {
 /// Returns whether the disk of `id` may be replaced. Zab tolerates that only while other
 /// voters have intact disks, and it makes progress only while they are available.
 fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
-    let voters = world
-        .process(id)
-        .disk
-        .history
-        .voter_config(&zab.config.membership);
+    let voters = world.process(id).disk.voter_config(&zab.config.membership);
     let is_only_copy = voters.now.is_quorum(&ServerSet::of(id));
-    let is_fault = |event: &Event| matches!(event, Event::Input(_, Input::Crash(_) | Input::Wipe));
+    let is_fault = |event: &Event| {
+        matches!(
+            event,
+            Event::Input(_, Input::Crash(_) | Input::Wipe | Input::Foreign(_))
+        )
+    };
     let mut events = world.ready.iter().chain(world.later.iter().map(|it| &it.1));
     !events.any(is_fault)
+        && world.foreign.is_none_or(|(_, remains)| !remains)
         && !is_only_copy
         && world.ids().all(|other| {
             let member = world.member(other);
@@ -211,11 +284,4 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
                 world.state(other).is_some() && member.cut.is_empty() && !member.hangs;
             is_available && (is_intact || other == id)
         })
-}
-
-fn restart(world: &mut World, id: ServerId, downtime: Millis) {
-    match downtime {
-        0 => world.ready.push_back(Event::Start(id)),
-        _ => world.after(downtime, Event::Start(id)),
-    }
 }

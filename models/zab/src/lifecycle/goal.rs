@@ -31,7 +31,7 @@ pub enum Obstacle {
     Behind(ServerId),
     /// This member or the leader considers its disk or its synchronization incomplete.
     NotCounted(ServerId),
-    /// This member serves, although it has no link to the leader.
+    /// This member serves, although it has no link to the leader, or has foreign data.
     ServesAlone(ServerId),
 }
 
@@ -39,14 +39,17 @@ impl Lifecycle {
     /// Checks whether the ensemble has reached the goal of its stage.
     pub(super) fn goal(&self, world: &World) -> Result<Settled, Obstacle> {
         let (leader, leads) = world.leader().ok_or(Obstacle::NoLeader)?;
-        let zab = self.actor(leader);
+        let zab = self.actor(world, leader);
         let requests = &world.requests;
         let config = zab.voter_config(leads);
         let last = leads.storage.history.last_zxid();
         let is_delivered = |txn: &u8| world.record.delivered.iter().any(|it| it.txn == *txn);
         let write = requests.writes.clone().find(|txn| !is_delivered(txn));
         let is_active = |voters: &ServerSet| config.next.is_none() && config.now.voters == *voters;
-        let change = requests.voters.clone().filter(|it| !is_active(it));
+        let due = zab
+            .due_membership(leader, leads)
+            .map(|it| it.voters.clone());
+        let change = requests.voters.clone().filter(|it| !is_active(it)).or(due);
         if let Some(txn) = write.or(change.map(transaction::proposing)) {
             return Err(Obstacle::Uncommitted(leader, txn));
         }
@@ -55,7 +58,15 @@ impl Lifecycle {
             .as_ref()
             .is_none_or(|it| it.contains(leader));
         let preferred = self.bounds.life.preferred;
-        let has_better = preferred.is_some_and(|it| world.links(leader).contains(it));
+        // A leader that has crashed twice without a commit ranks last until the next commit.
+        let has_crashed = |id| {
+            let mut known = world
+                .running()
+                .filter_map(|(_, it)| it.election.unproductive.get(&id));
+            known.any(|it| it.has_restarted)
+        };
+        let has_better =
+            preferred.is_some_and(|it| world.links(leader).contains(it) && !has_crashed(it));
         if !is_expected || has_better || !config.votes(leader) || leads.service_declines {
             return Err(Obstacle::WrongLeader(leader));
         }
@@ -67,7 +78,7 @@ impl Lifecycle {
                 continue;
             };
             let follows = state.leader(id) == Some(leader) && state.epoch() == leads.epoch();
-            if !reachable.contains(id) {
+            if !reachable.contains(id) || world.is_foreign(id) {
                 if state.serving() {
                     return Err(Obstacle::ServesAlone(id));
                 }
@@ -121,7 +132,9 @@ impl Lifecycle {
                 && stuck.is_none_or(|id| [envelope.src, envelope.dst].contains(&id))
             {
                 let id = next.server;
-                let reason = next.input.reason(self.actor(id), id, world.process(id));
+                let reason = next
+                    .input
+                    .reason(self.actor(world, id), id, world.process(id));
                 let reason = reason.map_or(String::new(), |it| format!(" ({it})"));
                 let text = format!("s{} to s{id}: {}{reason}", envelope.src, envelope.message);
                 let entry = (matches!(envelope.message, Message::Status(_)), text);
@@ -166,7 +179,7 @@ impl Obstacle {
                 let text = format!("{}, but does not count as up to date", in_phase(id));
                 (Some(id), text)
             }
-            Self::ServesAlone(id) => (Some(id), format!("server {id} serves without a leader")),
+            Self::ServesAlone(id) => (Some(id), format!("server {id} serves without the leader")),
         }
     }
 }

@@ -14,6 +14,9 @@ pub struct Life {
     pub about: &'static str,
     /// The smallest number of voters with which a quorum survives the faults of the script.
     pub min_voters: u8,
+    /// The largest number of servers in the first membership. A membership change can encode only
+    /// the ids up to 6.
+    pub max_members: u8,
     /// The number of further servers that start as non-members.
     pub joiners: u8,
     /// The server with a higher `leaderPriority`, if there is one. It must lead while it runs.
@@ -46,8 +49,15 @@ pub enum Target {
 pub enum Operation {
     /// The members start, and so do the servers that are down.
     Start,
-    /// The servers that are not members start, each with a file that also lists itself.
+    /// The servers that are not members start, each with a file that lists all servers.
     StartJoiners,
+    /// These servers start or restart with a file that lists these voters.
+    Edit {
+        servers: &'static [u64],
+        voters: &'static [u64],
+    },
+    /// The stage continues until these servers are the voters.
+    ExpectVoters(&'static [u64]),
     /// A client submits this number of writes at once, and repeats them until they are committed.
     Write(u8),
     /// A client submits one write to the leader, and does not repeat it.
@@ -60,13 +70,24 @@ pub enum Operation {
     Cut(Target, Target),
     /// The disk of a server completes no save.
     Hang(Target),
+    /// The network drops the transactions that a server sends, although its links appear to work.
+    DropData(Target),
+    /// All servers send transactions again after two seconds, and no link reports a change.
+    EndDropsSoon,
+    /// The transfer of a snapshot takes longer than initLimit.
+    SlowSnapshots,
     /// All links and disks work again.
     Heal,
     Crash(Target),
+    Restart(Target),
     /// A server announces that it is about to exit, and does so a second later.
     Stop(Target),
     /// A server crashes, and restarts with an empty disk.
     Wipe(Target),
+    /// A server restarts with the directory of a standalone server, which has a later epoch.
+    Diverge(Target),
+    /// The operator resets the data of the diverged server.
+    Reset,
     /// The service of a server declines leadership from now on.
     Decline(Target),
     /// The round trips of a server become much longer than all others.
@@ -112,6 +133,7 @@ const LONG: Life = Life {
     name: "long",
     about: "writes, a snapshot, a lagging follower, two failovers and a membership change",
     min_voters: 3,
+    max_members: 6,
     joiners: 0,
     preferred: None,
     has_short_epochs: false,
@@ -159,6 +181,7 @@ pub const ALL: &[Life] = &[
         name: "growth",
         about: "two servers with empty disks join an ensemble, whose leader then crashes",
         min_voters: 1,
+        max_members: 4,
         joiners: 2,
         stages: &[
             START,
@@ -169,6 +192,88 @@ pub const ALL: &[Life] = &[
             ),
             stage("the leader crashes", &[Snapshot, Crash(Leader), Write(1)]),
             stage("the previous leader restarts", &[Start, Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "edits",
+        about: "one server grows to three by edited files, and a fourth replaces the first",
+        min_voters: 1,
+        max_members: 1,
+        joiners: 3,
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage(
+                "three servers start with a file that lists them all",
+                &[
+                    Edit {
+                        servers: &[1, 2, 3],
+                        voters: &[1, 2, 3],
+                    },
+                    ExpectVoters(&[1, 2, 3]),
+                    Write(1),
+                ],
+            ),
+            stage(
+                "server 2 restarts with a file in which server 4 replaces server 1",
+                &[
+                    Edit {
+                        servers: &[2],
+                        voters: &[2, 3, 4],
+                    },
+                    ExpectVoters(&[1, 2, 3]),
+                    Write(1),
+                ],
+            ),
+            slow_stage(
+                "servers 3 and 4 start with that file",
+                &[
+                    Edit {
+                        servers: &[3, 4],
+                        voters: &[2, 3, 4],
+                    },
+                    ExpectVoters(&[2, 3, 4]),
+                ],
+            ),
+            stage("the leader crashes", &[Crash(Leader), Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "network",
+        about: "a leader cannot deliver transactions, and a quorum needs a very slow snapshot",
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            slow_stage(
+                "the network drops the transactions of the leader",
+                &[DropData(Leader), Write(1), ExpectOtherLeader(Leader)],
+            ),
+            stage(
+                "a follower misses writes",
+                &[Heal, Isolate(Follower), Write(4)],
+            ),
+            slow_stage(
+                "the leader crashes, and the follower returns for a slow snapshot",
+                &[Snapshot, Heal, SlowSnapshots, Crash(Leader), Write(1)],
+            ),
+            stage(
+                "the network briefly drops a write that needs both remaining servers",
+                &[DropData(Leader), EndDropsSoon, Write(1)],
+            ),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "foreign",
+        about: "a member restarts with the data of another ensemble, until the operator resets it",
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage(
+                "a follower restarts with foreign data",
+                &[Diverge(Follower), Write(1)],
+            ),
+            stage("the leader restarts", &[Restart(Leader), Write(1)]),
+            stage("the operator resets the foreign data", &[Reset, Write(1)]),
         ],
         ..LONG
     },
@@ -249,21 +354,30 @@ pub const ALL: &[Life] = &[
 ];
 
 impl Life {
-    /// Returns the configuration of the server `id`, whose file lists `membership`, in a life with
-    /// this number of servers.
+    /// Returns whether the operator sends reconfig requests, which needs `reconfigEnabled`.
+    pub fn reconfigures(&self) -> bool {
+        let mut operations = self.stages.iter().flat_map(|it| it.operations);
+        operations.any(|it| matches!(it, Reconfigure { .. }))
+    }
+
+    /// Returns the configuration of the server `id`, whose file lists `members`, in a life with this
+    /// number of servers.
     ///
     /// It is that of a real server with default settings. Only the sizes are smaller, so that a few
     /// transactions of one byte exceed them.
-    pub fn config(&self, id: ServerId, membership: Membership, servers: u8) -> Config {
+    pub fn config(&self, id: ServerId, members: Option<Membership>, servers: u8) -> Config {
         let settings = Settings {
             priority: Config::DEFAULT_PRIORITY + u16::from(self.preferred == Some(id)),
+            is_standalone: members.is_none(),
             ..Settings::default()
         };
+        let membership = members.unwrap_or_else(|| Membership::majority(ServerSet::of(id)));
         let server = Config::with_settings(membership, settings);
         // An epoch needs room for one no-op per learner that recovers.
         let short_epoch = self.has_short_epochs.then(|| u32::from(servers) - 1);
         Config {
             max_counter: short_epoch.unwrap_or(server.max_counter),
+            reconfig_enabled: self.reconfigures(),
             retain: 2,
             retain_bytes: 2,
             remembered_epochs: 2,

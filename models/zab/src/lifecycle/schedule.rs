@@ -10,13 +10,16 @@
 use super::goal::IDLE;
 use super::life::{Operation, Target, servers};
 use super::model::Lifecycle;
-use super::server::{Input, Shared, Transition};
-use super::world::{Event, Failure, GRACE, MAX_BUSY, Millis, Requests, Timers, World, millis};
+use super::server::{Host, Input, Shared, Transition, new_disk};
+use super::world::{
+    Event, Failure, File, GRACE, MAX_BUSY, Millis, Requests, Timers, World, millis,
+};
+use crate::bounded::faults::run_alone;
 use keepright_engine::search::intern::fingerprint;
-use keepright_properties::{CrashOutcome, Envelope, transaction};
-use keepright_types::ServerId;
+use keepright_properties::{CrashOutcome, Envelope, Process, Writes, transaction};
 use keepright_types::quorum::ServerSet;
-use keepright_zab::{DiskHealth, Timer};
+use keepright_types::{Epoch, ServerId};
+use keepright_zab::{Difference, DiskHealth, Message, Storage, Timer};
 use std::sync::Arc;
 
 /// The time after which the transport reports that a link has failed silently.
@@ -24,6 +27,12 @@ pub const DETECTION: Millis = 200;
 
 /// The time for which a fault of limited duration lasts.
 pub const OUTAGE: Millis = 1_000;
+
+/// The duration of a slow snapshot. It exceeds initLimit.
+const SLOW_TRANSFER: Millis = 30_000;
+
+/// The time after which a stage ends even if transfers keep starting.
+const MAX_STAGE: Millis = 600_000;
 
 /// The next step of a server.
 pub struct Next {
@@ -35,7 +44,18 @@ pub struct Next {
 impl Lifecycle {
     /// Returns the first state of the life.
     pub(super) fn start(&self) -> World {
-        let mut world = World::new(self.size(), self.bounds.deviations);
+        let is_member = |id| servers(self.bounds.members()).contains(id);
+        let listed = |id| {
+            if is_member(id) {
+                self.bounds.voters
+            } else {
+                self.size()
+            }
+        };
+        let files = servers(self.size())
+            .iter()
+            .map(|id| File::listing(servers(listed(id))));
+        let mut world = World::new(files, self.bounds.deviations);
         self.begin_stage(&mut world);
         self.run_invisible(&mut world);
         world
@@ -99,8 +119,18 @@ impl Lifecycle {
                 (*id, Input::Start(100 * id.0 + starts))
             }
             Event::Detect(id) => (*id, self.measurements(world, *id)),
+            Event::DetectTransfers(id) => {
+                let is_receiver = |peer: &ServerId| world.member(*peer).downloads_from == Some(*id);
+                let sending = world.ids().filter(is_receiver).collect();
+                let receiving = world.member(*id).downloads_from.into_iter().collect();
+                (*id, Input::Transfers { sending, receiving })
+            }
             Event::Request => self.request(world)?,
-            Event::Reconnect(..) | Event::Resume(_) => return None,
+            Event::Edit(..)
+            | Event::EndDrops
+            | Event::EndTransfer(_)
+            | Event::Reconnect(..)
+            | Event::Resume(_) => return None,
         };
         let transition = self.transition(world, server, &input);
         Some(Next {
@@ -112,8 +142,9 @@ impl Lifecycle {
 
     pub(super) fn transition(&self, world: &World, id: ServerId, input: &Input) -> Arc<Transition> {
         let host = &world.member(id).host;
-        let key = [id.0, host.fingerprint(), fingerprint(input)];
-        let run = || Arc::new(Transition::of(self.actor(id), id, host, input));
+        let file = world.member(id).present_file();
+        let key = [id.0, file.0.into(), host.fingerprint(), fingerprint(input)];
+        let run = || Arc::new(Transition::of(self.actor(world, id), id, host, input));
         self.transitions.get(key, run)
     }
 
@@ -122,7 +153,7 @@ impl Lifecycle {
         let is_searching = world.state(id).is_some_and(|it| it.search.is_some());
         let has_data = |peer: &ServerId| {
             let state = world.state(*peer).filter(|_| is_searching);
-            state.is_some_and(|it| self.actor(*peer).reports_data(*peer, it))
+            state.is_some_and(|it| self.actor(world, *peer).reports_data(*peer, it))
         };
         let is_distant =
             |peer: &ServerId| [id, *peer].iter().any(|it| world.member(*it).is_distant);
@@ -141,11 +172,19 @@ impl Lifecycle {
         let entries = || history.snapshot().state.iter().chain(history.entries());
         let missing = requests.writes.clone();
         let missing = Vec::from_iter(missing.filter(|txn| entries().all(|it| it.txn != *txn)));
-        let voters = self.actor(leader).voter_config(state);
+        let zab = self.actor(world, leader);
+        let voters = zab.voter_config(state);
+        let requested = requests
+            .voters
+            .clone()
+            .filter(|_| zab.config.reconfig_enabled);
+        let due = zab
+            .due_membership(leader, state)
+            .map(|it| it.voters.clone());
         let is_new = |next: &ServerSet| voters.next.is_none() && voters.now.voters != *next;
         let input = if !missing.is_empty() {
             Input::Propose(missing)
-        } else if let Some(next) = requests.voters.clone().filter(is_new) {
+        } else if let Some(next) = due.or(requested.filter(is_new)) {
             Input::Propose(vec![transaction::proposing(next)])
         } else {
             Input::TransferLeader(requests.successor.filter(|it| *it != leader)?)
@@ -167,6 +206,21 @@ impl Lifecycle {
                 world.detect_after(0);
             }
             Some(Event::Resume(id)) => resume(world, id),
+            Some(Event::Edit(id, file)) => {
+                let member = world.member_mut(id);
+                member.file = file.unwrap_or(member.file);
+                member.mistake = None;
+            }
+            Some(Event::EndDrops) => world
+                .members
+                .iter_mut()
+                .for_each(|it| it.loses_data = false),
+            Some(Event::EndTransfer(id)) => {
+                let sender = world.member_mut(id).downloads_from.take();
+                world
+                    .ready
+                    .extend(sender.into_iter().chain([id]).map(Event::DetectTransfers));
+            }
             Some(Event::Input(id, Input::Flush)) if world.member(id).hangs => {
                 self.watch_disk(world, id)
             }
@@ -213,12 +267,25 @@ impl Lifecycle {
                 world.member_mut(*id).starts += 1;
                 world.detect_after(0);
             }
-            Input::Crash(_) | Input::Wipe => stop(world, *id, *input == Input::Wipe),
+            Input::Crash(_) => stop(world, *id, false),
+            Input::Wipe | Input::Copy(..) | Input::Foreign(_) => {
+                let is_foreign = matches!(input, Input::Foreign(_));
+                if is_foreign || world.is_foreign(*id) {
+                    world.foreign = Some((*id, is_foreign));
+                }
+                stop(world, *id, true);
+            }
             _ => {}
         }
         let old_record = world.record.fingerprint();
-        if transition.updates_record {
-            let key = [old_record, id.0, before.fingerprint(), fingerprint(input)];
+        if transition.updates_record && !world.is_foreign(*id) {
+            let key = [
+                old_record,
+                id.0,
+                before.fingerprint(),
+                after.fingerprint(),
+                fingerprint(&transition.findings),
+            ];
             let update = || Shared::new(transition.recorded(&world.record, *id, &before.process));
             world.record = self.records.get(key, update);
         }
@@ -303,7 +370,7 @@ impl Lifecycle {
     /// if that does not change.
     fn review_goal(&self, world: &mut World) -> Millis {
         if !world.later.is_empty() {
-            return Millis::MAX;
+            return MAX_STAGE;
         }
         let is_final = |since| world.now >= since + GRACE;
         if !world.settled.as_ref().is_some_and(|it| is_final(it.since)) {
@@ -356,7 +423,7 @@ impl Lifecycle {
             Target::Leader => leader().0,
             Target::Follower => {
                 let (leader, state) = leader();
-                let voters = self.actor(leader).voter_config(state).voters();
+                let voters = self.actor(world, leader).voter_config(state).voters();
                 let followers = voters.intersection(&world.links(leader));
                 followers.iter().next().expect("the life has enough voters")
             }
@@ -366,6 +433,7 @@ impl Lifecycle {
     fn perform(&self, world: &mut World, operation: Operation) {
         let all = servers(self.size());
         let resolve = |target| self.resolve(world, target);
+        let ids = |ids: &[u64]| ServerSet::from_iter(ids.iter().copied().map(ServerId));
         let others = |id| all.difference(&ServerSet::of(id));
         match operation {
             Operation::Start | Operation::StartJoiners => {
@@ -379,6 +447,33 @@ impl Lifecycle {
                 let starts = Vec::from_iter(down.map(Event::Start));
                 world.ready.extend(starts);
             }
+            Operation::Edit { servers, voters } => {
+                for id in ids(servers).iter() {
+                    world.restart_with(0, id, Some(File::listing(ids(voters))));
+                }
+            }
+            Operation::ExpectVoters(voters) => world.requests.voters = Some(ids(voters)),
+            Operation::DropData(target) => {
+                let id = resolve(target);
+                world.member_mut(id).loses_data = true;
+            }
+            Operation::EndDropsSoon => world.after(2 * OUTAGE, Event::EndDrops),
+            Operation::Restart(target) => {
+                let id = resolve(target);
+                world.restart_with(0, id, None);
+            }
+            Operation::Diverge(target) => {
+                let id = resolve(target);
+                let disk = self.standalone_disk(world, id);
+                world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
+                world.after(OUTAGE, Event::Start(id));
+            }
+            Operation::Reset => {
+                let (id, _) = world.foreign.expect("a server has diverged");
+                world.push(id, Input::Wipe);
+                world.after(OUTAGE, Event::Start(id));
+            }
+            Operation::SlowSnapshots => world.has_slow_snapshots = true,
             Operation::Write(count) => world.requests.writes.end += count,
             Operation::WriteOnce => {
                 let leader = resolve(Target::Leader);
@@ -402,6 +497,7 @@ impl Lifecycle {
             Operation::Heal => {
                 for id in all.iter() {
                     world.member_mut(id).cut = ServerSet::EMPTY;
+                    world.member_mut(id).loses_data = false;
                     resume(world, id);
                 }
                 world.detect_after(0);
@@ -444,6 +540,17 @@ impl Lifecycle {
         }
     }
 
+    /// Returns the disk of a standalone server with the id `id`, whose epoch is later than those of
+    /// the ensemble.
+    fn standalone_disk(&self, world: &World, id: ServerId) -> Storage<Writes> {
+        let epochs = world.ids().map(|it| world.process(it).disk.accepted_epoch);
+        let disk = Storage {
+            accepted_epoch: Epoch(epochs.max().unwrap_or_default().0 + 5),
+            ..new_disk().for_process(100 * id.0 + 99)
+        };
+        run_alone(&self.first, disk, id)
+    }
+
     /// Lets the runtime of a server report in time that a pending save does not complete.
     fn watch_disk(&self, world: &mut World, id: ServerId) {
         let report = stall_report(id);
@@ -451,7 +558,7 @@ impl Lifecycle {
             .state(id)
             .is_some_and(|it| it.disk_health != DiskHealth::Stalled);
         if is_new && world.later.iter().all(|(_, event)| *event != report) {
-            world.after(millis(self.actor(id).config.disk_timeout), report);
+            world.after(millis(self.actor(world, id).config.disk_timeout), report);
         }
     }
 }
@@ -474,6 +581,18 @@ fn send(world: &mut World, envelope: &Shared<Envelope>) {
     if !(1..=world.members.len() as u64).contains(&to.0) {
         return;
     }
+    let step = match &envelope.message {
+        Message::Sync(sync) => Some(&sync.step),
+        _ => None,
+    };
+    if world.member(envelope.src).loses_data
+        && (step.is_some() || envelope.message.proposal().is_some())
+    {
+        return;
+    }
+    if world.has_slow_snapshots && matches!(step, Some(Difference::Snap { .. })) {
+        return transfer_slowly(world, envelope);
+    }
     if world.deviations > 0 {
         let earlier = &mut world.member_mut(to).earlier;
         let is_same = |it: &Shared<Envelope>| it.fingerprint() == envelope.fingerprint();
@@ -482,6 +601,20 @@ fn send(world: &mut World, envelope: &Shared<Envelope>) {
         }
     }
     world.push(to, Input::Deliver(envelope.clone()));
+}
+
+/// Starts the transfer of a slow snapshot, unless its receiver is busy with another one.
+fn transfer_slowly(world: &mut World, envelope: &Shared<Envelope>) {
+    let Envelope { src, dst, .. } = **envelope;
+    if world.member(dst).downloads_from.is_none() {
+        world.member_mut(dst).downloads_from = Some(src);
+        world.ready.extend([src, dst].map(Event::DetectTransfers));
+        world.after(
+            SLOW_TRANSFER,
+            Event::Input(dst, Input::Deliver(envelope.clone())),
+        );
+        world.after(SLOW_TRANSFER, Event::EndTransfer(dst));
+    }
 }
 
 fn cut(world: &mut World, id: ServerId, peers: ServerSet) {

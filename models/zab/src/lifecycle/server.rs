@@ -14,7 +14,8 @@ use keepright_properties::{CrashOutcome, Envelope, Process, Writes, transaction}
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_zab::{
-    Contact, DiskHealth, DiskState, Msg, Out, Snapshot, State, StepOutcome, Storage, Timer, Zab,
+    Contact, DiskHealth, DiskState, Msg, Out, Snapshot, Startup, State, StepOutcome, Storage,
+    Timer, Zab,
 };
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -100,6 +101,11 @@ pub enum Input {
         /// The linked peers with a long round trip.
         distant: ServerSet,
     },
+    /// The transport reports the peers to which it sends a snapshot, and from which it receives one.
+    Transfers {
+        sending: ServerSet,
+        receiving: ServerSet,
+    },
     Disk(DiskHealth),
     Propose(Vec<u8>),
     Snapshot,
@@ -109,6 +115,10 @@ pub enum Input {
     Crash(CrashOutcome),
     /// The server crashes, and its disk is replaced by an empty one.
     Wipe,
+    /// The server crashes, and its disk is replaced by a copy of that of another server.
+    Copy(ServerId, Shared<Host>),
+    /// The server crashes, and its disk is replaced by that of a standalone server.
+    Foreign(Shared<Host>),
 }
 
 impl Input {
@@ -128,6 +138,13 @@ impl Input {
             Self::Network { links, .. } => {
                 let ids = Vec::from_iter(links.iter().map(|peer| peer.to_string()));
                 format!("server {id} measures its links to {}", ids.join(", "))
+            }
+            Self::Foreign(_) => {
+                format!("server {id} crashes, and gets the data of another ensemble")
+            }
+            Self::Transfers { .. } => format!("server {id} measures its long transfers"),
+            Self::Copy(other, _) => {
+                format!("server {id} crashes, and gets a copy of the directory of server {other}")
             }
             Self::Disk(health) => {
                 let health = format!("{health:?}").to_lowercase();
@@ -152,7 +169,9 @@ impl Input {
     fn for_actor(&self, id: ServerId, state: &State<Writes>) -> Vec<runtime::Input<'_>> {
         use runtime::Input::{Decline, Deliver, Local, Timeout};
         vec![match self {
-            Self::Start(_) | Self::Crash(_) | Self::Wipe => return Vec::new(),
+            Self::Start(_) | Self::Crash(_) | Self::Wipe | Self::Copy(..) | Self::Foreign(_) => {
+                return Vec::new();
+            }
             Self::Deliver(envelope) => Deliver(envelope),
             Self::Flush => Local(Msg::Saved(1)),
             Self::Timeout(timer) => Timeout(*timer),
@@ -171,6 +190,13 @@ impl Input {
                 let times = times.chain([(id, Some(Duration::ZERO))]).collect();
                 let reports = [Msg::Links(links.clone()), Msg::RoundTrips(times)];
                 return contacts.chain(reports).map(Local).collect();
+            }
+            Self::Transfers { sending, receiving } => {
+                let reports = [
+                    Msg::Transferring(sending.union(receiving)),
+                    Msg::Congested(sending.clone()),
+                ];
+                return reports.map(Local).into();
             }
             Self::Disk(health) => Local(Msg::Disk(*health)),
             Self::Propose(txns) => Local(Msg::Propose(txns.clone())),
@@ -294,9 +320,24 @@ fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Opt
         checks_refinement: true,
         on_handled: &|_, _, _| {},
     };
+    let replaced = |disk| Some(Step::of(Process::down(disk)));
+    match input {
+        Input::Wipe => return replaced(new_disk()),
+        Input::Copy(_, host) | Input::Foreign(host) => return replaced(host.process.disk.clone()),
+        _ => {}
+    }
     let Some(state) = &process.state else {
         return match input {
-            Input::Start(random) => runtime.start(&process.disk.clone().for_process(*random)),
+            Input::Start(random) => {
+                // Only a standalone server does not search for an ensemble.
+                let members = zab.config.bootstrap.map(|_| &zab.config.membership);
+                let admission = Startup::new(id, members).admit(&process.disk);
+                let disk = Storage {
+                    disk_state: admission.ok().filter(|it| it.id == id)?.disk_state,
+                    ..process.disk.clone()
+                };
+                runtime.start(&disk.for_process(*random))
+            }
             _ => None,
         };
     };
@@ -312,7 +353,6 @@ fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Opt
             let found = process.check_crash(id, *left, &disk);
             Some(Step::of(Process::down(disk)).preceded_by(found))
         }
-        Input::Wipe => Some(Step::of(Process::down(new_disk()))),
         Input::Flush => {
             let save = process.unsaved.first()?;
             let found = refinement::check_flush(zab.mutant(), id, Some(state), &process.disk, save);

@@ -37,7 +37,8 @@ fn only_sizes_differ_from_the_configuration_of_a_server() {
             .info()
             .differences
             .unwrap();
-        assert_eq!(differences.features, [""; 0]);
+        let setting = life.reconfigures().then_some("reconfig_enabled=on (off)");
+        assert_eq!(differences.features, Vec::from_iter(setting));
         // A duration ends with its unit.
         let is_size = |it: &String| {
             it.trim_end_matches(')')
@@ -98,7 +99,7 @@ fn search_takes_each_kind_of_deviation() {
             kinds.extend(text.split(['(', ' ']).next().map(str::to_owned));
         }
     }
-    assert_eq!(kinds.len(), 9, "{kinds:?}");
+    assert_eq!(kinds.len(), 11, "{kinds:?}");
 }
 
 #[test]

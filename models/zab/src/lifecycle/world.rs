@@ -2,7 +2,7 @@
 
 use super::server::{Host, Input, Shared, new_disk};
 use keepright_properties::invariants::Record;
-use keepright_properties::{Envelope, Process, Writes};
+use keepright_properties::{CrashOutcome, Envelope, Process, Writes};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId};
 use keepright_zab::{State, Timer};
@@ -31,6 +31,26 @@ pub fn millis(duration: Duration) -> Millis {
 /// The running timers of a server with their deadlines, sorted by timer.
 pub type Timers = SmallVec<[(Timer, Millis); 6]>;
 
+/// The voters that a configuration file lists, with one bit for each id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct File(pub u8);
+
+impl File {
+    /// The file without server lines.
+    pub const STANDALONE: Self = Self(0);
+
+    pub fn listing(voters: ServerSet) -> Self {
+        Self(voters.iter().map(|id| 1 << id.0).sum())
+    }
+
+    pub fn voters(self) -> ServerSet {
+        (0..8)
+            .filter(|id| self.0 >> id & 1 == 1)
+            .map(ServerId)
+            .collect()
+    }
+}
+
 /// The state of the ensemble and its environment.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct World {
@@ -54,6 +74,11 @@ pub struct World {
     pub settled: Option<Settled>,
     /// Whether a disk has been replaced. Some invariants assume that none is.
     pub has_lost_disk: bool,
+    /// The server that has had the data of another ensemble, and whether it still has. The
+    /// invariants treat it as empty meanwhile.
+    pub foreign: Option<(ServerId, bool)>,
+    /// Whether the transfer of a snapshot takes longer than initLimit.
+    pub has_slow_snapshots: bool,
     pub record: Shared<Record<u8>>,
     /// The violated invariants of safety, with one bit for each.
     pub violated: u64,
@@ -65,6 +90,10 @@ pub struct World {
 pub struct Member {
     pub host: Shared<Host>,
     pub timers: Timers,
+    /// The file that the operator intends the server to have.
+    pub file: File,
+    /// The file that it has instead, until the operator corrects it.
+    pub mistake: Option<File>,
     /// The number of times that the server has started.
     pub starts: u8,
     /// The peers whose links the script has cut.
@@ -73,10 +102,20 @@ pub struct Member {
     pub interrupted: ServerSet,
     /// Whether the disk completes no save.
     pub hangs: bool,
+    /// Whether the network drops the transactions that the server sends.
+    pub loses_data: bool,
+    /// The peer whose slow snapshot the server is receiving.
+    pub downloads_from: Option<ServerId>,
     /// Whether all round trips of the server are long.
     pub is_distant: bool,
     /// The distinct messages that were sent to the server, while a deviation can repeat one.
     pub earlier: Arc<Vec<Shared<Envelope>>>,
+}
+
+impl Member {
+    pub fn present_file(&self) -> File {
+        self.mistake.unwrap_or(self.file)
+    }
 }
 
 /// The results that the clients and the operator wait for in this stage.
@@ -117,12 +156,20 @@ pub enum Event {
     /// A server receives an input, unless it is down or the link of a message has failed.
     Input(ServerId, Input),
     Start(ServerId),
+    /// The operator gives a stopped server its intended file, or a new one.
+    Edit(ServerId, Option<File>),
     /// The transport of a server measures its links.
     Detect(ServerId),
+    /// The transport of a server reports its long transfers.
+    DetectTransfers(ServerId),
+    /// A server has received a slow snapshot.
+    EndTransfer(ServerId),
     /// The clients and the operator send their requests to the leader, if there is one.
     Request,
     /// The link between two servers recovers from a deviation.
     Reconnect(ServerId, ServerId),
+    /// The network no longer drops transactions.
+    EndDrops,
     /// The disk of a server completes saves again.
     Resume(ServerId),
 }
@@ -138,9 +185,13 @@ pub enum Failure {
 }
 
 impl World {
-    /// Returns `size` servers that are down and have empty disks.
-    pub fn new(size: u8, deviations: u8) -> Self {
-        let member = Member {
+    /// Returns servers that are down, and have these files and empty disks.
+    pub fn new(files: impl Iterator<Item = File>, deviations: u8) -> Self {
+        let member = |file| Member {
+            file,
+            mistake: None,
+            loses_data: false,
+            downloads_from: None,
             host: Host::shared(Process::down(new_disk())),
             timers: Timers::new(),
             starts: 0,
@@ -151,7 +202,7 @@ impl World {
             earlier: Arc::default(),
         };
         Self {
-            members: vec![member; size.into()],
+            members: files.map(member).collect(),
             stage: 0,
             now: 0,
             ready: VecDeque::new(),
@@ -165,6 +216,8 @@ impl World {
             last_fault: 0,
             settled: None,
             has_lost_disk: false,
+            foreign: None,
+            has_slow_snapshots: false,
             record: Shared::new(Record::default()),
             violated: 0,
             failure: None,
@@ -206,7 +259,11 @@ impl World {
     /// Returns whether the link between two servers works.
     pub fn is_connected(&self, one: ServerId, other: ServerId) -> bool {
         let member = self.member(one);
-        !member.cut.contains(other) && !member.interrupted.contains(other)
+        let has_peers = |id| self.member(id).present_file() != File::STANDALONE;
+        !member.cut.contains(other)
+            && !member.interrupted.contains(other)
+            && has_peers(one)
+            && has_peers(other)
     }
 
     /// Returns the running peers to which a server has a working link.
@@ -214,6 +271,10 @@ impl World {
         let peers = self.running().map(|(peer, _)| peer);
         let linked = peers.filter(|peer| *peer != id && self.is_connected(id, *peer));
         linked.collect()
+    }
+
+    pub fn is_foreign(&self, id: ServerId) -> bool {
+        self.foreign == Some((id, true))
     }
 
     pub fn is_violated(&self) -> bool {
@@ -232,13 +293,26 @@ impl World {
         self.later.insert(index, (time, event));
     }
 
+    /// Schedules an event for the end of this instant, or for a later one.
+    pub fn schedule(&mut self, delay: Millis, event: Event) {
+        match delay {
+            0 => self.ready.push_back(event),
+            _ => self.after(delay, event),
+        }
+    }
+
+    /// Restarts a server after `delay`, with a new file or else with its intended one.
+    pub fn restart_with(&mut self, delay: Millis, id: ServerId, file: Option<File>) {
+        let stop = Event::Input(id, Input::Crash(CrashOutcome::default()));
+        for event in [stop, Event::Edit(id, file), Event::Start(id)] {
+            self.schedule(delay, event);
+        }
+    }
+
     /// Lets each server measure its links after `delay`.
     pub fn detect_after(&mut self, delay: Millis) {
         for id in self.ids() {
-            match delay {
-                0 => self.ready.push_back(Event::Detect(id)),
-                _ => self.after(delay, Event::Detect(id)),
-            }
+            self.schedule(delay, Event::Detect(id));
         }
     }
 }

@@ -60,6 +60,7 @@ impl Definition for RepairModel {
             Bounds { swaps: 1, copied_disk: true, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },
             Bounds { swaps: 2, servers: 5, ..new(2, 0, 0, 0) },
             Bounds { swaps: 2, empty_responses: 2, ..new(2, 0, 0, 1) },
+            Bounds { servers: 2, swaps: 1, empty_responses: 1, ..new(2, 0, 0, 1) },
             Bounds { swaps: 1, empty_responses: 2, hangs: 1, ..new(2, 0, 0, 1) },
             Bounds { swaps: 1, snapshots: 1, with_observer: true, ..new(3, 0, 0, 0) },
             Bounds { empty_responses: 1, hangs: 1, ..new(1, 1, 0, 1) },
