@@ -56,7 +56,7 @@ pub enum FaultKind {
     RollingRestart,
     /// The directory of a server is copied, or replaced by an old copy.
     OldCopy,
-    /// The operator changes the membership.
+    /// The operator changes the membership, with a reconfig request or by editing all files.
     Reconfiguration,
     /// A server runs standalone, and returns with a history that has diverged.
     ForeignData,
@@ -111,10 +111,12 @@ pub enum FaultKind {
     BitRot,
     /// A server finds that its memory is corrupt.
     CorruptMemory,
+    /// A server restarts with missing, extra or wrong lines, until the operator corrects its file.
+    WrongFile,
 }
 
 /// All kinds of faults but the [`CLIENT_KINDS`]. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 44] = [
+pub const KINDS: [FaultKind; 45] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -159,6 +161,7 @@ pub const KINDS: [FaultKind; 44] = [
     FaultKind::Corruption,
     FaultKind::BitRot,
     FaultKind::CorruptMemory,
+    FaultKind::WrongFile,
 ];
 
 /// The faults of the clients' machines and networks.

@@ -49,6 +49,8 @@ struct Conditions {
     with_data: ServerSet,
     lagging: ServerSet,
     memberships: Vec<Membership>,
+    /// The lists that the voters which are a quorum by themselves have in their edited files.
+    awaited: Vec<Membership>,
 }
 
 impl World<'_> {
@@ -331,6 +333,7 @@ impl World<'_> {
             cut: cut.map(|(one, other)| (ids[one], ids[other])).collect(),
             with_data: self.servers_with_data(),
             memberships: self.deciding_memberships(),
+            awaited: self.awaited_memberships(),
         };
         if conditions != self.checks.conditions {
             let Conditions {
@@ -339,6 +342,7 @@ impl World<'_> {
                 with_data,
                 lagging,
                 memberships,
+                awaited,
             } = &conditions;
             let mut sets = connected_sets(healthy, |from, to| cut.contains(&(from, to)));
             sets.retain(|set| {
@@ -346,6 +350,7 @@ impl World<'_> {
                     .iter()
                     .all(|it| it.is_quorum(&set.intersection(with_data)))
             });
+            sets.retain(|set| awaited.iter().all(|it| it.is_quorum(set)));
             self.checks.lagging_quorums = sets.clone();
             sets.retain(|set| set.intersection(lagging).is_empty());
             self.checks.quorums = sets;

@@ -232,6 +232,7 @@ impl World<'_> {
             FaultKind::Reconfiguration => return self.reconfigure(lasts, rng),
             FaultKind::MoveLeader => return self.move_leader(index, rng),
             FaultKind::EditedFile => return self.edit_file(index, lasts, rng),
+            FaultKind::WrongFile => return self.mistype_file(index, lasts, rng),
             FaultKind::EmptyDisk => return self.replace_disk(index, lasts, true),
             FaultKind::StaleFile => return self.replace_disk(index, lasts, false),
             FaultKind::OldCopy => return self.copy_or_restore(index, rng),

@@ -42,6 +42,8 @@ pub struct Operator {
     pub quiet_until: Duration,
     /// The disks that were replaced.
     replaced: Vec<Data>,
+    /// Whether a server runs with a mistake in its file.
+    pub has_wrong_file: bool,
     /// The ensemble keys. Servers use the first one.
     pub keys: Vec<u8>,
     /// The time for which the leader is down once the current change is acknowledged.
@@ -114,6 +116,18 @@ impl World<'_> {
             .deciding_memberships(&self.setup.initial, histories)
     }
 
+    /// Returns the list in the file of each voter that is a quorum by itself. Such a voter starts an
+    /// epoch only with a quorum of that list, unless the file may be outdated.
+    pub(super) fn awaited_memberships(&self) -> Vec<Membership> {
+        let active = self.members();
+        let has_requests = !self.setup.reconfigures || active.version().is_none();
+        let machines = self.machines.iter().filter(|_| has_requests);
+        let alone = machines.filter(|it| active.membership().is_quorum(&ServerSet::of(it.id)));
+        alone
+            .map(|it| it.file.members.membership().clone())
+            .collect()
+    }
+
     pub(super) fn servers_with_data(&self) -> ServerSet {
         self.machines
             .iter()
@@ -130,6 +144,7 @@ impl World<'_> {
             self.operator.requested.clear();
             self.operator.change = None;
         }
+        self.record_file_requests();
         self.operator
             .change
             .take_if(|change| change.until < self.now);
@@ -158,6 +173,7 @@ impl World<'_> {
             };
             let zab = process.state().zab();
             if self.setup.rewrites_files
+                && self.setup.reconfigures
                 && machine.serves()
                 && machine.file.members.version() != version
                 && self.members().servers().contains_key(&machine.id)
@@ -172,10 +188,7 @@ impl World<'_> {
     /// Requests a random membership, and starts the servers that it adds. Removed servers keep
     /// running. The operator makes sure to have a copy of the directories first.
     pub(super) fn reconfigure(&mut self, patience: Duration, rng: &mut Rng) -> Option<String> {
-        let tree = self
-            .oracle
-            .tree(self.oracle.last())
-            .filter(|_| self.setup.reconfigures)?;
+        let tree = self.oracle.tree(self.oracle.last())?;
         let current = self.members().clone();
         let version = current.version().unwrap_or(tree.node(znode::CONFIG)?.mzxid);
         let leaving = rng.pick(&self.setup.ids).to_string();
@@ -192,10 +205,20 @@ impl World<'_> {
         if !membership.is_quorum(&membership.voters.difference(&self.operator.lost)) {
             return None;
         }
+        let is_idle = self.is_membership_settled() && !self.operator.has_wrong_file;
+        (self.setup.reconfigures || is_idle).then_some(())?;
+        let restarted = Vec::from_iter(self.indices().filter(|it| {
+            self.machines[*it].is_installed && next.servers().contains_key(&self.setup.ids[*it])
+        }));
         for index in self.indices() {
             let id = self.setup.ids[index];
             if next.servers().contains_key(&id) && !self.machines[index].is_installed {
-                let members = with_server(&current, id, !membership.voters.contains(id));
+                let listed = if self.setup.reconfigures {
+                    &current
+                } else {
+                    &next
+                };
+                let members = with_server(listed, id, !membership.voters.contains(id));
                 if self.could_bootstrap(index, &members) {
                     return None;
                 }
@@ -206,6 +229,14 @@ impl World<'_> {
         }
         if self.operator.copies.is_empty() {
             self.copy_directories();
+        }
+        if !self.setup.reconfigures {
+            self.edit_in_turn(restarted, &next)?;
+            self.operator.requested.push(membership.clone());
+            return Some(format!(
+                "the operator edits the files to list {}",
+                describe_members(&next)
+            ));
         }
         self.operator.requested.push(membership.clone());
         self.operator.joiners = None;
@@ -320,6 +351,65 @@ impl World<'_> {
         Some(format!(
             "server {id} restarts with other limits and the {which} member list"
         ))
+    }
+
+    /// Restarts a server with a random member list, and corrects its file after `lasts`. Only one
+    /// file is wrong at a time. A server that is a quorum by itself could adopt the list.
+    pub(super) fn mistype_file(
+        &mut self,
+        index: usize,
+        lasts: Duration,
+        rng: &mut Rng,
+    ) -> Option<String> {
+        let machine = &self.machines[index];
+        let id = machine.id;
+        let members = with_server(&draw_members(rng, &self.setup.ids), id, false);
+        let is_quorum = |it: &Membership| it.is_quorum(&ServerSet::of(id));
+        if self.operator.has_wrong_file
+            || !self.is_membership_settled()
+            || self.deciding_memberships().iter().any(is_quorum)
+            || !machine.has_data
+            || machine.disk.corruption.is_some()
+        {
+            return None;
+        }
+        self.operator.has_wrong_file = true;
+        self.schedule(lasts, Event::Action(Action::Correct(index)));
+        let text = format!(
+            "server {id} restarts for {lasts:?} with {}",
+            describe_members(&members)
+        );
+        self.restart_with(index, members);
+        Some(text)
+    }
+
+    /// Restarts a server with another member list, unless that could start a second ensemble.
+    pub(super) fn restart_with(&mut self, index: usize, members: Members) {
+        if self.machines[index].has_data || !self.could_bootstrap(index, &members) {
+            self.machines[index].file.members = members;
+            self.crash(index, Duration::ZERO);
+        }
+    }
+
+    /// Records the member lists that a quorum of the files requests, because each may commit.
+    fn record_file_requests(&mut self) {
+        let current = self.members();
+        if self.setup.reconfigures && current.version().is_some() {
+            return;
+        }
+        let files = || self.machines.iter().filter(|it| it.is_installed);
+        let lists = files().map(|it| it.file.members.membership());
+        let requested = lists
+            .filter(|list| *list != current.membership())
+            .find(|list| {
+                let requesters = files().filter(|it| it.file.members.membership() == *list);
+                !self.operator.requested.contains(list)
+                    && current
+                        .membership()
+                        .is_quorum(&requesters.map(|it| it.id).collect())
+            });
+        let requested = requested.cloned();
+        self.operator.requested.extend(requested);
     }
 
     /// Replaces a machine with one that has an empty disk.
@@ -441,7 +531,6 @@ impl World<'_> {
         for copy in std::mem::take(&mut self.operator.copies) {
             let voters = copy
                 .disk
-                .history
                 .voter_config(copy.file.members.membership())
                 .voters();
             if members.contains(self.setup.ids[copy.machine])

@@ -11,6 +11,7 @@ use keepright_storage::Layout;
 use keepright_storage::testing::Plan;
 use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
+use keepright_wire::members::Members;
 use keepright_zab::DiskState;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -47,6 +48,10 @@ pub enum Action {
     /// Discards foreign data, as `keepright reset-data` does.
     Reset(usize),
     RestoreKeys(usize),
+    /// Restarts a server with this member list.
+    Edit(usize, Members),
+    /// Restarts a server with the current member list, after a mistake in its file.
+    Correct(usize),
     /// Changes the key file of all servers.
     SetKeys(Vec<u8>),
     /// Restarts all servers, some of them with their original disks.
@@ -64,6 +69,17 @@ impl World<'_> {
                 .collect(),
         )?;
         Some("the operator begins a rolling restart".to_owned())
+    }
+
+    /// Restarts each of the `machines` with the list `next`, after the previous one serves again.
+    pub(super) fn edit_in_turn(&mut self, machines: Vec<usize>, next: &Members) -> Option<()> {
+        let edit = |it| {
+            [
+                Step::Act(Action::Edit(it, next.clone())),
+                Step::AwaitServer(it),
+            ]
+        };
+        self.begin(machines.into_iter().flat_map(edit).collect())
     }
 
     /// Kills many leaders in a row, while the server `absent` is down.
@@ -192,6 +208,12 @@ impl World<'_> {
             }
             Action::UpdateName(index) => self.udp.routes.update_name(index),
             Action::Reset(index) => self.reset(index),
+            Action::Edit(index, members) => self.restart_with(index, members),
+            Action::Correct(index) => {
+                self.operator.has_wrong_file = false;
+                let id = self.setup.ids[index];
+                self.restart_with(index, with_server(self.members(), id, false));
+            }
             Action::RestoreKeys(index) => {
                 self.crash(index, Duration::ZERO);
                 self.machines[index].wrong_keys = None;
