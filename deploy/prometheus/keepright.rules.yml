@@ -129,6 +129,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} started with an empty disk and does not count toward quorums yet"
           runbook_url: docs/src/operators/alerts.md#keeprightdiskempty
+      - alert: KeeprightMembersDiffer
+        expr: alarm{kind="members"} == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The configuration of {{ $labels.instance }} lists other members than its data"
+          runbook_url: docs/src/operators/alerts.md#keeprightmembersdiffer
       - alert: KeeprightCounterEnds
         expr: alarm{kind="counter"} == 1
         labels: {severity: warning}

@@ -108,6 +108,7 @@ tests:
       - {series: 'alarm{job="keepright", instance="a", kind="diverged"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="disk_stalled"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="disk_empty"}', values: 1x400}
+      - {series: 'alarm{job="keepright", instance="a", kind="members"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="counter"}', values: 1x400}
       - {series: 'alarm{job="keepright", instance="a", kind="history"}', values: 1x400}
       - {series: 'scrub_repair_count{job="keepright", instance="a"}', values: 0 1x400}
@@ -210,6 +211,13 @@ tests:
             exp_annotations:
               summary: a started with an empty disk and does not count toward quorums yet
               runbook_url: docs/src/operators/alerts.md#keeprightdiskempty
+      - alertname: KeeprightMembersDiffer
+        eval_time: 61m
+        exp_alerts:
+          - exp_labels: {job: keepright, instance: a, kind: members, severity: warning}
+            exp_annotations:
+              summary: The configuration of a lists other members than its data
+              runbook_url: docs/src/operators/alerts.md#keeprightmembersdiffer
       - alertname: KeeprightCounterEnds
         eval_time: 11m
         exp_alerts:
