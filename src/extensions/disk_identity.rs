@@ -40,8 +40,13 @@ pub(crate) struct Disk {
 pub(crate) fn replaced_disks(disks: &[Disk], table: &DiskTable, voters: &ServerSet) -> ServerSet {
     let history_of = |voter| Some(disks.iter().find(|disk| disk.server == voter)?.history);
     // An operator may have copied one data directory to all voters. A disk whose successor has
-    // counted cannot be among them, because it lacks a transaction that another voter has.
-    let first = voters.iter().next().and_then(history_of);
+    // counted cannot be among them, because it lacks a transaction that another voter has. A sole
+    // voter has no such witness.
+    let first = voters
+        .iter()
+        .next()
+        .filter(|_| voters.len() > 1)
+        .and_then(history_of);
     if first.is_some() && voters.iter().all(|voter| history_of(voter) == first) {
         return ServerSet::EMPTY;
     }

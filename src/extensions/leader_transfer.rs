@@ -287,7 +287,11 @@ impl<P: Payload> Step<'_, '_, P> {
         let ready = ready.intersection(&healthy);
         // The successor must reach every server that works with this leader.
         let stranded = own.placement.reached.intersection(&state.partners());
-        let stranded = stranded.difference(&status.facts.placement.reached);
+        let mut stranded = stranded.difference(&status.facts.placement.reached);
+        if let Some(list) = agreed.filter(|_| reason == Members) {
+            // The new files need not admit the servers that they omit.
+            stranded = stranded.intersection(&list.voters.union(&list.observers));
+        }
         let is_harmless = status.is_serving
             && self.is_voter(peer)
             && ready.contains(peer)

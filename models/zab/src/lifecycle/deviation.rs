@@ -46,6 +46,9 @@ pub enum Deviation {
     Wipe,
     /// The server crashes, and restarts with a copy of the directory of this server.
     Copy(ServerId),
+    /// The server runs with a copy of the directory of this server, and gets its own directory back
+    /// after [`MISTAKE`].
+    Borrow(ServerId),
     /// The server restarts with this file, and the operator corrects it after [`MISTAKE`].
     Mistake(File),
 }
@@ -84,6 +87,9 @@ impl Lifecycle {
             all.push(Deviation::Wipe);
             let others = world.ids().filter(|other| is_turning_point && *other != id);
             all.extend(others.map(Deviation::Copy));
+        } else if is_turning_point && is_only_copy(self.actor(world, id), world, id) {
+            let has_data = |other: &ServerId| *other != id && world.process(*other).disk.has_data();
+            all.extend(world.ids().filter(has_data).map(Deviation::Borrow));
         }
         // An input without any effect would only use up a deviation.
         let has_effect = |input: Input| {
@@ -125,6 +131,7 @@ impl Lifecycle {
     pub(super) fn deviate(&self, world: &mut World, next: &Next, deviation: Deviation) {
         let server = next.server;
         let input = deviation.input(world, server);
+        let original = world.member(server).host.clone();
         world.deviations -= 1;
         if world.deviations == 0 {
             let none = Arc::default();
@@ -166,6 +173,11 @@ impl Lifecycle {
                 world.schedule(downtime, Event::Start(server))
             }
             (Deviation::Wipe | Deviation::Copy(_), _) => world.after(OUTAGE, Event::Start(server)),
+            (Deviation::Borrow(_), _) => {
+                world.schedule(0, Event::Start(server));
+                world.after(MISTAKE, Event::Input(server, Input::Copy(server, original)));
+                world.after(MISTAKE, Event::Start(server));
+            }
             (Deviation::Mistake(file), _) => {
                 world.member_mut(server).mistake = Some(file);
                 world.schedule(0, Event::Start(server));
@@ -185,7 +197,9 @@ impl Deviation {
             Self::Timeout(timer) => Some(Input::Timeout(timer)),
             Self::Crash { left, .. } => Some(Input::Crash(left)),
             Self::Wipe => Some(Input::Wipe),
-            Self::Copy(other) => Some(Input::Copy(other, world.member(other).host.clone())),
+            Self::Copy(other) | Self::Borrow(other) => {
+                Some(Input::Copy(other, world.member(other).host.clone()))
+            }
             Self::Mistake(_) => Some(Input::Crash(CrashOutcome::default())),
             Self::LoseMessage
             | Self::DelayMessage
@@ -219,6 +233,7 @@ impl Deviation {
             Self::Timeout(_) => format!("{input} early"),
             Self::Crash { downtime, .. } => format!("{input}; it is down for {downtime} ms"),
             Self::Wipe | Self::Copy(_) => input,
+            Self::Borrow(_) => format!("{input} for {MISTAKE} ms"),
             Self::Mistake(File::STANDALONE) => {
                 format!("server {id} starts without its server lines for {MISTAKE} ms")
             }
@@ -264,8 +279,6 @@ fn is_minor(world: &World, next: &Next) -> bool {
 /// Returns whether the disk of `id` may be replaced. Zab tolerates that only while other
 /// voters have intact disks, and it makes progress only while they are available.
 fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
-    let voters = world.process(id).disk.voter_config(&zab.config.membership);
-    let is_only_copy = voters.now.is_quorum(&ServerSet::of(id));
     let is_fault = |event: &Event| {
         matches!(
             event,
@@ -275,7 +288,7 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
     let mut events = world.ready.iter().chain(world.later.iter().map(|it| &it.1));
     !events.any(is_fault)
         && world.foreign.is_none_or(|(_, remains)| !remains)
-        && !is_only_copy
+        && !is_only_copy(zab, world, id)
         && world.ids().all(|other| {
             let member = world.member(other);
             let disk = &member.host.process.disk;
@@ -284,4 +297,10 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
                 world.state(other).is_some() && member.cut.is_empty() && !member.hangs;
             is_available && (is_intact || other == id)
         })
+}
+
+/// Returns whether the server `id` is a quorum by itself, according to its disk.
+fn is_only_copy(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
+    let voters = world.process(id).disk.voter_config(&zab.config.membership);
+    voters.now.is_quorum(&ServerSet::of(id))
 }

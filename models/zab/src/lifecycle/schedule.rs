@@ -16,6 +16,7 @@ use super::world::{
 };
 use crate::bounded::faults::run_alone;
 use keepright_engine::search::intern::fingerprint;
+use keepright_engine::search::panics::catch;
 use keepright_properties::{CrashOutcome, Envelope, Process, Writes, transaction};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId};
@@ -464,7 +465,13 @@ impl Lifecycle {
             }
             Operation::Diverge(target) => {
                 let id = resolve(target);
-                let disk = self.standalone_disk(world, id);
+                let disk = match catch(|| self.standalone_disk(world, id)) {
+                    Ok(disk) => disk,
+                    Err(panic) => {
+                        return world.failure =
+                            Some(Failure::Panic(format!("in a standalone server, {panic}")));
+                    }
+                };
                 world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
                 world.after(OUTAGE, Event::Start(id));
             }

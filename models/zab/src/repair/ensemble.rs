@@ -12,6 +12,7 @@ use stateright::actor::{Actor, Command};
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::OnceLock;
 
 /// The transaction that only another ensemble writes.
 pub const FOREIGN_WRITE: u8 = 99;
@@ -56,8 +57,8 @@ pub enum Setting {
 pub struct Code {
     pub zab: Zab<Writes>,
     pub membership: Membership,
-    /// The disks of another ensemble, whose transactions have the same zxids.
-    pub foreign_disks: Vec<Storage<Writes>>,
+    /// The result of [`Self::foreign_disks`], once a search has needed it.
+    foreign_disks: OnceLock<Vec<Storage<Writes>>>,
     pub forges_responses: bool,
     /// Whether each disk and each process has its own id. That adds states.
     has_ids: bool,
@@ -128,21 +129,23 @@ impl Code {
             config.max_batch_bytes = usize::MAX;
         }
         let zab = Zab::new(config);
-        let mut code = Self {
+        Self {
             zab,
             everyone: membership.voters.union(&membership.observers),
             late_saves: bounds.late_saves.into(),
             membership,
-            foreign_disks: Vec::new(),
+            foreign_disks: OnceLock::new(),
             forges_responses: bounds.forged_responses,
             has_ids: bounds.swaps > 0,
             copies_disk: bounds.copied_disk,
             bug,
-        };
-        if bounds.foreign_responses > 0 {
-            code.foreign_disks = code.run_other_ensemble();
         }
-        code
+    }
+
+    /// Returns the disks of another ensemble, whose transactions have the same zxids. The handlers
+    /// run within a search, which reports their panics.
+    pub fn foreign_disks(&self) -> &[Storage<Writes>] {
+        self.foreign_disks.get_or_init(|| self.run_other_ensemble())
     }
 
     pub fn everyone(&self) -> &ServerSet {
@@ -368,7 +371,7 @@ impl Ensemble {
     /// Returns this ensemble with one of [`Code::foreign_disks`] in the server `id`.
     pub fn with_foreign_disk(&self, code: &Code, id: ServerId, index: usize) -> Self {
         let mut copy = self.clone();
-        copy.servers[self.index(id)] = Server::new(code, id, code.foreign_disks[index].clone());
+        copy.servers[self.index(id)] = Server::new(code, id, code.foreign_disks()[index].clone());
         copy
     }
 

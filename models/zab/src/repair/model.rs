@@ -99,7 +99,8 @@ impl State {
                     let settings = [Setting::OneVoter, Setting::TwoVoters, Setting::OnlyEpochs];
                     steps.extend(settings.map(|it| Step::AskMisconfigured(peer, it)));
                 }
-                let foreign = (0..code.foreign_disks.len()).filter(|_| left.foreign_responses > 0);
+                let count = (left.foreign_responses > 0).then(|| code.foreign_disks().len());
+                let foreign = 0..count.unwrap_or(0);
                 steps.extend(foreign.map(|index| Step::AskForeign(peer, index)));
             }
             let late = (0..self.late.len()).filter(|index| self.late[*index].0 == id);
