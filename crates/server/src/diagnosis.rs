@@ -4,8 +4,8 @@
 
 use crate::peer::status::Problem;
 use crate::peer::transport::Transport;
-use crate::state_log::{FORCE_NEW_CLUSTER, list};
-use keepright_types::quorum::ServerSet;
+use crate::state_log::{FORCE_NEW_CLUSTER, describe_members, list};
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{DiskHealth, DiskState, Fitness, Gap, Payload, Search, State, Status, Zab};
 use std::collections::BTreeMap;
@@ -55,6 +55,10 @@ pub struct Diagnosis {
     /// A peer that serves under another leader, its epoch, and the number of examinations since
     /// this began.
     rival: Option<(ServerId, Epoch, u32)>,
+    /// The membership with which the server has started.
+    first_membership: Option<Membership>,
+    /// A description of a member list in the configuration file that has no effect.
+    pub(crate) ignored_file: Option<String>,
 }
 
 impl Diagnosis {
@@ -75,6 +79,7 @@ impl Diagnosis {
             return;
         }
         self.examined_at = Some(now);
+        self.review_file(zab, state);
         let links = links();
         let peers = &links.peers;
         let own = zab.status(me, state);
@@ -96,6 +101,26 @@ impl Diagnosis {
             self.searching += 1;
         } else if !state.is_ready() {
             self.log_obstacle(Obstacle::find(me, zab, state, &links));
+        }
+    }
+
+    /// Reports a file that has differed from the data since the start, but is no request. After a
+    /// later reconfiguration, the server has rewritten the file, or has logged that it cannot.
+    fn review_file<P: Payload>(&mut self, zab: &Zab<P>, state: &State<P>) {
+        let active = zab.voter_config(state).now;
+        let first = self.first_membership.get_or_insert_with(|| active.clone());
+        let file = &zab.config.membership;
+        if first != active || file == active || zab.requested_membership(state).is_some() {
+            self.ignored_file = None;
+        } else if state.serving() && self.ignored_file.is_none() {
+            let problem = format!(
+                "the configuration lists {}, but the data has {}; with reconfigEnabled, only \
+                 `keepright set-members` or a reconfig changes the members again",
+                describe_members(file),
+                describe_members(active)
+            );
+            tracing::warn!(problem, "ignoring the members in the configuration file");
+            self.ignored_file = Some(problem);
         }
     }
 
@@ -307,6 +332,22 @@ impl Obstacle {
                 "start those servers, or remove their lines",
             ));
         }
+        let voters = config.voters();
+        if let Some(voter) = voters
+            .iter()
+            .next()
+            .filter(|it| *it != me && voters.len() == 1)
+            && state.storage().has_data()
+            && state.storage().lineage.disks().get(me).is_none()
+        {
+            return Some(Self::new(
+                format!("this directory is from server {voter}, which is its only voter"),
+                format!(
+                    "start the original directory as server {voter}, with that id in myid and in the \
+                     server lines; or, to continue with other ids, {FORCE_NEW_CLUSTER}"
+                ),
+            ));
+        }
         let others = state.peers_with(|_, it| zab.would_start_other_ensemble(state, &it.facts));
         let peer = others
             .iter()
@@ -403,8 +444,8 @@ impl Obstacle {
                     list(&replaced)
                 ),
                 format!(
-                    "stop any machine that was replaced, and start its successor or the other \
-                     voters; if they are permanently lost, {FORCE_NEW_CLUSTER}"
+                    "give each server its own directory; stop any machine that was replaced, and \
+                     start its successor or the other voters; if they are permanently lost, {FORCE_NEW_CLUSTER}"
                 ),
             ));
         }
@@ -494,8 +535,9 @@ impl Obstacle {
                 "this server was removed or not yet added: the voters of server {peer} are {}",
                 list(&status.facts.voters())
             ),
-            "stop this server if it was removed; to add it, run `keepright reset-data` on its \
-             dataDir, list the current members in its zoo.cfg, and add it to their membership",
+            "stop this server if it was removed; to add it, list it and the current members in its \
+             zoo.cfg, and add it to their membership; if it was a member before, first run \
+             `keepright reset-data` on its dataDir",
         )
     }
 }
@@ -554,7 +596,6 @@ fn knows_of_data<P: Payload>(state: &State<P>, peers: &Peers) -> bool {
 mod tests {
     use super::*;
     use keepright_service::ZooKeeper;
-    use keepright_types::quorum::Membership;
     use keepright_zab::{Bootstrap, Contact, EnsembleId, Facts, Msg, Out, PeerRole, Storage};
     use stateright::actor::Actor;
     use std::borrow::Cow;

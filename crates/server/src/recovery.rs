@@ -67,7 +67,15 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
     let begin = Instant::now();
     let dir = ExaminedDir::read(layout, ZooKeeperCodec { digests })?;
     if let Some(storage) = dir.storage() {
-        config.set_id(check_data(config, storage)?);
+        let id = check_data(config, storage)?;
+        if id != config.my_id {
+            tracing::warn!(
+                %id,
+                hint = "to change the id, run `keepright restore --config zoo.cfg`",
+                "standalone server keeps the id that its data records"
+            );
+            config.set_id(id);
+        }
     }
     crate::version::check(config, dir.history())?;
     Ok(Examined {

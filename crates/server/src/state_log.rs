@@ -4,7 +4,7 @@
 
 use keepright_service::digest::Mismatch;
 use keepright_service::replica::State;
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId};
 use keepright_zab::{Divergence, ElectionReason, EnsembleId, Gap, Role, Search, StepOutcome};
 use std::collections::BTreeMap;
@@ -239,6 +239,18 @@ impl StateLogger {
             "data tree differs from the ensemble's; not serving clients"
         );
     }
+}
+
+/// Describes the voters and the observers of a membership.
+pub(crate) fn describe_members(membership: &Membership) -> String {
+    let mut text = format!("voters {}", list(&membership.voters));
+    if membership.groups().next().is_some() {
+        text += " in groups";
+    }
+    if !membership.observers.is_empty() {
+        text += &format!(" and observers {}", list(&membership.observers));
+    }
+    text
 }
 
 /// The advice for an ensemble that has permanently lost its quorum.

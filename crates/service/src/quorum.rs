@@ -23,6 +23,9 @@ pub struct QuorumStatus {
     pub role: ServerRole,
     /// The reason why this server last lost a working leader. The runtime fills it in.
     pub last_election: Option<keepright_zab::ElectionReason>,
+    /// A description of a member list in the configuration file that has no effect. The runtime fills
+    /// it in.
+    pub ignored_file: Option<String>,
     /// The latest epoch that this server has accepted from a prospective leader.
     pub accepted_epoch: Epoch,
     /// The epoch of the last leader whose history this server has adopted.
@@ -154,6 +157,7 @@ impl Replica {
             ensemble: zab.storage().ensemble(),
             role,
             last_election: None,
+            ignored_file: None,
             accepted_epoch: zab.storage().accepted_epoch,
             current_epoch: zab.storage().current_epoch,
             last: zab.storage().history.last_zxid(),

@@ -18,7 +18,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 
 from harness.clients import connected
 from harness.ensemble import Ensemble
-from harness.process import eventually, run
+from harness.process import attempt, eventually, run
 
 pytestmark = pytest.mark.quick
 
@@ -270,3 +270,52 @@ def test_copies_of_a_single_server_wait_for_it(files):
     servers.restart(1, [1, 2, 3])
     servers.wait_members([1, 2, 3])
     assert servers.children(3) == {"a", "b"}
+
+
+def test_a_sole_voter_does_not_serve_the_directory_of_its_observer(files):
+    servers = files(["standaloneEnabled=false"])
+    for sid in (1, 2):
+        servers.restart(sid, [1], observers=[2])
+    servers.write(2, "/a")
+    servers.stop(2)
+    servers.write(1, "/b")
+
+    def swap():
+        servers.stop(*servers.processes)
+        one, two = (f"{servers.home(sid)}/version-2" for sid in (1, 2))
+        for source, target in [(one, "swapped"), (two, one), ("swapped", two)]:
+            shutil.move(source, target)
+        servers.start(1)
+        servers.start(2)
+
+    swap()
+    eventually(lambda: "its own directory" in servers.log(1), "server 1 names the remedy")
+    assert [servers.mode(1), servers.mode(2)] == [None, None]
+    swap()
+    assert servers.children(2) == {"a", "b"}
+
+
+def test_a_removed_server_that_runs_does_not_block_the_next_change(files):
+    servers = files()
+    servers.begin([1, 2, 3, 4, 5])
+    voters = [1, 2, 3, 4, 5]
+    for _ in range(2):
+        voters.remove(servers.leader())
+        for sid in voters:
+            servers.restart(sid, voters)
+            eventually(lambda sid=sid: servers.mode(sid), "it serves again")
+        servers.wait_members(voters)
+
+
+def test_with_reconfig_an_outdated_file_is_reported_and_has_no_effect(files):
+    servers = files(RECONFIG)
+    servers.begin([1, 2, 3])
+    with connected(servers.host(1)) as client:
+        client.reconfig(None, "3", None)
+    servers.stop(3)
+    for sid in (1, 2):
+        servers.restart(sid, [1, 2, 3])
+    eventually(lambda: "ignoring the members" in servers.log(2), "the log shows the difference")
+    servers.wait_members([1, 2])
+    status = attempt(servers.binary, "status", f"{servers.host(1)},{servers.host(2)}")
+    assert status.returncode == 0 and "but the data has voters 1,2" in status.stdout

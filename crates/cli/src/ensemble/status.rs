@@ -71,7 +71,7 @@ pub fn run(options: &Options, global: &Global) -> anyhow::Result<ExitCode> {
             if let Some(repairs) = &server.repairs {
                 outln!("{}: repaired files: {repairs}", server.name());
             }
-            if let Some(note) = &server.note {
+            for note in server.ignored_configuration.iter().chain(&server.note) {
                 outln!("{}: {note}", server.name());
             }
         }

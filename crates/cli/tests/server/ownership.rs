@@ -66,12 +66,23 @@ fn a_member_starts_alone_only_after_a_restore() {
         let (members, rest): (Vec<_>, Vec<_>) =
             config.lines().partition(|it| it.starts_with("server."));
         let own = format!("{}\nstandaloneEnabled=false", members[id - 1]);
-        for lines in [&own, ""] {
-            fs::write(
-                dir.join("zoo.cfg"),
-                format!("{}\n{lines}\n", rest.join("\n")),
-            )
-            .unwrap();
+        let configure = |dir: &std::path::Path, lines: &str| {
+            let text = format!("{}\n{lines}\n", rest.join("\n"));
+            fs::write(dir.join("zoo.cfg"), text).unwrap();
+        };
+        let mut refused = vec![own.as_str(), ""];
+        if id == 1 {
+            // The data names the voters, so the server starts and waits for them.
+            configure(dir, refused.remove(0));
+            server.start_again();
+            server.wait_until(|it| it.word("quor").contains("the data has voters 1,2,3"));
+            assert!(server.word("srvr").contains("not currently serving"));
+            server.kill();
+        }
+        let dir = server.dir.path();
+        for lines in refused {
+            configure(dir, lines);
+
             let check = keepright()
                 .args(["config", "check", "zoo.cfg"])
                 .current_dir(dir)

@@ -86,6 +86,8 @@ pub(super) fn parse_epoch(quor: &str) -> Option<u64> {
 pub(super) fn parse_history(server: &mut ServerStatus, quor: &str) {
     let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
     server.last_election = field("Last election: ").map(|it| it.replace(char::is_control, ""));
+    server.ignored_configuration =
+        field("Ignored configuration: ").map(|it| it.replace(char::is_control, ""));
     let since = field("Retained since: ").and_then(|it| it.split_once(','));
     server.history_since = since.map(|(time, _)| time.replace(char::is_control, ""));
 }

@@ -38,6 +38,9 @@ pub struct ServerStatus {
     pub alarms: Vec<Alarm>,
     /// A problem that others observe, such as the reason why the server's status is unknown.
     pub note: Option<String>,
+    /// A description of a member list in the server's configuration that has no effect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ignored_configuration: Option<String>,
     /// A description of the corrupt files that the server has repaired since it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repairs: Option<String>,

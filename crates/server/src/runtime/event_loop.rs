@@ -189,6 +189,11 @@ impl<S: Io> EventLoop<S> {
         self.state_logger.last_election.clone()
     }
 
+    /// Describes the member list of the configuration file, if it differs and has no effect.
+    pub(super) fn ignored_file(&self) -> Option<String> {
+        self.diagnosis.ignored_file.clone()
+    }
+
     pub(super) fn is_memory_corrupt(&self) -> bool {
         self.corruption.is_some()
     }

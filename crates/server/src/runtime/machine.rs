@@ -303,6 +303,7 @@ fn response_size(state: &State, input: &ClientInput) -> usize {
 fn quorum(server: &Server) -> QuorumStatus {
     let mut quorum = server.replica().quorum(server.state());
     quorum.last_election = server.last_election();
+    quorum.ignored_file = server.ignored_file();
     quorum
 }
 

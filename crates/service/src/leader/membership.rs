@@ -133,11 +133,15 @@ impl LeaderState {
         }
         let text = |zxid| Data::from(members.shown_at(zxid).into_bytes());
         let shown = self.tree.node(CONFIG)?;
-        (reconfig::published(&self.tree) != Some(&text(shown.mzxid))).then(|| TxnBody::SetData {
-            path: CONFIG.to_owned(),
-            data: text(zxid),
-            // ZooKeeper gives this znode the version -1.
-            version: -1,
+        // ZooKeeper sets the znode without a transaction, so the other servers may have another list.
+        let is_replicated = shown.mzxid > Zxid::ZERO;
+        (!is_replicated || reconfig::published(&self.tree) != Some(&text(shown.mzxid))).then(|| {
+            TxnBody::SetData {
+                path: CONFIG.to_owned(),
+                data: text(zxid),
+                // ZooKeeper gives this znode the version -1.
+                version: -1,
+            }
         })
     }
 }

@@ -56,6 +56,9 @@ pub(crate) fn quor(quorum: &QuorumStatus, peers: &BTreeMap<ServerId, PeerStatus>
         }
         line(observers, &list(&membership.observers));
     }
+    if let Some(text) = &quorum.ignored_file {
+        line("Ignored configuration", text);
+    }
     match &quorum.search {
         Some(Search::Running { silent, .. }) => line("Bootstrap waits for", &list(silent)),
         Some(Search::Found(servers)) => line("Servers with data", &list(servers)),
@@ -163,6 +166,7 @@ mod tests {
                 leader_digest: Some(2),
             }),
             request: None,
+            ignored_file: None,
             membership: now,
             next_membership: Some(Membership::majority([one, two].into_iter().collect())),
         };

@@ -6,12 +6,11 @@
 //! Spec: `spec/server/monitoring.md`, "Alarms".
 
 use crate::config::Config;
-use crate::state_log::{FORCE_NEW_CLUSTER, list};
+use crate::state_log::{FORCE_NEW_CLUSTER, describe_members, list};
 use keepright_client::status::{Alarm, AlarmKind};
 use keepright_security::tls::Expiry;
 use keepright_service::capacity::{ALARM_PERCENT, Resources};
 use keepright_service::quorum::{FileRequest, QuorumStatus};
-use keepright_types::quorum::Membership;
 use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_zab::{DiskHealth, DiskState, Gap};
 use std::collections::BTreeMap;
@@ -49,6 +48,11 @@ impl AlarmInputs<'_> {
     pub fn alarms(&self, config: &Config) -> Vec<Alarm> {
         let mut alarms = of_replica(self.quorum);
         let mut raise = |kind, text: String| alarms.push(Alarm::new(kind, text));
+        // A joiner lists itself before the operator sends the reconfig request, as ZooKeeper requires.
+        let awaits_reconfig = config.service.reconfig && !is_member(self.quorum);
+        if let Some(request) = self.quorum.request.as_ref().filter(|_| !awaits_reconfig) {
+            raise(AlarmKind::Members, of_request(self.quorum, request));
+        }
         if let Some(problem) = &self.corrupt_file {
             let text = format!("a file is corrupt and not repaired yet: {problem}; check the disk");
             raise(AlarmKind::Corruption, text);
@@ -92,38 +96,40 @@ impl AlarmInputs<'_> {
     }
 }
 
+fn is_member(quorum: &QuorumStatus) -> bool {
+    let stored = &quorum.membership;
+    stored.voters.contains(quorum.sid) || stored.observers.contains(quorum.sid)
+}
+
 /// Describes a configuration file that differs from the stored membership, and what will happen.
 fn of_request(quorum: &QuorumStatus, request: &FileRequest) -> String {
-    let describe = |it: &Membership| {
-        let mut text = format!("voters {}", list(&it.voters));
-        if it.groups().next().is_some() {
-            text += " in groups";
-        }
-        if !it.observers.is_empty() {
-            text += &format!(" and observers {}", list(&it.observers));
-        }
-        text
-    };
     let (stored, file) = (&quorum.membership, &request.membership);
-    let others = stored
-        .voters
-        .union(&file.voters)
-        .difference(&request.requesters);
-    let next_step = if stored.is_quorum(&request.requesters) && file.is_quorum(&request.requesters)
-    {
+    let listed = file.voters.union(&file.observers);
+    let next_step = if !stored.is_quorum(&listed) {
+        "too few of the old voters are in this list to agree to it, so correct this file, or first \
+         make the leaving voters observers"
+            .to_owned()
+    } else if stored.is_quorum(&request.requesters) && file.is_quorum(&request.requesters) {
         "enough servers have this list, and the ensemble adopts it when they are up to date"
             .to_owned()
     } else {
+        let voters = stored.voters.union(&file.voters).intersection(&listed);
+
         format!(
-            "the ensemble adopts this list when a quorum of its old and of its new voters have it, \
-             so correct this file, or start more of the servers {} with it",
-            list(&others)
+            "{}the ensemble adopts this list when a quorum of its old and of its new voters have \
+             it, so correct this file, or start more of the servers {} with it",
+            if is_member(quorum) {
+                ""
+            } else {
+                "stop this server if it was removed; otherwise "
+            },
+            list(&voters.difference(&request.requesters))
         )
     };
     let mut text = format!(
         "the configuration lists {}, but the data has {}; {next_step}",
-        describe(file),
-        describe(stored)
+        describe_members(file),
+        describe_members(stored)
     );
     if !quorum.has_quorum() {
         text += &format!("; if the old voters are permanently lost, {FORCE_NEW_CLUSTER}");
@@ -155,9 +161,7 @@ pub(crate) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
         let text = format!("the history has diverged from server {peer}: {reason}");
         raise(AlarmKind::Diverged, &text);
     }
-    if let Some(request) = &quorum.request {
-        raise(AlarmKind::Members, &of_request(quorum, request));
-    }
+
     if quorum.disk_health == DiskHealth::Stalled {
         let text = "the disk is stalled; check the devices of dataDir and dataLogDir, or raise \
                     diskStallThresholdMs";
