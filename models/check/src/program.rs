@@ -89,7 +89,7 @@ pub static CHECK: Program = Program {
         ("lifecycle priority (3) deviations 1", 2_111),
         ("lifecycle growth (1) deviations 1", 2_208),
         ("lifecycle edits (1) deviations 1", 6_430),
-        ("lifecycle network (3) deviations 1", 3_290),
+        ("lifecycle network (3) deviations 1", 4_302),
         ("lifecycle foreign (3) deviations 1", 2_965),
         ("lifecycle rollover (3) deviations 1", 4_099),
         ("lifecycle backlog (3) deviations 1", 6_272),

@@ -293,8 +293,10 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
             let member = world.member(other);
             let disk = &member.host.process.disk;
             let is_intact = disk.disk_state == DiskState::Intact && disk.current_epoch > Epoch(0);
-            let is_available =
-                world.state(other).is_some() && member.cut.is_empty() && !member.hangs;
+            let is_available = world.state(other).is_some()
+                && member.cut.is_empty()
+                && !member.hangs
+                && !member.is_silent;
             is_available && (is_intact || other == id)
         })
 }

@@ -31,7 +31,7 @@ pub enum Obstacle {
     Behind(ServerId),
     /// This member or the leader considers its disk or its synchronization incomplete.
     NotCounted(ServerId),
-    /// This member serves, although it has no link to the leader, or has foreign data.
+    /// This member serves, although it cannot reach the leader, or has foreign data.
     ServesAlone(ServerId),
 }
 
@@ -78,7 +78,7 @@ impl Lifecycle {
                 continue;
             };
             let follows = state.leader(id) == Some(leader) && state.epoch() == leads.epoch();
-            if !reachable.contains(id) || world.is_foreign(id) {
+            if !reachable.contains(id) || world.member(id).is_silent || world.is_foreign(id) {
                 if state.serving() {
                     return Err(Obstacle::ServesAlone(id));
                 }

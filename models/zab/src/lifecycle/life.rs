@@ -72,6 +72,8 @@ pub enum Operation {
     Hang(Target),
     /// The network drops the transactions that a server sends, although its links appear to work.
     DropData(Target),
+    /// The network drops all messages from and to a server, although its links appear to work.
+    Silence(Target),
     /// All servers send transactions again after two seconds, and no link reports a change.
     EndDropsSoon,
     /// The transfer of a snapshot takes longer than initLimit.
@@ -241,9 +243,14 @@ pub const ALL: &[Life] = &[
     },
     Life {
         name: "network",
-        about: "a leader cannot deliver transactions, and a quorum needs a very slow snapshot",
+        about: "the network drops messages over working links, and a quorum needs a slow snapshot",
         stages: &[
             stage(START.text, &[Start, Write(1)]),
+            slow_stage(
+                "the network drops all messages of an idle leader",
+                &[Silence(Leader), ExpectOtherLeader(Leader)],
+            ),
+            stage("the network recovers", &[Heal]),
             slow_stage(
                 "the network drops the transactions of the leader",
                 &[DropData(Leader), Write(1), ExpectOtherLeader(Leader)],

@@ -458,6 +458,10 @@ impl Lifecycle {
                 let id = resolve(target);
                 world.member_mut(id).loses_data = true;
             }
+            Operation::Silence(target) => {
+                let id = resolve(target);
+                world.member_mut(id).is_silent = true;
+            }
             Operation::EndDropsSoon => world.after(2 * OUTAGE, Event::EndDrops),
             Operation::Restart(target) => {
                 let id = resolve(target);
@@ -505,6 +509,8 @@ impl Lifecycle {
                 for id in all.iter() {
                     world.member_mut(id).cut = ServerSet::EMPTY;
                     world.member_mut(id).loses_data = false;
+                    world.member_mut(id).is_silent = false;
+
                     resume(world, id);
                 }
                 world.detect_after(0);
@@ -586,6 +592,9 @@ fn set_timer(timers: &mut Timers, timer: Timer, deadline: Option<Millis>) {
 fn send(world: &mut World, envelope: &Shared<Envelope>) {
     let to = envelope.dst;
     if !(1..=world.members.len() as u64).contains(&to.0) {
+        return;
+    }
+    if world.member(envelope.src).is_silent || world.member(to).is_silent {
         return;
     }
     let step = match &envelope.message {

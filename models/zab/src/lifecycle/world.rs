@@ -104,6 +104,9 @@ pub struct Member {
     pub hangs: bool,
     /// Whether the network drops the transactions that the server sends.
     pub loses_data: bool,
+    /// Whether the network drops all messages from and to the server, and no link reports that.
+    pub is_silent: bool,
+
     /// The peer whose slow snapshot the server is receiving.
     pub downloads_from: Option<ServerId>,
     /// Whether all round trips of the server are long.
@@ -191,6 +194,8 @@ impl World {
             file,
             mistake: None,
             loses_data: false,
+            is_silent: false,
+
             downloads_from: None,
             host: Host::shared(Process::down(new_disk())),
             timers: Timers::new(),
