@@ -59,7 +59,7 @@ pub const OF_ZAB: Outline = Outline {
             invariants: &["one_ensemble_serves"],
         },
         Statement {
-            text: "Progress: after the last fault, the election ends, and all members serve and commit.",
+            text: "Progress: on a fair schedule, all members serve and commit again after the last fault.",
             invariants: &["every_member_serves"],
         },
         Statement {
@@ -69,7 +69,8 @@ pub const OF_ZAB: Outline = Outline {
     ],
     kinds: &[
         Kind {
-            text: "A server's configuration, on one fair schedule with deviations",
+            text: "A server's configuration in long lives with writes, snapshots, failovers and \
+                   membership changes, on one fair schedule with deviations at selected steps",
             models: &["lifecycle"],
         },
         Kind {

@@ -56,7 +56,7 @@ pub fn describe<'a>(searches: impl Iterator<Item = (String, &'a Option<Differenc
     let paragraphs = groups.iter().map(|(titles, differences)| {
         let text = format!(
             "Differences from a default server, whose values are in parentheses, in {}. \
-             Features: {}. Limits: {}. {}",
+             Different features: {}. Different limits: {}. {}",
             titles.join("; "),
             list(&differences.features),
             list(&differences.limits),

@@ -138,6 +138,15 @@ fn summarize(states: &[World], shown: usize) -> Vec<World> {
     trace
 }
 
+/// Returns whether a trace shows a different line for any server in the two states.
+fn looks_changed(before: &World, after: &World) -> bool {
+    let line = |world: &World, id| server_line(id, world.process(id));
+    let mut ids = before.ids();
+    ids.any(|id| {
+        before.member(id).host != after.member(id).host && line(before, id) != line(after, id)
+    })
+}
+
 impl Model for Lifecycle {
     type State = World;
     type Action = Action;
@@ -216,6 +225,9 @@ impl IndexedProperties for Lifecycle {
 impl Expand for Lifecycle {
     type Memory = ();
 
+    /// Each state stands for a whole stage, and can have hundreds of successors.
+    const MAX_BATCH_SIZE: usize = 128;
+
     fn successors(&self, (): &(), worlds: &[World], found: &mut Vec<Successor<World>>) {
         for (parent, world) in worlds.iter().enumerate() {
             if self.has_ended(world) {
@@ -249,10 +261,16 @@ impl Expand for Lifecycle {
         });
         let steps = match end.failure {
             _ if states.is_empty() => return Some(all),
-            // The cause of a stall is near its start, and its end repeats.
+            // The cause of a stall is near the last progress of a server. The later steps repeat.
             Some(Failure::Stall) if states.len() > 4 * SHOWN_BEFORE_VIOLATION => {
-                [&states[1..=SHOWN_BEFORE_VIOLATION], &[end]].concat()
+                let progress = states
+                    .windows(2)
+                    .rposition(|it| looks_changed(&it[0], &it[1]));
+                let shown = progress.unwrap_or(0) + SHOWN_BEFORE_VIOLATION / 2;
+                states.truncate(shown.max(SHOWN_BEFORE_VIOLATION) + 1);
+                [summarize(&states, SHOWN_BEFORE_VIOLATION), vec![end]].concat()
             }
+
             _ if end.is_violated() => {
                 states.push(end);
                 summarize(&states, SHOWN_BEFORE_VIOLATION)

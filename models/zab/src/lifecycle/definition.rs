@@ -90,7 +90,8 @@ impl Definition for LifecycleModel {
         let most = life.max_members;
         if bounds.voters < life.min_voters || bounds.members() > most {
             return Err(Error::Usage(format!(
-                "the life {} needs at least {} --servers, and at most {most} with the --observers",
+                "the life {} needs --servers {} or more, and --servers plus --observers must not \
+                 exceed {most}",
                 life.name, life.min_voters
             )));
         }

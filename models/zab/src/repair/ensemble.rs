@@ -276,7 +276,10 @@ impl Ensemble {
         seeded.servers = self.ids().map(start).collect();
         seeded.elect(code, source, code.everyone(), true);
         if !self.ids().all(|id| seeded.server(id).state.serving()) {
-            seeded.violation = Some("the copies of one disk start no ensemble".to_owned());
+            let text = "the setup of this search stalls. All servers start with a copy of one disk, \
+                        and the election's oracle names server 1, but they do not all serve. The \
+                        cause is in `on_elected`, discovery or synchronization";
+            seeded.violation = Some(text.to_owned());
         }
         seeded
     }

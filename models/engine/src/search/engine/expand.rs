@@ -27,6 +27,10 @@ pub trait Expand: Model<State: Hash + Send + Sync + 'static> + Sync {
     /// Caches that the model keeps during a search to compute successors faster.
     type Memory: Default + Sync;
 
+    /// The largest number of states in a batch, which must be at least 32. The engine checks its
+    /// limits between batches, so a model whose states are expensive to expand lowers it.
+    const MAX_BATCH_SIZE: usize = usize::MAX;
+
     /// Returns the factor by which [`fingerprint`] collides more often than an ideal hash. Each
     /// level of hashing adds one. The default assumes that a state's hash is computed from the
     /// hashes of its parts, so two states can collide at either of two levels.

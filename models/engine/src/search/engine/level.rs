@@ -68,6 +68,11 @@ impl<'a> Search<'a> {
     pub fn new(space: &'a mut dyn Space, limits: Limits, progress: &'a Progress) -> Self {
         let properties = space.properties();
         assert!(properties.len() <= 64, "a bit for each property");
+        let limits = Limits {
+            batch_size: limits.batch_size.min(space.max_batch_size()),
+            ..limits
+        };
+
         Self {
             space,
             open: all_properties(properties.len()),

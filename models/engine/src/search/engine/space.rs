@@ -74,6 +74,8 @@ pub trait Space: Sync {
     fn unpack(&self, bytes: &[u8]) -> Option<States>;
     fn counters(&self) -> Vec<&AtomicU64>;
     fn collisions(&self) -> f64;
+    fn max_batch_size(&self) -> usize;
+
     fn grow_caches(&mut self);
     /// Prepares a second search, which starts with empty caches and does not call the visitor.
     fn restart(&mut self);
@@ -320,6 +322,10 @@ impl<M: Expand> Space for ModelSpace<'_, M> {
 
     fn collisions(&self) -> f64 {
         self.model.collisions()
+    }
+
+    fn max_batch_size(&self) -> usize {
+        M::MAX_BATCH_SIZE
     }
 
     fn grow_caches(&mut self) {
