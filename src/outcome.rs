@@ -84,6 +84,9 @@ pub enum Ignored {
     /// The message is from a disk that has been replaced by another one.
     #[error("the sender's disk has been replaced")]
     ReplacedDisk,
+    /// This server keeps its disk, because it could not recover after marking it as wiped.
+    #[error("the voters that this server reaches are not a quorum without it")]
+    NoQuorumForRecovery,
     /// This server takes part in no phase until it has repaired its history.
     #[error("this server is repairing its history")]
     Corrupt,

@@ -12,15 +12,19 @@
 //!    marks it as wiped, and can then recover like a server with an empty disk.
 //! 4. A server that starts from another server's directory gives it a new id, which differs even
 //!    from a table without an entry for that server.
+//! 5. A server gives up its disk only while it reaches the voters through which it can recover. It
+//!    may merely have a wrong id, and the ensemble may need that disk under the right one.
 //!
 //! Spec: `spec/extensions/lineage.md`. Departs from ZooKeeper: D52 in `spec/deviations.toml`.
 
+use crate::config::Elections;
 use crate::handler::{BroadcastHandler, Handler, Leads, LearnerHandler};
 use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
 use crate::message::{DiskReplaced, Message};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::plan::Plan;
 use crate::state::{Report, State};
+use crate::status::Status;
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
@@ -186,6 +190,20 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
             && !self.is_replaced(self.me, storage.disk_id)
     }
 
+    /// Rule 5: returns whether this server has the statuses of a quorum of the other voters of
+    /// `leader`, or of all of them. Links would not show that, because each end assumes for a while
+    /// that they work. An external election has no statuses, so the result is then true.
+    fn can_recover(&self, leader: ServerId) -> bool {
+        let is_reached = |status: &Status| {
+            let voters = status.facts.voter_info.voter_config();
+            let others = voters.voters().difference(&ServerSet::of(self.me));
+            let reached = self.state.peers_with(|peer, _| others.contains(peer));
+            voters.is_quorum(&reached) || reached == others
+        };
+        self.zab.config.elections == Elections::External
+            || self.state.status_of(leader).is_some_and(is_reached)
+    }
+
     /// Marks this disk as wiped, and reports that to the leader. The leader repeats its notice
     /// until it has the report.
     pub(crate) fn on_disk_replaced(&mut self, peer: ServerId, notice: DiskReplaced) -> StepOutcome {
@@ -195,6 +213,9 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
             && !self.is_recorded_after(notice.epoch, notice.last_zxid);
         if !applies {
             return StepOutcome::Ignored(Ignored::Obsolete);
+        }
+        if self.state.storage.disk_state != DiskState::Wiped && !self.can_recover(peer) {
+            return StepOutcome::Ignored(Ignored::NoQuorumForRecovery);
         }
         self.mark_disk_wiped();
         self.report_wiped_disk(notice.epoch);
