@@ -77,6 +77,7 @@ pub fn transport(
         id: config.my_id,
         admits_non_members: config.service.reconfig,
         failure_timeout: config.peers.failure_timeout,
+        sync_limit: config.tick_time * config.sync_limit,
         incarnation,
         seed,
     };

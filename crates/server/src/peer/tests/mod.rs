@@ -206,6 +206,7 @@ impl Net {
             id: ServerId(u64::from(id)),
             admits_non_members: false,
             failure_timeout: self.failure_timeout,
+            sync_limit: Duration::from_secs(10),
             incarnation: self.starts.into(),
             seed: [self.starts; 32],
         };

@@ -32,6 +32,7 @@ async fn open(id: u64, host: &str, ports: [u16; 2]) -> Result<Server, OpenError>
         id: ServerId(id),
         admits_non_members: true,
         failure_timeout: Some(Duration::from_secs(600)),
+        sync_limit: Duration::from_secs(10),
         incarnation: 1,
         seed: [id as u8; 32],
     };

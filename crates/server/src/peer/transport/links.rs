@@ -43,7 +43,7 @@ const ISOLATION_TICKS: u32 = 17;
 /// A link is down after this many ticks whose heartbeats all omit this server, plus those of one
 /// round trip. A server that only paused briefly reappears in them sooner.
 const MAX_OMISSIONS: u32 = 4;
-/// The time for which a link that is down keeps its connections. It is ZooKeeper's usual syncLimit.
+/// The longest time for which a link that is down keeps its connections.
 const MAX_OUTAGE_TICKS: u32 = ticks(Duration::from_secs(10));
 /// The time after which the longest observed pause is halved (one minute).
 const PAUSE_DECAY_TICKS: u32 = 1200;
@@ -247,8 +247,11 @@ impl Link {
     }
 
     /// Returns whether the link is down, and its connections are unlikely to work again.
-    pub(super) fn is_abandoned(&self) -> bool {
-        (self.failure).is_some_and(|it| self.has_ended || it.age >= MAX_OUTAGE_TICKS)
+    /// That is also true after a silence of `sync_limit`. The connections would otherwise deliver
+    /// requests that their clients have long since repeated elsewhere.
+    pub(super) fn is_abandoned(&self, sync_limit: Duration) -> bool {
+        let is_stale = self.quiet >= ticks(sync_limit);
+        (self.failure).is_some_and(|it| self.has_ended || is_stale || it.age >= MAX_OUTAGE_TICKS)
     }
 
     /// Ends the failure if the peer reports that it receives from `me`. Returns the length of the

@@ -60,6 +60,8 @@ pub struct Settings {
     pub admits_non_members: bool,
     /// The silence after which a peer counts as failed. With `None`, the timeout adapts.
     pub failure_timeout: Option<Duration>,
+    /// The silence after which the messages for a failed peer are discarded (`syncLimit` ticks).
+    pub sync_limit: Duration,
     /// A random number that distinguishes this process from others with the same id.
     pub incarnation: u64,
     /// The seed of all random choices that affect the size or the timing of packets.

@@ -139,7 +139,7 @@ impl Transport {
                     it.quiet = it.quiet.min(limit / 2);
                 }
                 let has_expired = it.expires.is_some_and(|age| age <= it.age);
-                if link.is_abandoned() || it.quiet >= limit || has_expired {
+                if link.is_abandoned(self.settings.sync_limit) || it.quiet >= limit || has_expired {
                     it.close(now, &Close::Unused);
                 }
             }
