@@ -69,6 +69,8 @@ pub fn needs_servers(kind: FaultKind) -> bool {
             | HalfRequest
             | GreedyClient
             | GrowingResponses
+            | WrongId
+            | WrongLogDirectory
     )
 }
 

@@ -39,6 +39,8 @@ pub struct Machine {
     pub was_foreign: bool,
     /// The keys that the server has instead of the ensemble's.
     pub wrong_keys: Option<Vec<u8>>,
+    /// The id that the server has instead of its own.
+    pub wrong_id: Option<ServerId>,
     pub process: Option<Process>,
     /// Peers cannot connect until this time, because of a stale name.
     pub blocked_until: Duration,
@@ -165,6 +167,7 @@ impl Machine {
             foreign_ensemble: None,
             was_foreign: false,
             wrong_keys: None,
+            wrong_id: None,
             process: None,
             blocked_until: Duration::ZERO,
             is_installed,
@@ -180,6 +183,11 @@ impl Machine {
             skew_ms: 0,
             clock_rate: MILLION - setup.max_drift_ppm + (seed % 3) as u32 * setup.max_drift_ppm,
         }
+    }
+
+    /// Returns the id in the file `myid`.
+    pub fn configured_id(&self) -> ServerId {
+        self.wrong_id.unwrap_or(self.id)
     }
 
     /// Returns the time since the last boot on the monotonic clock of the machine.
@@ -260,7 +268,7 @@ impl Machine {
             .runtime
             .started_state()?
             .zab()
-            .leader(self.id)
+            .leader(self.configured_id())
     }
 
     pub fn is_healthy(&self, now: Duration) -> bool {
@@ -271,7 +279,8 @@ impl Machine {
     pub fn is_responsive(&self, now: Duration) -> bool {
         let is_running =
             self.is_awake(now) && self.process.as_ref().is_none_or(|it| it.stops_at.is_none());
-        let belongs = self.foreign_ensemble.is_none() && self.wrong_keys.is_none();
+        let belongs =
+            self.foreign_ensemble.is_none() && self.wrong_keys.is_none() && self.wrong_id.is_none();
         is_running && belongs && self.hung_until.max(self.slow_until).max(self.blocked_until) <= now
     }
 

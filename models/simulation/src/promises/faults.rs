@@ -113,10 +113,16 @@ pub enum FaultKind {
     CorruptMemory,
     /// A server restarts with missing, extra or wrong lines, until the operator corrects its file.
     WrongFile,
+    /// A server restarts with the id of another machine, until the operator corrects it.
+    WrongId,
+    /// A server restarts with a copy of the directory of another server.
+    WrongDirectory,
+    /// A server restarts with a `dataLogDir` that lacks its logs, until the operator corrects it.
+    WrongLogDirectory,
 }
 
 /// All kinds of faults but the [`CLIENT_KINDS`]. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 45] = [
+pub const KINDS: [FaultKind; 48] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -162,6 +168,9 @@ pub const KINDS: [FaultKind; 45] = [
     FaultKind::BitRot,
     FaultKind::CorruptMemory,
     FaultKind::WrongFile,
+    FaultKind::WrongId,
+    FaultKind::WrongDirectory,
+    FaultKind::WrongLogDirectory,
 ];
 
 /// The faults of the clients' machines and networks.

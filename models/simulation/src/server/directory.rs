@@ -80,6 +80,11 @@ impl Directory {
             u8::from(setup.servers.retains_history),
             members.lines(),
         );
+        text += &format!(
+            "tickTime={}\nsyncLimit={}\n",
+            setup.settings.tick.as_millis(),
+            setup.settings.sync_limit
+        );
         if let Some(timeout_ms) = setup.servers.failure_timeout_ms {
             text += &format!("peerFailureTimeoutMs={timeout_ms}\n");
         }

@@ -15,6 +15,7 @@ mod foreign;
 mod leadership;
 mod limits;
 mod links;
+mod mistakes;
 mod operator;
 mod procedures;
 mod processes;

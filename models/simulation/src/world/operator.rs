@@ -145,6 +145,7 @@ impl World<'_> {
             self.operator.change = None;
         }
         self.record_file_requests();
+        self.record_displaced_disk();
         self.operator
             .change
             .take_if(|change| change.until < self.now);
@@ -175,6 +176,7 @@ impl World<'_> {
             if self.setup.rewrites_files
                 && self.setup.reconfigures
                 && machine.serves()
+                && machine.wrong_id.is_none()
                 && machine.file.members.version() != version
                 && self.members().servers().contains_key(&machine.id)
                 && self.oracle.is_membership_active()
@@ -207,6 +209,8 @@ impl World<'_> {
         }
         let is_idle = self.is_membership_settled() && !self.operator.has_wrong_file;
         (self.setup.reconfigures || is_idle).then_some(())?;
+        // The correction of a wrong id removes a disk, on which the new quorums could depend.
+        (!self.has_wrong_id()).then_some(())?;
         let restarted = Vec::from_iter(self.indices().filter(|it| {
             self.machines[*it].is_installed && next.servers().contains_key(&self.setup.ids[*it])
         }));
@@ -339,6 +343,7 @@ impl World<'_> {
         if !self.oracle.is_membership_active()
             || machine.disk.corruption.is_some()
             || machine.foreign_ensemble.is_some()
+            || machine.wrong_id.is_some()
             || !machine.has_data && self.could_bootstrap(index, &members)
         {
             return None;
@@ -353,39 +358,11 @@ impl World<'_> {
         ))
     }
 
-    /// Restarts a server with a random member list, and corrects its file after `lasts`. Only one
-    /// file is wrong at a time. A server that is a quorum by itself could adopt the list.
-    pub(super) fn mistype_file(
-        &mut self,
-        index: usize,
-        lasts: Duration,
-        rng: &mut Rng,
-    ) -> Option<String> {
-        let machine = &self.machines[index];
-        let id = machine.id;
-        let members = with_server(&draw_members(rng, &self.setup.ids), id, false);
-        let is_quorum = |it: &Membership| it.is_quorum(&ServerSet::of(id));
-        if self.operator.has_wrong_file
-            || !self.is_membership_settled()
-            || self.deciding_memberships().iter().any(is_quorum)
-            || !machine.has_data
-            || machine.disk.corruption.is_some()
-        {
-            return None;
-        }
-        self.operator.has_wrong_file = true;
-        self.schedule(lasts, Event::Action(Action::Correct(index)));
-        let text = format!(
-            "server {id} restarts for {lasts:?} with {}",
-            describe_members(&members)
-        );
-        self.restart_with(index, members);
-        Some(text)
-    }
-
     /// Restarts a server with another member list, unless that could start a second ensemble.
     pub(super) fn restart_with(&mut self, index: usize, members: Members) {
-        if self.machines[index].has_data || !self.could_bootstrap(index, &members) {
+        let machine = &self.machines[index];
+        let is_safe = machine.has_data || !self.could_bootstrap(index, &members);
+        if is_safe && machine.wrong_id.is_none() {
             self.machines[index].file.members = members;
             self.crash(index, Duration::ZERO);
         }
@@ -621,6 +598,7 @@ impl World<'_> {
         let is_repairing = self.machines.iter().any(|it| it.disk.corruption.is_some());
         let has_foreign_data = self.machines.iter().any(|it| it.foreign_ensemble.is_some());
         !is_discovering
+            && !self.has_wrong_id()
             && !is_repairing
             && !has_foreign_data
             && memberships.iter().all(|it| it.is_quorum(&others))
@@ -642,7 +620,7 @@ impl World<'_> {
 
     /// Returns whether the servers without data could start a second ensemble in a partition, if
     /// one more server had no data and listed `members`.
-    fn could_bootstrap(&self, index: usize, members: &Members) -> bool {
+    pub(super) fn could_bootstrap(&self, index: usize, members: &Members) -> bool {
         let others = self
             .machines
             .iter()

@@ -50,7 +50,7 @@ pub enum Action {
     RestoreKeys(usize),
     /// Restarts a server with this member list.
     Edit(usize, Members),
-    /// Restarts a server with the current member list, after a mistake in its file.
+    /// Restarts a server with its own id and the current member list, after a mistake.
     Correct(usize),
     /// Changes the key file of all servers.
     SetKeys(Vec<u8>),
@@ -209,11 +209,7 @@ impl World<'_> {
             Action::UpdateName(index) => self.udp.routes.update_name(index),
             Action::Reset(index) => self.reset(index),
             Action::Edit(index, members) => self.restart_with(index, members),
-            Action::Correct(index) => {
-                self.operator.has_wrong_file = false;
-                let id = self.setup.ids[index];
-                self.restart_with(index, with_server(self.members(), id, false));
-            }
+            Action::Correct(index) => self.correct(index),
             Action::RestoreKeys(index) => {
                 self.crash(index, Duration::ZERO);
                 self.machines[index].wrong_keys = None;

@@ -33,9 +33,13 @@ impl World<'_> {
         let incarnation = machine.rng.next_u64().max(1);
         let boot_id = (machine.booted_at.as_micros() as u64) << 8 | (1 + index as u64);
         let bug = &self.subject.bug;
-        let replica = self
-            .setup
-            .replica(machine.id, &machine.file, incarnation, boot_id, bug);
+        let replica = self.setup.replica(
+            machine.configured_id(),
+            &machine.file,
+            incarnation,
+            boot_id,
+            bug,
+        );
         let runtime = if self.setup.runs_servers {
             self.boot_server(index, replica.clone(), incarnation)
         } else {
@@ -79,7 +83,8 @@ impl World<'_> {
         Observer {
             bug: self.subject.bug,
             is_recorded: self.outcome.trace.is_some(),
-            refinement: checks_refinement.then(|| Monitor::new(machine.id, machine.disk.clone())),
+            refinement: checks_refinement
+                .then(|| Monitor::new(machine.configured_id(), machine.disk.clone())),
             stamps_ms: [0; 2],
         }
     }
@@ -340,6 +345,7 @@ impl World<'_> {
     fn update_status(&mut self, index: usize) -> bool {
         self.trigger_on_write(index);
         let machine = &mut self.machines[index];
+        let id = machine.configured_id();
         let process = machine
             .process
             .as_mut()
@@ -347,7 +353,7 @@ impl World<'_> {
         let state = process.state();
         let disk = state.zab().storage();
         let mut status = Status {
-            leader: state.zab().leader(machine.id),
+            leader: state.zab().leader(id),
             serves: process.status.serves,
             may_serve: state.serving(),
             epochs: (disk.current_epoch, disk.accepted_epoch),
@@ -364,7 +370,7 @@ impl World<'_> {
         }
         process.peers = process.replica.servers(state).into_keys().collect();
         let before = std::mem::replace(&mut process.status, status);
-        machine.has_data |= status.serves;
+        machine.has_data |= status.serves && id == machine.id;
         if before.last_change != status.last_change {
             self.on_planned_change();
         }

@@ -33,9 +33,12 @@ impl World<'_> {
     pub(super) fn configure(&self, index: usize) -> Config {
         let machine = &self.machines[index];
         let keys = machine.wrong_keys.as_ref().unwrap_or(&self.operator.keys);
-        machine
-            .directory()
-            .configure(&self.setup, machine.id, &machine.file.members, keys)
+        machine.directory().configure(
+            &self.setup,
+            machine.configured_id(),
+            &machine.file.members,
+            keys,
+        )
     }
 
     /// Recovers the files of a machine and starts an event loop. The run fails if recovery does.
