@@ -10,8 +10,8 @@ use super::bounds::Bounds;
 use super::durations::HEARTBEAT;
 use super::model::Environment;
 use super::state::{World, Writes};
-use keepright_types::ServerId;
 use keepright_types::quorum::Membership;
+use keepright_types::{ServerId, Zxid};
 use keepright_zab::{Bootstrap, Contact, Search, State, Zab};
 use std::time::Duration;
 
@@ -52,16 +52,24 @@ pub fn actions(model: &Environment, world: &World, actions: &mut Vec<Action>) {
             continue;
         };
         let others = || world.ids().filter(move |id| *id != server);
-        // Assumption: the last copy of the data is never lost.
-        if world.budget.wipes > 0 && others().any(has_data) {
+        // Assumption: the last copy of the data is never lost. An observer needs a transaction for that.
+        let is_copy = |id: ServerId| {
+            let is_observer = model.zab.config.membership.observers.contains(id);
+            has_data(id) && (!is_observer || world.server(id).get().disk.end() > Zxid::ZERO)
+        };
+        if world.budget.wipes > 0 && others().any(is_copy) {
             actions.push(Action::Wipe(server));
         }
         let Some(search) = state.search() else {
             continue;
         };
-        // Assumptions: if a server has data, some evidence arrives before the time is up. A server
-        // that is to be added is started only after the ensemble, so it always finds evidence.
-        if is_timed(state) && !others().any(has_data) && !model.is_joiner(server) {
+        // Assumptions: if a server reports data, that evidence arrives before the time is up. A
+        // server that is to be added is started only after the ensemble, so it always finds evidence.
+        let will_report = |id| {
+            let state = world.state(id);
+            state.map_or(has_data(id), |it| model.actor(id).reports_data(id, it))
+        };
+        if is_timed(state) && !others().any(will_report) && !model.is_joiner(server) {
             actions.push(Action::Heartbeat(server));
         }
         for (peer, theirs) in others().filter_map(|id| Some((id, world.state(id)?))) {

@@ -332,6 +332,8 @@ pub const ALL: &[Spec] = &[
                 .with_por(),
             // The first server of a grown ensemble is a quorum of its own configuration.
             Bounds::new(1, 1, 0, 0).with(WIPE | RECONFIG).with(WIPE),
+            // Only an observer keeps the data.
+            Bounds::new(1, 1, 0, 0).with(OBSERVER | WIPE),
             Bounds::new(2, 1, 1, 0).with(WIPE).with(WIPE),
             Bounds::new(2, 1, 0, 0).with(WIPE).with(WIPE),
             Bounds::new(2, 1, 0, 1).with(WIPE | PENDING),

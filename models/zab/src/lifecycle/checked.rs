@@ -270,7 +270,6 @@ impl Expand for Lifecycle {
                 states.truncate(shown.max(SHOWN_BEFORE_VIOLATION) + 1);
                 [summarize(&states, SHOWN_BEFORE_VIOLATION), vec![end]].concat()
             }
-
             _ if end.is_violated() => {
                 states.push(end);
                 summarize(&states, SHOWN_BEFORE_VIOLATION)
@@ -385,9 +384,11 @@ impl Checked for Lifecycle {
             if let Some(next) = taken.and_then(|(before, action)| self.single_step(before, action))
             {
                 let mark = match &next.input {
-                    Input::Crash(_) | Input::Wipe | Input::Copy(..) | Input::Foreign(_) => {
-                        Mark::Fault
-                    }
+                    Input::Crash(_)
+                    | Input::Wipe
+                    | Input::Corrupt(_)
+                    | Input::Copy(..)
+                    | Input::Foreign(_) => Mark::Fault,
                     Input::Timeout(_) => Mark::Timeout,
                     _ => Mark::Step,
                 };

@@ -5,7 +5,7 @@
 
 use super::model::Lifecycle;
 use super::schedule::{DETECTION, Next, OUTAGE};
-use super::server::Input;
+use super::server::{Input, Part};
 use super::world::{Event, File, Millis, World};
 use keepright_properties::prelude::*;
 use keepright_properties::{CrashOutcome, Writes};
@@ -44,6 +44,8 @@ pub enum Deviation {
     },
     /// The server crashes, and restarts with an empty disk.
     Wipe,
+    /// The server crashes, and cannot read this part of its history when it restarts.
+    Corrupt(Part),
     /// The server crashes, and restarts with a copy of the directory of this server.
     Copy(ServerId),
     /// The server runs with a copy of the directory of this server, and gets its own directory back
@@ -85,6 +87,14 @@ impl Lifecycle {
         }
         if may_wipe(self.actor(world, id), world, id) {
             all.push(Deviation::Wipe);
+            // A record that is not committed yet exists only between two turning points.
+            let is_unfinished = world
+                .state(id)
+                .is_some_and(|it| it.committed() < it.durable.last_zxid);
+            let parts = [(Part::LastRecord, is_unfinished), (Part::Scattered, false)].into_iter();
+            let parts = parts.filter(|it| it.1 || is_turning_point).map(|it| it.0);
+            let parts = parts.filter(|it| it.lost_from(&member.host.process.disk).is_some());
+            all.extend(parts.map(Deviation::Corrupt));
             let others = world.ids().filter(|other| is_turning_point && *other != id);
             all.extend(others.map(Deviation::Copy));
         } else if is_turning_point && is_only_copy(self.actor(world, id), world, id) {
@@ -119,7 +129,8 @@ impl Lifecycle {
         let mut all = BTreeSet::from_iter(lacking.chain([own, extra]).map(File::listing));
         all.insert(File::STANDALONE);
         // No protocol can keep an empty server that knows no peer from starting its own ensemble.
-        let is_protected = member.host.process.disk.has_membership() || others.is_empty();
+        let is_alone = others.is_empty() && self.bounds.observers == 0;
+        let is_protected = member.host.process.disk.has_membership() || is_alone;
         all.retain(|file| {
             let has_peers = file.voters().iter().any(|it| it != id);
             *file != member.file && member.mistake.is_none() && (is_protected || has_peers)
@@ -172,7 +183,9 @@ impl Lifecycle {
             (Deviation::Crash { downtime, .. }, _) => {
                 world.schedule(downtime, Event::Start(server))
             }
-            (Deviation::Wipe | Deviation::Copy(_), _) => world.after(OUTAGE, Event::Start(server)),
+            (Deviation::Wipe | Deviation::Corrupt(_) | Deviation::Copy(_), _) => {
+                world.after(OUTAGE, Event::Start(server))
+            }
             (Deviation::Borrow(_), _) => {
                 world.schedule(0, Event::Start(server));
                 world.after(MISTAKE, Event::Input(server, Input::Copy(server, original)));
@@ -197,6 +210,7 @@ impl Deviation {
             Self::Timeout(timer) => Some(Input::Timeout(timer)),
             Self::Crash { left, .. } => Some(Input::Crash(left)),
             Self::Wipe => Some(Input::Wipe),
+            Self::Corrupt(part) => Some(Input::Corrupt(part)),
             Self::Copy(other) | Self::Borrow(other) => {
                 Some(Input::Copy(other, world.member(other).host.clone()))
             }
@@ -232,7 +246,7 @@ impl Deviation {
             Self::HangDisk => format!("{subject} completes no save for {HANG} ms"),
             Self::Timeout(_) => format!("{input} early"),
             Self::Crash { downtime, .. } => format!("{input}; it is down for {downtime} ms"),
-            Self::Wipe | Self::Copy(_) => input,
+            Self::Wipe | Self::Corrupt(_) | Self::Copy(_) => input,
             Self::Borrow(_) => format!("{input} for {MISTAKE} ms"),
             Self::Mistake(File::STANDALONE) => {
                 format!("server {id} starts without its server lines for {MISTAKE} ms")
@@ -292,7 +306,9 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
         && world.ids().all(|other| {
             let member = world.member(other);
             let disk = &member.host.process.disk;
-            let is_intact = disk.disk_state == DiskState::Intact && disk.current_epoch > Epoch(0);
+            let is_intact = disk.disk_state == DiskState::Intact
+                && disk.current_epoch > Epoch(0)
+                && disk.corruption.is_none();
             let is_available = world.state(other).is_some()
                 && member.cut.is_empty()
                 && !member.hangs

@@ -78,7 +78,7 @@ pub enum Operation {
     EndDropsSoon,
     /// The transfer of a snapshot takes longer than initLimit.
     SlowSnapshots,
-    /// All links and disks work again.
+    /// All links, disks and services work again.
     Heal,
     Crash(Target),
     Restart(Target),
@@ -130,6 +130,8 @@ use Operation::*;
 use Target::{Follower, Leader};
 
 const START: Stage = stage("the servers start with empty disks", &[Start]);
+
+const HEAL: Stage = stage("the faults end", &[Heal, Start]);
 
 const LONG: Life = Life {
     name: "long",
@@ -267,6 +269,72 @@ pub const ALL: &[Life] = &[
                 "the network briefly drops a write that needs both remaining servers",
                 &[DropData(Leader), EndDropsSoon, Write(1)],
             ),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "overlaps",
+        about: "a server has a lasting fault, and the leader fails or loses a link meanwhile",
+        // With more voters, a leader with a hung disk still commits, and hands over later.
+        max_members: 3,
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage(
+                "the disk of the leader hangs, and its link to a follower fails",
+                &[
+                    Hang(Leader),
+                    Cut(Leader, Follower),
+                    Write(1),
+                    ExpectOtherLeader(Leader),
+                ],
+            ),
+            HEAL,
+            stage(
+                "the leader stops, and has no link to a follower",
+                &[Cut(Leader, Follower), Stop(Leader), Write(1)],
+            ),
+            HEAL,
+            stage(
+                "the leader restarts, and has no link to a follower",
+                &[Cut(Leader, Follower), Restart(Leader), Write(1)],
+            ),
+            HEAL,
+            stage(
+                "the leader restarts while the disk of a follower hangs",
+                &[Hang(Follower), Restart(Leader), Write(1)],
+            ),
+            HEAL,
+            slow_stage(
+                "the leader restarts, and the network drops the transactions that it sends",
+                &[
+                    DropData(Leader),
+                    Restart(Leader),
+                    Write(1),
+                    ExpectOtherLeader(Leader),
+                ],
+            ),
+            HEAL,
+            slow_stage(
+                "the leader restarts while the network drops all messages of a follower",
+                &[Silence(Follower), Restart(Leader), Write(1)],
+            ),
+            HEAL,
+            stage(
+                "the service of the leader declines, and its link to a follower fails",
+                &[Cut(Leader, Follower), Decline(Leader), Write(1)],
+            ),
+            HEAL,
+            stage(
+                "the disk of the leader hangs, one follower is cut off from it, and one declines",
+                &[
+                    Cut(Leader, Follower),
+                    Decline(Follower),
+                    Hang(Leader),
+                    Write(1),
+                    ExpectOtherLeader(Leader),
+                ],
+            ),
+            HEAL,
         ],
         ..LONG
     },

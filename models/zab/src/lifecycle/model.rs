@@ -149,12 +149,12 @@ impl Lifecycle {
         let empty = new_disk();
         let servers = world.ids().map(|id| Server {
             id,
-            disk: if world.is_foreign(id) {
+            disk: if world.is_apart(id) {
                 &empty
             } else {
                 &world.process(id).disk
             },
-            state: state(id).filter(|_| !world.is_foreign(id)),
+            state: state(id).filter(|_| !world.is_apart(id)),
         });
         read(&Ensemble {
             zab: &self.first,

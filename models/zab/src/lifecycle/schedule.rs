@@ -269,6 +269,10 @@ impl Lifecycle {
                 world.detect_after(0);
             }
             Input::Crash(_) => stop(world, *id, false),
+            Input::Corrupt(_) => {
+                world.has_lost_disk = true;
+                stop(world, *id, false);
+            }
             Input::Wipe | Input::Copy(..) | Input::Foreign(_) => {
                 let is_foreign = matches!(input, Input::Foreign(_));
                 if is_foreign || world.is_foreign(*id) {
@@ -279,7 +283,7 @@ impl Lifecycle {
             _ => {}
         }
         let old_record = world.record.fingerprint();
-        if transition.updates_record && !world.is_foreign(*id) {
+        if transition.updates_record && !world.is_apart(*id) {
             let key = [
                 old_record,
                 id.0,
@@ -510,8 +514,10 @@ impl Lifecycle {
                     world.member_mut(id).cut = ServerSet::EMPTY;
                     world.member_mut(id).loses_data = false;
                     world.member_mut(id).is_silent = false;
-
                     resume(world, id);
+                    if world.state(id).is_some_and(|it| it.service_declines) {
+                        world.push(id, Input::Decline(false));
+                    }
                 }
                 world.detect_after(0);
             }
@@ -532,7 +538,7 @@ impl Lifecycle {
             }
             Operation::Decline(target) => {
                 let id = resolve(target);
-                world.push(id, Input::Decline);
+                world.push(id, Input::Decline(true));
             }
             Operation::MoveAway(target) => {
                 let id = resolve(target);

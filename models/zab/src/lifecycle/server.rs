@@ -10,9 +10,9 @@ use keepright_properties::invariants::{Record, delivered};
 use keepright_properties::prelude::*;
 use keepright_properties::refinement::{self, Unrefined};
 use keepright_properties::runtime::{self, Runtime, Step};
-use keepright_properties::{CrashOutcome, Envelope, Process, Writes, transaction};
-use keepright_types::ServerId;
+use keepright_properties::{CrashOutcome, Envelope, Process, Writes, corruption, transaction};
 use keepright_types::quorum::ServerSet;
+use keepright_types::{ServerId, Zxid};
 use keepright_zab::{
     Contact, DiskHealth, DiskState, Msg, Out, Snapshot, Startup, State, StepOutcome, Storage,
     Timer, Zab,
@@ -111,14 +111,38 @@ pub enum Input {
     Snapshot,
     TransferLeader(ServerId),
     Stopping,
-    Decline,
+    /// The service begins or ceases to decline leadership.
+    Decline(bool),
     Crash(CrashOutcome),
     /// The server crashes, and its disk is replaced by an empty one.
     Wipe,
+    /// The server crashes, and this part of its disk becomes unreadable.
+    Corrupt(Part),
     /// The server crashes, and its disk is replaced by a copy of that of another server.
     Copy(ServerId, Shared<Host>),
     /// The server crashes, and its disk is replaced by that of a standalone server.
     Foreign(Shared<Host>),
+}
+
+/// A part of the history on a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Part {
+    LastRecord,
+    /// The snapshot, if there is one, and every second record that follows it.
+    Scattered,
+}
+
+impl Part {
+    /// Returns `disk` without this part, or `None` if the part is empty.
+    pub fn lost_from(self, disk: &Storage<Writes>) -> Option<Storage<Writes>> {
+        let snapshot = disk.history.snapshot().zxid;
+        let records = disk.history.after(snapshot).map(|entry| entry.zxid);
+        let (loses_snapshot, lost) = match self {
+            Self::LastRecord => (false, Vec::from_iter(records.last())),
+            Self::Scattered => (snapshot > Zxid::ZERO, records.step_by(2).collect()),
+        };
+        (loses_snapshot || !lost.is_empty()).then(|| corruption::apply(disk, loses_snapshot, &lost))
+    }
 }
 
 impl Input {
@@ -142,6 +166,12 @@ impl Input {
             Self::Foreign(_) => {
                 format!("server {id} crashes, and gets the data of another ensemble")
             }
+            Self::Corrupt(Part::LastRecord) => {
+                format!("server {id} crashes, and its last record becomes unreadable")
+            }
+            Self::Corrupt(Part::Scattered) => format!(
+                "server {id} crashes, and its snapshot and every second record become unreadable"
+            ),
             Self::Transfers { .. } => format!("server {id} measures its long transfers"),
             Self::Copy(other, _) => {
                 format!("server {id} crashes, and gets a copy of the directory of server {other}")
@@ -159,7 +189,8 @@ impl Input {
                 format!("the operator asks server {id} to hand over to server {to}")
             }
             Self::Stopping => format!("server {id} is about to exit"),
-            Self::Decline => format!("the service of server {id} declines leadership"),
+            Self::Decline(true) => format!("the service of server {id} declines leadership"),
+            Self::Decline(false) => format!("the service of server {id} accepts leadership again"),
             Self::Crash(left) => format!("server {id} crashes{}", describe_crash_outcome(*left)),
             Self::Wipe => format!("server {id} crashes, and its disk is replaced by an empty one"),
         }
@@ -169,7 +200,12 @@ impl Input {
     fn for_actor(&self, id: ServerId, state: &State<Writes>) -> Vec<runtime::Input<'_>> {
         use runtime::Input::{Decline, Deliver, Local, Timeout};
         vec![match self {
-            Self::Start(_) | Self::Crash(_) | Self::Wipe | Self::Copy(..) | Self::Foreign(_) => {
+            Self::Start(_)
+            | Self::Crash(_)
+            | Self::Wipe
+            | Self::Corrupt(_)
+            | Self::Copy(..)
+            | Self::Foreign(_) => {
                 return Vec::new();
             }
             Self::Deliver(envelope) => Deliver(envelope),
@@ -206,7 +242,7 @@ impl Input {
             })),
             Self::TransferLeader(to) => Local(Msg::TransferLeader(Some(*to))),
             Self::Stopping => Local(Msg::Stopping),
-            Self::Decline => Decline(true),
+            Self::Decline(declines) => Decline(*declines),
         }]
     }
 
@@ -311,18 +347,27 @@ impl Transition {
     }
 }
 
+/// Returns whether the history of a server is corrupt, or its repair has not ended.
+pub fn is_repairing(process: &Process) -> bool {
+    let state = process.state.as_ref();
+    process.disk.corruption.is_some() || state.is_some_and(|it| it.repair().is_some())
+}
+
 /// Returns the step for `input`, or `None` if the input does not apply to the server.
 fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Option<Step> {
+    // To the specification, a server with a corrupt disk is down.
+    let checks_refinement = !is_repairing(process);
     let runtime = Runtime {
         zab,
         id,
         pending_saves: true,
-        checks_refinement: true,
+        checks_refinement,
         on_handled: &|_, _, _| {},
     };
     let replaced = |disk| Some(Step::of(Process::down(disk)));
     match input {
         Input::Wipe => return replaced(new_disk()),
+        Input::Corrupt(part) => return replaced(part.lost_from(&process.disk)?),
         Input::Copy(_, host) | Input::Foreign(host) => return replaced(host.process.disk.clone()),
         _ => {}
     }
@@ -344,14 +389,18 @@ fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Opt
     let handle = |process: &Process, earlier: Unrefined| {
         let (mut step, _) = runtime.handle(process, &input.for_actor(id, state))?;
         step.check_omissions(zab, state);
-        Some(step.preceded_by(earlier))
+        Some(if checks_refinement {
+            step.preceded_by(earlier)
+        } else {
+            step
+        })
     };
     match input {
         Input::Start(_) => None,
         Input::Crash(left) => {
             let disk = process.disk_after(zab.mutant(), *left);
-            let found = process.check_crash(id, *left, &disk);
-            Some(Step::of(Process::down(disk)).preceded_by(found))
+            let found = checks_refinement.then(|| process.check_crash(id, *left, &disk));
+            Some(Step::of(Process::down(disk)).preceded_by(found.unwrap_or_default()))
         }
         Input::Flush => {
             let save = process.unsaved.first()?;

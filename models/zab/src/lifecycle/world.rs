@@ -1,6 +1,6 @@
 //! The state of a life: the servers, their timers, the network and the clock.
 
-use super::server::{Host, Input, Shared, new_disk};
+use super::server::{Host, Input, Shared, is_repairing, new_disk};
 use keepright_properties::invariants::Record;
 use keepright_properties::{CrashOutcome, Envelope, Process, Writes};
 use keepright_types::quorum::ServerSet;
@@ -72,7 +72,7 @@ pub struct World {
     pub last_fault: Millis,
     /// The goal of the stage, once the ensemble has reached it.
     pub settled: Option<Settled>,
-    /// Whether a disk has been replaced. Some invariants assume that none is.
+    /// Whether a disk has been replaced or corrupted. Some invariants assume that none is.
     pub has_lost_disk: bool,
     /// The server that has had the data of another ensemble, and whether it still has. The
     /// invariants treat it as empty meanwhile.
@@ -106,7 +106,6 @@ pub struct Member {
     pub loses_data: bool,
     /// Whether the network drops all messages from and to the server, and no link reports that.
     pub is_silent: bool,
-
     /// The peer whose slow snapshot the server is receiving.
     pub downloads_from: Option<ServerId>,
     /// Whether all round trips of the server are long.
@@ -195,7 +194,6 @@ impl World {
             mistake: None,
             loses_data: false,
             is_silent: false,
-
             downloads_from: None,
             host: Host::shared(Process::down(new_disk())),
             timers: Timers::new(),
@@ -280,6 +278,11 @@ impl World {
 
     pub fn is_foreign(&self, id: ServerId) -> bool {
         self.foreign == Some((id, true))
+    }
+
+    /// Returns whether the invariants treat a server as empty and down.
+    pub fn is_apart(&self, id: ServerId) -> bool {
+        self.is_foreign(id) || is_repairing(self.process(id))
     }
 
     pub fn is_violated(&self) -> bool {
