@@ -76,6 +76,7 @@ fn transport(id: ServerId) -> Transport {
         id,
         admits_non_members: false,
         failure_timeout: None,
+        sync_limit: std::time::Duration::from_secs(10),
         incarnation: id.0,
         seed: [id.0 as u8; 32],
     };
