@@ -56,6 +56,8 @@ impl Definition for LifecycleModel {
             Bounds::new("growth", 1, 0, 1),
             Bounds::new("growth", 1, 1, 1),
             Bounds::new("growth", 3, 0, 1),
+            Bounds::new("outdated", 3, 0, 0),
+            Bounds::new("outdated", 3, 0, 1),
             Bounds::new("edits", 1, 0, 1),
             Bounds::new("network", 3, 0, 1),
             Bounds::new("overlaps", 3, 0, 0),

@@ -301,6 +301,7 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
     };
     let mut events = world.ready.iter().chain(world.later.iter().map(|it| &it.1));
     !events.any(is_fault)
+        && !world.silences_candidate
         && world.foreign.is_none_or(|(_, remains)| !remains)
         && !is_only_copy(zab, world, id)
         && world.ids().all(|other| {

@@ -74,6 +74,8 @@ pub enum Operation {
     DropData(Target),
     /// The network drops all messages from and to a server, although its links appear to work.
     Silence(Target),
+    /// The next server that gets the vote of a peer is silenced like that.
+    SilenceCandidate,
     /// All servers send transactions again after two seconds, and no link reports a change.
     EndDropsSoon,
     /// The transfer of a snapshot takes longer than initLimit.
@@ -88,6 +90,8 @@ pub enum Operation {
     Wipe(Target),
     /// A server restarts with the directory of a standalone server, which has a later epoch.
     Diverge(Target),
+    /// A server restarts with a history whose last epoch has the same number, but another leader.
+    Fork(Target),
     /// The operator resets the data of the diverged server.
     Reset,
     /// The service of a server declines leadership from now on.
@@ -200,6 +204,26 @@ pub const ALL: &[Life] = &[
         ..LONG
     },
     Life {
+        name: "outdated",
+        about: "a voter misses the addition of two servers, and must then form a quorum with them",
+        max_members: 3,
+        joiners: 2,
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage("two new servers start", &[StartJoiners]),
+            stage(
+                "a follower crashes, and the operator adds those servers",
+                &[Crash(Follower), Reconfigure { without: None }],
+            ),
+            stage(
+                "the follower restarts, and the other old voters crash",
+                &[Crash(Leader), Crash(Follower), Start, Write(1)],
+            ),
+            stage("those voters restart", &[Start, Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
         name: "edits",
         about: "one server grows to three by edited files, and a fourth replaces the first",
         min_voters: 1,
@@ -251,6 +275,11 @@ pub const ALL: &[Life] = &[
             slow_stage(
                 "the network drops all messages of an idle leader",
                 &[Silence(Leader), ExpectOtherLeader(Leader)],
+            ),
+            stage("the network recovers", &[Heal]),
+            slow_stage(
+                "the leader restarts, and the network drops all messages of the next candidate",
+                &[SilenceCandidate, Restart(Leader), Write(1)],
             ),
             stage("the network recovers", &[Heal]),
             slow_stage(
@@ -349,6 +378,10 @@ pub const ALL: &[Life] = &[
             ),
             stage("the leader restarts", &[Restart(Leader), Write(1)]),
             stage("the operator resets the foreign data", &[Reset, Write(1)]),
+            stage(
+                "a follower restarts with a fork of the current epoch",
+                &[Fork(Follower), Write(1)],
+            ),
         ],
         ..LONG
     },

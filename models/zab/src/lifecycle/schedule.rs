@@ -282,6 +282,11 @@ impl Lifecycle {
             }
             _ => {}
         }
+        let candidate = world.state(*id).and_then(|it| it.candidate());
+        if let Some(peer) = candidate.filter(|it| world.silences_candidate && it != id) {
+            world.silences_candidate = false;
+            world.member_mut(peer).is_silent = true;
+        }
         let old_record = world.record.fingerprint();
         if transition.updates_record && !world.is_apart(*id) {
             let key = [
@@ -466,6 +471,7 @@ impl Lifecycle {
                 let id = resolve(target);
                 world.member_mut(id).is_silent = true;
             }
+            Operation::SilenceCandidate => world.silences_candidate = true,
             Operation::EndDropsSoon => world.after(2 * OUTAGE, Event::EndDrops),
             Operation::Restart(target) => {
                 let id = resolve(target);
@@ -480,6 +486,17 @@ impl Lifecycle {
                             Some(Failure::Panic(format!("in a standalone server, {panic}")));
                     }
                 };
+                world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
+                world.after(OUTAGE, Event::Start(id));
+            }
+            Operation::Fork(target) => {
+                let id = resolve(target);
+                let mut disk = world.process(id).disk.clone();
+                let mut records = disk.lineage.records().to_vec();
+                if let Some(last) = records.last_mut() {
+                    last.id.incarnation += 1_000;
+                }
+                disk.lineage = disk.lineage.with_records(records);
                 world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
                 world.after(OUTAGE, Event::Start(id));
             }
@@ -510,6 +527,7 @@ impl Lifecycle {
                 world.member_mut(id).hangs = true;
             }
             Operation::Heal => {
+                world.silences_candidate = false;
                 for id in all.iter() {
                     world.member_mut(id).cut = ServerSet::EMPTY;
                     world.member_mut(id).loses_data = false;

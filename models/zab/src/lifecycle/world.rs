@@ -79,6 +79,8 @@ pub struct World {
     pub foreign: Option<(ServerId, bool)>,
     /// Whether the transfer of a snapshot takes longer than initLimit.
     pub has_slow_snapshots: bool,
+    /// Whether the next server that gets the vote of a peer becomes silent.
+    pub silences_candidate: bool,
     pub record: Shared<Record<u8>>,
     /// The violated invariants of safety, with one bit for each.
     pub violated: u64,
@@ -221,6 +223,7 @@ impl World {
             has_lost_disk: false,
             foreign: None,
             has_slow_snapshots: false,
+            silences_candidate: false,
             record: Shared::new(Record::default()),
             violated: 0,
             failure: None,
