@@ -21,6 +21,7 @@ use crate::actor::Timer;
 use crate::config::Elections;
 use crate::extensions::disk_identity::Disk;
 use crate::handler::{Handler, LeaderHandler, Leads, LearnerHandler};
+use crate::history::lineage::Reason;
 use crate::history::{Difference, EnsembleId, History, Lineage, Payload, StateSummary};
 use crate::message::{AckEpoch, FollowerInfo, Message, NewEpoch};
 use crate::mutant;
@@ -102,7 +103,11 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         if peer != self.follower().leader {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        let breaks_promise = self.has_promised_later_epoch(epoch);
+        let checked = self.check_proposed_epoch(&proposal);
+        // A leader of another ensemble is rejected in any epoch, so that the operator learns of it.
+        let is_foreign =
+            matches!(&checked, Err(it) if matches!(it.reason, Reason::OtherEnsemble(..)));
+        let breaks_promise = self.has_promised_later_epoch(epoch) && !is_foreign;
         mutant!(self.hooks, breaks_promise = epoch_is_stale());
         if breaks_promise {
             // The leader learns of the later epoch from our next FollowerInfo.
@@ -120,7 +125,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         if is_superseded {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
-        if let Err(divergence) = self.check_proposed_epoch(&proposal) {
+        if let Err(divergence) = checked {
             return self
                 .into_step()
                 .reject(peer, epoch, proposal.summary(), divergence);
@@ -233,7 +238,11 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
         // The accepted epoch of a non-voter is irrelevant, because no quorum needs its promise.
         // The exception is an observer that has missed its demotion and still keeps its promise.
         let is_demoted = info.is_voter && self.voter_config().observers().contains(peer);
-        let is_voter = self.is_voter(peer) || is_demoted;
+        // The epochs of another ensemble are unrelated, and no election would reconcile them.
+        let ensemble = self.state.storage.ensemble();
+        let status = self.state.status_of(peer);
+        let is_foreign = status.is_some_and(|it| !it.facts.may_belong_to(ensemble));
+        let is_voter = (self.is_voter(peer) || is_demoted) && !is_foreign;
         let is_ahead = is_voter
             && self
                 .state
