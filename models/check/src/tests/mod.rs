@@ -74,7 +74,7 @@ fn invalid_commands_are_rejected_with_a_hint() {
         ("check live zab --por", "from every state"),
         ("check run reconfig --por", "whole phases"),
         ("check run lifecycle --life lon", "did you mean long?"),
-        ("check run lifecycle --servers 2", "at least 3 --servers"),
+        ("check run lifecycle --servers 2", "--servers 3 or more"),
         (
             "check run zab --invariant agrement",
             "did you mean agreement?",

@@ -4,7 +4,7 @@
 
 use super::{Ensemble, Recorded, Verdict, Violation, entry, history, whole};
 use keepright_types::Zxid;
-use keepright_zab::Search;
+use keepright_zab::{EnsembleId, Search};
 
 /// Invariant: a transaction that a server committed while it ran standalone stays in its history,
 /// in memory and on disk. Only an operator may discard it.
@@ -35,7 +35,9 @@ pub fn one_ensemble_serves<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         let ours = state.storage().lineage.ensemble();
         for (other, storage, location) in e.stored().filter(|(_, storage, _)| storage.has_data()) {
             let theirs = storage.lineage.ensemble();
-            let is_same = ours == theirs;
+            // Data from ZooKeeper gets its id when it first joins an epoch.
+            let is_imported = theirs == EnsembleId::NONE && storage.lineage.last().is_none();
+            let is_same = ours == theirs || is_imported;
             ensure!(
                 is_same,
                 "server {id} serves the ensemble that began with epoch {} ({}); server {other} has \

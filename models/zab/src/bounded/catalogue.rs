@@ -252,8 +252,8 @@ pub const ALL: &[Spec] = &[
                 .with(OBSERVER)
                 .with_reconfiguration(1, 2, 4),
             Bounds::new(3, 2, 1, 0).with_voters(1, &[1, 2, 4], &[1, 2, 3]),
-            // Shrink three voters to one, and to two after a write.
-            Bounds::new(3, 2, 2, 0).with_reconfiguration(1, 1, 1),
+            // Replace two of three by one, and shrink three voters to two after a write.
+            Bounds::new(3, 2, 1, 0).with_voters(1, &[1, 4], &[]),
             Bounds::new(3, 2, 1, 0)
                 .with(SNAPSHOT)
                 .with_reconfiguration(2, 1, 2),

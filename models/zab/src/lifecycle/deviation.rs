@@ -130,7 +130,9 @@ impl Lifecycle {
         all.insert(File::STANDALONE);
         // No protocol can keep an empty server that knows no peer from starting its own ensemble.
         let is_alone = others.is_empty() && self.bounds.observers == 0;
-        let is_protected = member.host.process.disk.has_membership() || is_alone;
+        let disk = &member.host.process.disk;
+        let is_imported = disk.current_epoch > Epoch(0) && disk.lineage.last().is_none();
+        let is_protected = disk.has_membership() || is_imported || is_alone;
         all.retain(|file| {
             let has_peers = file.voters().iter().any(|it| it != id);
             *file != member.file && member.mistake.is_none() && (is_protected || has_peers)

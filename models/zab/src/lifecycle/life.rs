@@ -6,7 +6,7 @@ use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_zab::{Config, FlowControl, Settings};
 
-/// A script that starts with empty disks.
+/// A script whose servers are all down at first, and have empty disks.
 pub struct Life {
     /// The name on the command line.
     pub name: &'static str,
@@ -42,11 +42,15 @@ pub enum Target {
     Leader,
     /// The running voter with the lowest id, apart from the leader.
     Follower,
+    /// The observer with the lowest id, or else that follower.
+    Learner,
 }
 
 /// An event at the start of a stage.
 #[derive(Clone, Copy)]
 pub enum Operation {
+    /// The members get the directories of a ZooKeeper ensemble, which have an epoch but no ids.
+    Import,
     /// The members start, and so do the servers that are down.
     Start,
     /// The servers that are not members start, each with a file that lists all servers.
@@ -131,7 +135,7 @@ const fn slow_stage(text: &'static str, operations: &'static [Operation]) -> Sta
 }
 
 use Operation::*;
-use Target::{Follower, Leader};
+use Target::{Follower, Leader, Learner};
 
 const START: Stage = stage("the servers start with empty disks", &[Start]);
 
@@ -183,6 +187,15 @@ pub const ALL: &[Life] = &[
             stage(START.text, &[Start, Write(3)]),
             stage("the leader crashes", &[Crash(Leader), Write(1)]),
         ],
+        ..LONG
+    },
+    Life {
+        name: "import",
+        about: "the servers start with the directories of a ZooKeeper ensemble",
+        stages: &[stage(
+            "the servers start with ZooKeeper's directories",
+            &[Import, Start, Write(1)],
+        )],
         ..LONG
     },
     Life {
@@ -373,8 +386,8 @@ pub const ALL: &[Life] = &[
         stages: &[
             stage(START.text, &[Start, Write(1)]),
             stage(
-                "a follower restarts with foreign data",
-                &[Diverge(Follower), Write(1)],
+                "a learner restarts with foreign data",
+                &[Diverge(Learner), Write(1)],
             ),
             stage("the leader restarts", &[Restart(Leader), Write(1)]),
             stage("the operator resets the foreign data", &[Reset, Write(1)]),

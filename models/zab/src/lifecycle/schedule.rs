@@ -431,7 +431,10 @@ impl Lifecycle {
         let leader = || world.leader().expect("the previous stage has a leader");
         match target {
             Target::Leader => leader().0,
-            Target::Follower => {
+            Target::Learner if self.bounds.observers > 0 => {
+                ServerId(u64::from(self.bounds.voters) + 1)
+            }
+            Target::Follower | Target::Learner => {
                 let (leader, state) = leader();
                 let voters = self.actor(world, leader).voter_config(state).voters();
                 let followers = voters.intersection(&world.links(leader));
@@ -446,6 +449,16 @@ impl Lifecycle {
         let ids = |ids: &[u64]| ServerSet::from_iter(ids.iter().copied().map(ServerId));
         let others = |id| all.difference(&ServerSet::of(id));
         match operation {
+            Operation::Import => {
+                let disk = Storage {
+                    accepted_epoch: Epoch(1),
+                    current_epoch: Epoch(1),
+                    ..Storage::default()
+                };
+                for id in servers(self.bounds.members()).iter() {
+                    world.member_mut(id).host = Host::shared(Process::down(disk.clone()));
+                }
+            }
             Operation::Start | Operation::StartJoiners => {
                 let count = match operation {
                     Operation::Start if world.stage == 0 => self.bounds.members(),
@@ -577,12 +590,12 @@ impl Lifecycle {
         }
     }
 
-    /// Returns the disk of a standalone server with the id `id`, whose epoch is later than those of
+    /// Returns the disk of a standalone server with the id `id`, whose epoch is far later than those of
     /// the ensemble.
     fn standalone_disk(&self, world: &World, id: ServerId) -> Storage<Writes> {
         let epochs = world.ids().map(|it| world.process(it).disk.accepted_epoch);
         let disk = Storage {
-            accepted_epoch: Epoch(epochs.max().unwrap_or_default().0 + 5),
+            accepted_epoch: Epoch(epochs.max().unwrap_or_default().0 + 1_000),
             ..new_disk().for_process(100 * id.0 + 99)
         };
         run_alone(&self.first, disk, id)

@@ -376,7 +376,11 @@ fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Opt
             Input::Start(random) => {
                 // Only a standalone server does not search for an ensemble.
                 let members = zab.config.bootstrap.map(|_| &zab.config.membership);
-                let admission = Startup::new(id, members).admit(&process.disk);
+                let startup = Startup {
+                    may_have_had_peers: process.disk.current_epoch > keepright_types::Epoch(0),
+                    ..Startup::new(id, members)
+                };
+                let admission = startup.admit(&process.disk);
                 let disk = Storage {
                     disk_state: admission.ok().filter(|it| it.id == id)?.disk_state,
                     ..process.disk.clone()

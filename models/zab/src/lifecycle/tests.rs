@@ -51,8 +51,8 @@ fn only_sizes_differ_from_the_configuration_of_a_server() {
 #[test]
 fn every_life_completes_with_each_number_of_servers() {
     for life in life::ALL {
-        for voters in life.min_voters..=6 - life.joiners {
-            for observers in 0..=u8::from(voters + life.joiners < 6) {
+        for voters in life.min_voters..=life.max_members {
+            for observers in 0..=u8::from(voters < life.max_members) {
                 let bounds = Bounds::new(life.name, voters, observers, 0);
                 let run = model(bounds, Mutant::Unmodified).run(Limits::none(1), "");
                 let why = run.counterexample.as_ref().map(|it| &it.trace.explanation);
@@ -99,7 +99,7 @@ fn search_takes_each_kind_of_deviation() {
             kinds.extend(text.split(['(', ' ']).next().map(str::to_owned));
         }
     }
-    assert_eq!(kinds.len(), 11, "{kinds:?}");
+    assert_eq!(kinds.len(), 12, "{kinds:?}");
 }
 
 #[test]
