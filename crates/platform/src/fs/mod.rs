@@ -56,6 +56,19 @@ pub fn free_bytes(dir: &Path) -> Option<u64> {
     (volume.total_space() > 0).then(|| volume.available_space())
 }
 
+/// Returns whether the files in `dir` take memory, as on tmpfs. Only Linux reports that.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub fn is_in_memory(dir: &Path) -> bool {
+    #[cfg(target_os = "linux")]
+    return rustix::fs::statfs(dir).is_ok_and(|it| it.f_type as u64 == libc::TMPFS_MAGIC as u64);
+    #[cfg(not(target_os = "linux"))]
+    false
+}
+
+/// Whether a lock on a file leaves other processes free to read and write it. On Windows, it
+/// does not.
+pub const LOCKS_ARE_ADVISORY: bool = cfg!(unix);
+
 /// Turns direct I/O on or off for an open file, and returns whether the mode has changed. Only
 /// Linux supports this, and not on every file system.
 ///

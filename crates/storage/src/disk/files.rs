@@ -109,6 +109,28 @@ pub(crate) fn reader_from(path: &Path, offset: usize) -> io::Result<Box<dyn Read
     Ok(Box::new(Sequential(open_at(path)?.0, offset)))
 }
 
+/// Reads a file that is already open, from its start.
+pub(crate) fn reader_of(file: ReadAt) -> Box<dyn Read> {
+    Box::new(Sequential(file, 0))
+}
+
+/// Like [`open_at`], but the file stays readable even if a purge removes it. The reader holds a
+/// shared lock, which keeps [`Disk::remove_large`](crate::disk::Disk::remove_large) from truncating it.
+pub(crate) fn open_pinned(path: &Path) -> io::Result<(ReadAt, usize)> {
+    let pin = File::open(path)?;
+    if keepright_platform::fs::LOCKS_ARE_ADVISORY {
+        // A file system without locks only loses this protection.
+        let _ = pin.lock_shared();
+    }
+    // A purge renames a file before it truncates it, so this fails if the lock came too late.
+    let (file, length) = open_at(path)?;
+    let read = move |bytes: &mut [u8], offset| {
+        let _ = &pin;
+        file(bytes, offset)
+    };
+    Ok((Box::new(read), length))
+}
+
 /// Reads from an offset of an open file, and returns the number of bytes.
 pub(crate) type ReadAt = Box<dyn Fn(&mut [u8], usize) -> io::Result<usize>>;
 

@@ -374,8 +374,8 @@ impl Disk {
     ///
     /// On a file system that is mounted with `discard`, every flush waits until freed blocks are
     /// discarded. The file is therefore shrunk in steps. It first gets a temporary name, which
-    /// recovery ignores and removes. The last step empties it, which frees its space even if a
-    /// reader has it open.
+    /// recovery ignores and removes. The last step empties it, which frees its space even if the
+    /// scrubber has it open. A [pinned](files::open_pinned) file keeps its content.
     pub(crate) fn remove_large(&self, path: &Path) -> Result<(), StorageError> {
         self.check_pinned(path)?;
         // A file with other hard links, for example in a backup, must not be truncated.
@@ -388,6 +388,10 @@ impl Disk {
         self.rename(path, &rest)?;
         let truncate = || -> io::Result<()> {
             let file = OpenFile::open(&rest)?;
+            let lock = file.file().map(std::fs::File::try_lock);
+            if matches!(lock, Ok(Err(std::fs::TryLockError::WouldBlock))) {
+                return Ok(());
+            }
             for steps in (0..length.div_ceil(step)).rev() {
                 let left = steps * step;
                 self.call(Call::SetLength(&rest, left), |_| file.file()?.set_len(left))?;

@@ -1,7 +1,8 @@
 //! Reads earlier transactions and trees from the retained files of a running server.
 //!
-//! A reader takes no lock, so it never delays a purge. Instead, it follows the files that a purge
-//! renames, checks that each transaction directly follows the previous one, and fails at any gap.
+//! A reader never delays a purge. Instead, it follows the files that a purge renames, and pins
+//! those that it needs, so that they stay readable after their removal. It checks that each
+//! transaction directly follows the previous one, and fails at any gap.
 //! It reads only up to a zxid that is committed and durable, so a concurrent truncation cannot
 //! affect it.
 //!
@@ -32,6 +33,7 @@ use crate::zookeeper::ZooKeeperCodec;
 use keepright_types::Zxid;
 use keepright_wire::jute;
 use keepright_wire::znode::Txn;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -39,6 +41,8 @@ use transfer::Sender;
 
 /// The amount by which the clock of a client may be ahead, in milliseconds.
 const MAX_CLOCK_LEAD_MS: i64 = 5000;
+/// The number of logs that one reader opens in advance.
+const MAX_OPEN_LOGS: usize = 64;
 
 /// The reason why a part of the history cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +110,9 @@ impl Cursor {
     }
 }
 
+/// An open file with its path and its length.
+type Opened = (PathBuf, (files::ReadAt, usize));
+
 /// A listing of the retained files.
 pub struct Past {
     /// The earliest state that can be read.
@@ -148,6 +155,12 @@ impl Past {
         let listed = AllFiles::list(&self.layout).ok()?;
         let renamed = (listed.retired()).find(|it| retired::original_name(it) == name);
         renamed.map(Path::to_owned)
+    }
+
+    /// Opens and pins a listed file under its current name.
+    fn open_file(&self, listed: &Path) -> io::Result<Opened> {
+        let open = |path: &Path| Ok((path.to_owned(), files::open_pinned(path)?));
+        open(listed).or_else(|error| open(&self.renamed(listed).ok_or(error)?))
     }
 
     /// Converts a point to a zxid. A time stands for the state before the first later transaction.
@@ -215,6 +228,17 @@ impl Past {
         through: Zxid,
         visit: &mut dyn FnMut(Zxid, &Txn) -> bool,
     ) -> Result<(), PastError> {
+        self.read_with(BTreeMap::new(), cursor, through, visit)
+    }
+
+    /// Like [`Self::read`]. `opened` has the logs that are already open, by their index.
+    fn read_with(
+        &self,
+        mut opened: BTreeMap<usize, Opened>,
+        cursor: &mut Cursor,
+        through: Zxid,
+        visit: &mut dyn FnMut(Zxid, &Txn) -> bool,
+    ) -> Result<(), PastError> {
         let through = through.min(self.end);
         let from = self.resolve(Point::Zxid(cursor.zxid))?;
         if from >= through {
@@ -230,16 +254,20 @@ impl Past {
         let first = self.logs.iter().rposition(|(zxid, _)| *zxid <= from);
         for (index, (_, path)) in self.logs.iter().enumerate().skip(first.unwrap_or(0)) {
             let bounds = self.metadata.log_bounds().of_log(&self.logs, index);
-            let opened = LogReader::open(path, &codec, bounds);
-            let renamed = opened.is_err().then(|| self.renamed(path)).flatten();
-            let (path, opened) = match &renamed {
-                Some(path) => (path, LogReader::open(path, &codec, bounds)),
-                None => (path, opened),
-            };
-            let mut log = match opened {
+            let (path, file) = match opened
+                .remove(&index)
+                .map_or_else(|| self.open_file(path), Ok)
+            {
                 Err(_) if !files::exists(path) => break,
-                opened => opened?,
+                Err(error) if files::is_media_error(&error) => {
+                    flaw = Some(format!("{} is unreadable ({error})", file_name(path)));
+                    is_interrupted = true;
+                    continue;
+                }
+                result => result.map_err(StorageError::io("read", path))?,
             };
+            let path = &path;
+            let mut log = LogReader::of_file(path, file, &codec, bounds);
             if let Some(offset) = cursor.offset.filter(|_| Some(index) == first) {
                 log.skip_to(offset, from);
             }
@@ -336,13 +364,21 @@ impl Past {
             scope = Scope::new("/", Depth::All);
         }
         let (mut last, file) = self.base(zxid)?;
+        // A slow recipient would give a purge the time to remove these logs.
+        let first = self.logs.iter().rposition(|it| it.0 <= last).unwrap_or(0);
+        let needed = self.logs.iter().enumerate().skip(first);
+        let needed = needed
+            .take_while(|(_, it)| it.0 <= zxid)
+            .take(MAX_OPEN_LOGS);
+        let logs = needed.filter_map(|(index, it)| Some((index, self.open_file(&it.1).ok()?)));
+        let logs = logs.collect();
         let mut sender = Sender::start(out, last)?;
         let copy = |input: &mut dyn io::Read| {
             jute::snapshot::copy_part(input, |path| scope.needs(path), sender.snapshot())
         };
         compress::read(file, copy)?;
         let mut sent = Ok(());
-        self.read(&mut Cursor::after(last), zxid, &mut |zxid, txn| {
+        self.read_with(logs, &mut Cursor::after(last), zxid, &mut |zxid, txn| {
             last = zxid;
             if let Some(body) = scope.restrict(&txn.body) {
                 sent = sender.transaction(zxid, Txn { body, ..*txn });
@@ -364,9 +400,8 @@ impl Past {
             let check = |input: &mut dyn io::Read| {
                 jute::snapshot::last_change(input, *name).map_err(io::Error::other)
             };
-            // A purge may remove the file during the check.
-            let open = |it: &Path| io::Result::Ok((files::reader(it)?, files::reader(it)?));
-            let opened = open(file).or_else(|error| open(&self.renamed(file).ok_or(error)?));
+            let open = || Ok(files::reader_of(self.open_file(file)?.1.0));
+            let opened = open().and_then(|it| io::Result::Ok((it, open()?)));
             error = match opened.and_then(|(it, again)| Ok((compress::read(it, check)?, again))) {
                 Ok((last_change, reader)) if last_change <= zxid => return Ok((*name, reader)),
                 Ok((last_change, _)) => PastError::Fuzzy(last_change),

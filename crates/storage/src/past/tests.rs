@@ -675,6 +675,35 @@ fn a_reader_follows_the_files_that_a_purge_retires_after_the_listing() {
 }
 
 #[test]
+fn a_purge_does_not_cut_off_a_reader_that_has_started() {
+    /// A recipient that removes all files of the server when it gets its first bytes.
+    struct Purging(Vec<u8>, Vec<PathBuf>);
+    impl io::Write for Purging {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            let mut disk = crate::disk::Disk::default();
+            disk.limits.shrink_step_bytes = 10;
+            (self.1.drain(..)).for_each(|it| disk.remove_large(&it).unwrap());
+            self.0.write(bytes)
+        }
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+    let mut server = Server::with_rounds(2);
+    (0..3).for_each(|_| server.propose(&[(0, 1)]));
+    server.commit();
+    let past = server.past();
+    let files = past.snapshots.iter().chain(&past.logs);
+    let mut out = Purging(Vec::new(), files.map(|it| it.1.clone()).collect());
+    let at = Point::Zxid(server.committed);
+    past.send_subtree("/", at, Depth::All, &mut out).unwrap();
+    assert!(out.1.is_empty());
+    let found = receive_subtree(&mut &out.0[..]).unwrap();
+    let expected = &server.states[&server.committed].1;
+    assert_eq!(below(&found, "/a"), below(expected, "/a"));
+}
+
+#[test]
 fn the_scrubber_finds_each_corrupt_file_of_the_history_within_a_few_passes() {
     let count = retired::list(&Server::with_rounds(9).store.layout)
         .unwrap()

@@ -96,10 +96,25 @@ impl<'a, T> LogReader<'a, T> {
         decode: Decode<'a, T>,
         bounds: Bounds,
     ) -> Result<Self, StorageError> {
-        let mut file = Window::open(path).map_err(StorageError::io("read", path))?;
+        let file = Window::open(path).map_err(StorageError::io("read", path))?;
+        Ok(Self::of_window(path, file, decode, bounds))
+    }
+
+    /// Reads a log that is already open. It has `length` bytes.
+    pub(crate) fn of_file<P: Payload<Txn = T>>(
+        path: &'a Path,
+        (file, length): (crate::disk::files::ReadAt, usize),
+        codec: &'a impl Codec<P>,
+        bounds: Bounds,
+    ) -> Self {
+        let decode = Box::new(|bytes: &[u8]| codec.decode_entry(bytes));
+        Self::of_window(path, Window::new(file, length), decode, bounds)
+    }
+
+    fn of_window(path: &'a Path, mut file: Window, decode: Decode<'a, T>, bounds: Bounds) -> Self {
         let has_header = file.get(0..HEADER.len()) == HEADER;
         let first = zxid_of(&original_name(path), "log.").unwrap_or_default();
-        Ok(Self {
+        Self {
             path,
             decode,
             bounds,
@@ -108,7 +123,7 @@ impl<'a, T> LogReader<'a, T> {
             run_end: if has_header { file.length } else { 0 },
             runs: None,
             file,
-        })
+        }
     }
 
     /// Returns the next part, or `None` at the end of the file.
