@@ -5,17 +5,21 @@ use super::output::{self, Output, failure};
 use super::transfer::write_output;
 use super::{NO_NODE, Shell, UsageError};
 use crate::history::past::Point;
-use crate::history::subtree::live::{BATCH_SIZE, Reader};
+use crate::history::subtree::live::{BATCH_SIZE, Reader, supports};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::{RequestError, requests};
 use keepright_storage::inspect::dump::{acl_names, insert_data};
-use keepright_wire::jute::{CreateMode, Reconfiguration, Request, Response};
+use keepright_wire::jute::{
+    CreateMode, KeeperList, KeeperRead, Reconfiguration, Request, Response,
+};
 use keepright_wire::znode;
-use keepright_wire::znode::{Data, Stat};
+use keepright_wire::znode::{Data, ErrorCode, Stat};
 use serde_json::{Map, Value, json};
 
 /// The default limit on the size of a request (`jute.maxbuffer`), less some bytes for the path.
 const USUAL_MAX_DATA_BYTES: usize = 1_047_552;
+/// The number of znodes that `deleteall` lists at a time.
+const PAGE_SIZE: u32 = 1024;
 
 impl Shell {
     /// Runs one command and returns its output. `json` selects the format of earlier output.
@@ -284,20 +288,80 @@ impl Shell {
             let problem = "cannot delete the root; specify a path below it";
             bail!(UsageError(problem.to_owned()));
         }
-        let mut all = self.reader().list(full_path)?;
-        // Delete children before their parents.
-        all.reverse();
-        for batch in all.chunks(BATCH_SIZE) {
-            let results = self.session.call_all(batch.iter().map(requests::delete));
-            for (target, result) in batch.iter().zip(results) {
-                if let Err(error) = result
-                    && (error != NO_NODE || all.len() == 1)
-                {
-                    return Err(failure(&error, self.client_path(target)));
+        let deleted = match self.delete_in_pages(&full_path)? {
+            Some(count) => count,
+            None => {
+                let all = self.reader().list(full_path)?;
+                self.delete_paths(&all, all.len() > 1)?
+            }
+        };
+        Ok(Output::new("", json!({"path": path, "deleted": deleted})))
+    }
+
+    /// Deletes a subtree of any size with little memory, and returns the number of its znodes.
+    /// Returns `None` if the server cannot limit a listing, as ZooKeeper cannot.
+    fn delete_in_pages(&self, root: &str) -> Result<Option<usize>> {
+        let list = |path: &str, limit| {
+            Request::KeeperRead(KeeperRead {
+                path: path.to_owned(),
+                watch: false,
+                list: KeeperList::Recursive { limit },
+            })
+        };
+        if !supports(&self.session, &list(root, 1))? {
+            return Ok(None);
+        }
+        let mut deleted = 0;
+        let mut limit = PAGE_SIZE;
+        // The subtrees that remain. The last one is being deleted.
+        let mut pending = vec![root.to_owned()];
+        while let Some(top) = pending.last().cloned() {
+            let page = match self.session.call(list(&top, limit)) {
+                Ok(Response::Children(paths)) => paths,
+                Err(RequestError::Rejected(ErrorCode::MarshallingError)) if limit > 1 => {
+                    limit /= 2; // The paths are too long for one response.
+                    continue;
+                }
+                Ok(_) | Err(NO_NODE) => Vec::new(),
+                Err(error) => return Err(failure(&error, self.client_path(&top))),
+            };
+            if page.len() < limit as usize {
+                pending.pop();
+                let is_missing_root = top == root && deleted == 0 && page.is_empty();
+                let rest = Vec::from_iter([top].into_iter().chain(page));
+                deleted += self.delete_paths(&rest, !is_missing_root)?;
+                continue;
+            }
+            // The page ends before some descendants, so some of its znodes are not empty.
+            let results = (self.session).call_all(page.iter().rev().map(requests::delete));
+            for (target, result) in page.iter().rev().zip(results) {
+                match result {
+                    Ok(_) | Err(NO_NODE) => deleted += 1,
+                    Err(RequestError::Rejected(ErrorCode::NotEmpty)) => {
+                        pending.push(target.clone())
+                    }
+                    Err(error) => return Err(failure(&error, self.client_path(target))),
                 }
             }
         }
-        Ok(Output::new("", json!({"path": path, "deleted": all.len()})))
+        Ok(Some(deleted))
+    }
+
+    /// Deletes the znodes of a list that has parents before children, and returns their number.
+    /// With `may_be_missing`, a znode that no longer exists is no error.
+    fn delete_paths(&self, paths: &[String], may_be_missing: bool) -> Result<usize> {
+        let mut deleted = 0;
+        for batch in paths.rchunks(BATCH_SIZE) {
+            let results = (self.session).call_all(batch.iter().rev().map(requests::delete));
+            for (target, result) in batch.iter().rev().zip(results) {
+                match result {
+                    Ok(_) => deleted += 1,
+                    Err(NO_NODE) if may_be_missing => {}
+                    Err(error) => return Err(failure(&error, self.client_path(target))),
+                }
+            }
+        }
+        Ok(deleted)
     }
 
     fn set_acl(&self, set: &arguments::SetAcl) -> Result<Output> {

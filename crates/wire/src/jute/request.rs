@@ -270,7 +270,10 @@ fn decode_body(
         _ if is_keeper && opcode::KEEPER_WRITES.contains(&opcode) => {
             Request::KeeperWrite(KeeperWrite::decode(opcode, reader)?)
         }
-        _ if is_keeper && opcode::KEEPER_READS.contains(&opcode) => {
+        // `deleteall` needs the recursive listing, because only that has a limit.
+        _ if is_keeper && opcode::KEEPER_READS.contains(&opcode)
+            || opcode == opcode::LIST_RECURSIVE =>
+        {
             Request::KeeperRead(KeeperRead::decode(opcode, reader)?)
         }
         other => Request::Unimplemented(other),

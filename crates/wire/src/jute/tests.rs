@@ -88,7 +88,10 @@ proptest! {
         let message = encode_request(7, &request);
         let read = decode_request_in(Dialect::Keeper, body(&message));
         prop_assert_eq!(read, Ok((7, request.clone())));
-        let elsewhere = Request::Unimplemented(opcode_of(&request));
+        let elsewhere = match opcode_of(&request) {
+            opcode::LIST_RECURSIVE => request,
+            other => Request::Unimplemented(other),
+        };
         prop_assert_eq!(decode_request(body(&message)), Ok((7, elsewhere)));
     }
 

@@ -23,32 +23,34 @@ pub(crate) fn list(
         KeeperList::WithStatsAndData { kinds, stats, data } => (kinds, stats, data),
     };
     let mut listed = Listed {
-        names: visible::children(tree, path).unwrap_or_default(),
+        names: Vec::new(),
         stat: visible::stat(tree, path, &node),
         stats: Vec::new(),
         data: Vec::new(),
     };
-    if kinds != Kinds::All || with_stats || with_data {
-        let mut remaining_bytes = MAX_RESPONSE_BYTES;
-        for name in std::mem::take(&mut listed.names) {
+    let reads_children = kinds != Kinds::All || with_stats || with_data;
+    let mut remaining_bytes = MAX_RESPONSE_BYTES;
+    for name in visible::names(tree, path).map(String::from_utf8_lossy) {
+        let mut size = name.len();
+        if reads_children {
             let path = path::join(path, &name);
             // The parent's ACL allows the client to see the child's name, but not its kind.
             let child = visible::readable(tree, auth, &path)?;
             if !is_one_of(kinds, &child) {
                 continue;
             }
-            let size = name.len() + usize::from(with_data) * child.data.len();
-            remaining_bytes = remaining_bytes
-                .checked_sub(size)
-                .ok_or(ErrorCode::MarshallingError)?;
-            listed.names.push(name);
             if with_stats {
                 listed.stats.push(visible::stat(tree, &path, &child));
             }
             if with_data {
+                size += child.data.len();
                 listed.data.push(child.data.into());
             }
         }
+        remaining_bytes = remaining_bytes
+            .checked_sub(size)
+            .ok_or(ErrorCode::MarshallingError)?;
+        listed.names.push(name.into_owned());
     }
     Ok(match list {
         KeeperList::WithStatsAndData { .. } => Response::Listed(Box::new(listed)),
@@ -72,7 +74,7 @@ fn below(tree: &Tree, auth: &Identities, top: &str, limit: usize) -> Result<Resp
     let mut remaining_bytes = MAX_RESPONSE_BYTES;
     let mut above = top.to_owned();
     loop {
-        for name in visible::children(tree, &above).unwrap_or_default() {
+        for name in visible::names(tree, &above).map(String::from_utf8_lossy) {
             let path = path::join(&above, &name);
             if visible::readable(tree, auth, &path).is_err() {
                 continue;

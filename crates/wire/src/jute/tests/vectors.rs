@@ -182,7 +182,8 @@ fn the_requests_of_clickhouse_are_read_where_they_are_served() {
             elsewhere,
             Request::Unimplemented(500..) | Request::Malformed(opcode::MULTI)
         );
-        assert!(is_unknown, "{elsewhere:?}");
+        let is_always_known = opcode_of(&expected) == opcode::LIST_RECURSIVE;
+        assert_eq!(is_unknown, !is_always_known, "{elsewhere:?}");
     }
 }
 
