@@ -227,7 +227,10 @@ fn listing_commands_work_only_if_whitelisted() {
     let session = format!("0x{:x}", client.session.id.0);
     assert_eq!(server.word("wchc"), format!("{session}\n\t/w\n\n"));
     let dump = server.word("dump");
-    assert!(dump.ends_with(&format!("{session}:\n\t/e\n")), "{dump}");
+    assert!(dump.contains(&format!("{session}:\n\t/e\n")), "{dump}");
+    let last = dump.lines().last().unwrap();
+    assert!(last.starts_with("\tip: /127.0.0.1:"), "{dump}");
+    assert!(last.ends_with(&format!(" sessionId: {session}")), "{dump}");
     assert!(dump.contains(&format!("\n{session}\t")), "{dump}");
     assert_eq!(server.word("hash"), "");
     for number in 0..128 {

@@ -71,8 +71,10 @@ pub(crate) async fn run(port: &ClientPort, requester: ConnectionId, word: &str) 
 async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str) -> Option<String> {
     if LISTING_COMMANDS.contains(&word) {
         let fields = port.command_fields(word).await.ok()?;
+        let handles = (word == "dump").then(|| port.handles());
         let word = word.to_owned();
-        return Some(off_loop(move || fields.text(&word)).await);
+        let connections = || handles.map(|it| dump_connections(&it)).unwrap_or_default();
+        return Some(off_loop(move || fields.text(&word) + &connections()).await);
     }
     let status = port.status().await?;
     let serves = status.stats.mode != Mode::Looking;
@@ -145,6 +147,20 @@ fn history_line(status: &Status) -> String {
         format!("Retained since: {}, zxid {:#x}\n", date(it.time), it.zxid.0)
     };
     status.history.map(line).unwrap_or_default()
+}
+
+/// Formats the end of `dump`, which names the client of each session. ZooKeeper groups the
+/// connections by the time at which they expire, and this server has one such group.
+fn dump_connections(handles: &[Arc<Handle>]) -> String {
+    let count = handles.len();
+    let mut text = format!(
+        "Connections dump:\nConnections Sets (1)/({count}):\n{count} expire with their sessions:\n"
+    );
+    for handle in handles {
+        let session = handle.stats.lock().session.0;
+        text += &format!("\tip: /{} sessionId: {session:#x}\n", handle.address);
+    }
+    text
 }
 
 /// Formats the connections for `stat`.
