@@ -156,7 +156,11 @@ enum Command {
     Dump(data_dir::DumpOptions),
     /// Delete the retained history of all servers, for example to remove a secret.
     #[command(after_help = history::PURGE_HELP)]
-    PurgeHistory,
+    PurgeHistory {
+        /// Purge only the first server of --server, for example with its keepright.auth.
+        #[arg(long)]
+        one: bool,
+    },
     /// Wait for a stop signal, to keep a container without a server running.
     Idle,
     /// Print a tab-completion script for a shell.
@@ -184,7 +188,7 @@ pub fn main() -> ExitCode {
 }
 
 fn parse_and_run() -> ExitCode {
-    let command = || docs::with_groups(Arguments::command(), &GROUPS);
+    let command = || without_empty_variables(docs::with_groups(Arguments::command(), &GROUPS));
     let matches = with_all_positionals(command()).try_get_matches();
     let matches = matches.or_else(|_| command().try_get_matches());
     if matches
@@ -246,6 +250,18 @@ fn parse(matches: &clap::ArgMatches) -> Result<Arguments, clap::Error> {
     Ok(arguments)
 }
 
+/// Treats each empty environment variable as unset, as Compose files and charts expect.
+fn without_empty_variables(command: clap::Command) -> clap::Command {
+    command.mut_args(|it| {
+        let value = it.get_env().and_then(std::env::var_os);
+        if value.is_some_and(|it| it.is_empty()) {
+            it.env(None)
+        } else {
+            it
+        }
+    })
+}
+
 /// Makes each optional first argument required. Otherwise clap takes it for the second one if an option
 /// follows it.
 fn with_all_positionals(command: clap::Command) -> clap::Command {
@@ -288,7 +304,7 @@ fn run(command: Command, global: &Global, log_filter: &log::Filter) -> anyhow::R
         Command::ResetData(it) => data_dir::reset_data(&it, global)?,
         Command::Keygen { file } => keygen::run(file.as_deref())?,
         Command::History(it) => history::run(&it, global)?,
-        Command::PurgeHistory => history::purge(global)?,
+        Command::PurgeHistory { one } => history::purge(one, global)?,
         Command::Backup(it) => backup::run(&it, global)?,
         Command::Backups(it) => backup_series::run(&it, global)?,
         Command::Idle => runtime()?.block_on(idle())?,

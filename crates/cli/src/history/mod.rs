@@ -126,9 +126,9 @@ pub fn run(options: &Options, global: &Global) -> Result<()> {
     archive.changes(path, depth, from, options.follow, &mut print)
 }
 
-/// Purges the history of each server, and continues after a failure.
-pub fn purge(global: &Global) -> Result<()> {
-    archive(global)?.purge(|id, zxid| {
+/// Purges the history of each server, or only of the first one. Continues after a failure.
+pub fn purge(only_first: bool, global: &Global) -> Result<()> {
+    archive(global)?.purge(only_first, |id, zxid| {
         let zxid = Point::Zxid(zxid).to_string();
         let text = format!("server {id}: purged the history up to zxid {zxid}");
         global.print(text, json!({"server": id, "zxid": zxid}));

@@ -173,10 +173,12 @@ impl Archive {
 
     /// Purges the history of each server, and passes its id and the last purged zxid to `on_purged`.
     /// Fails if any member keeps its history.
-    pub fn purge(&self, mut on_purged: impl FnMut(u64, Zxid)) -> Result<()> {
+    pub fn purge(&self, only_first: bool, mut on_purged: impl FnMut(u64, Zxid)) -> Result<()> {
         let mut remaining = self.members()?;
         // The leader has the latest deletion, and the others wait until they have it too.
         let mut servers = Vec::from_iter(&self.servers);
+        servers.truncate(if only_first { 1 } else { usize::MAX });
+        let mut is_any_purged = false;
         servers.sort_by_key(|it| it.role != Role::Leader);
         let mut through = 0;
         for server in servers {
@@ -187,6 +189,7 @@ impl Archive {
             match purge() {
                 Ok((id, zxid)) => {
                     through = zxid;
+                    is_any_purged = true;
                     remaining.remove(&id);
                     on_purged(id, Zxid(zxid));
                 }
@@ -195,9 +198,9 @@ impl Archive {
         }
         let remaining = Vec::from_iter(remaining.iter().map(u64::to_string)).join(", ");
         ensure!(
-            remaining.is_empty(),
+            remaining.is_empty() || only_first && is_any_purged,
             "these servers still have their history: {remaining}; name all servers with --server. A \
-             file keepright.auth opens only its own server, so use it on each host"
+             file keepright.auth opens only its own server, so use it with --one on each host"
         );
         Ok(())
     }

@@ -45,6 +45,19 @@ pub struct Target {
     tenant: Tenant,
 }
 
+impl Target {
+    /// Returns the tenant. A path is relative to the chroot of the connect string.
+    fn tenant(&self, global: &Global) -> Tenant {
+        let chroot = self.hosts.or(global).chroot;
+        match &self.tenant {
+            Tenant::Subtree(path) if !chroot.is_empty() => {
+                Tenant::Subtree(chroot + path.trim_end_matches('/'))
+            }
+            tenant => tenant.clone(),
+        }
+    }
+}
+
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
 pub struct Values {
@@ -71,19 +84,19 @@ pub fn run(command: &Command, global: &Global) -> Result<()> {
                 .filter_map(|(it, value)| Some((it, value?)));
             limits
                 .0
-                .entry(target.tenant.clone())
+                .entry(target.tenant(global))
                 .or_default()
                 .extend(given);
             Ok(())
         })?,
         Command::Remove(target) => change(target, global, &|limits| match limits
             .0
-            .remove(&target.tenant)
+            .remove(&target.tenant(global))
         {
             Some(_) => Ok(()),
             None => bail!(
                 "{} has no limits; run `keepright limit list`",
-                target.tenant
+                target.tenant(global)
             ),
         })?,
     };
