@@ -207,7 +207,11 @@ impl World<'_> {
         if !membership.is_quorum(&membership.voters.difference(&self.operator.lost)) {
             return None;
         }
-        let is_idle = self.is_membership_settled() && !self.operator.has_wrong_file;
+        // An empty member could not join a leader that its new file omits.
+        let has_joined = |it: usize| self.machines[it].has_data || !self.is_member(it);
+        let is_idle = self.is_membership_settled()
+            && !self.operator.has_wrong_file
+            && self.indices().all(has_joined);
         (self.setup.reconfigures || is_idle).then_some(())?;
         // The correction of a wrong id removes a disk, on which the new quorums could depend.
         (!self.has_wrong_id()).then_some(())?;
@@ -262,7 +266,10 @@ impl World<'_> {
     /// dies as soon as the change is acknowledged.
     pub(super) fn reconfigure_fatally(&mut self, lasts: Duration, rng: &mut Rng) -> Option<String> {
         let text = self.reconfigure(lasts, rng)?;
-        self.operator.change.as_mut()?.next_attempt += millis(rng.below(1200));
+        let Some(change) = &mut self.operator.change else {
+            return Some(text); // The operator edits files, so nothing is acknowledged.
+        };
+        change.next_attempt += millis(rng.below(1200));
         self.operator.leader_outage = Some(lasts);
         for machine in self.machines.iter_mut().filter(|it| !it.has_data) {
             machine.slow_flush = millis(100);

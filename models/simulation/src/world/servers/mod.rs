@@ -22,9 +22,9 @@ use keepright_server::runtime::Exit;
 use keepright_service::Replica;
 use std::time::{Duration, Instant};
 
-/// The limit on the unread output of a connection. It allows for 500 small responses, a window
-/// of large ones, and the megabyte at which reading pauses.
-const MAX_UNREAD_BYTES: usize = 14 << 20;
+/// The limit on the unread output of a connection. It allows for 500 small responses (8 MiB), the
+/// default window of large ones (16 MiB), and the mebibyte at which reading pauses.
+const MAX_UNREAD_BYTES: usize = 25 << 20;
 /// The shortest time between two iterations that only the passage of time causes.
 const MIN_SLEEP: Duration = Duration::from_micros(10);
 
