@@ -6,9 +6,6 @@ use keepright_server::config::{Config, ConfigFile, Environment};
 use std::path::PathBuf;
 use tracing_subscriber::EnvFilter;
 
-/// The variable through which a server passes [`Config::awaits_snapshot`] to its next process.
-const AWAITS_SNAPSHOT: &str = "KEEPRIGHT_AWAITS_SNAPSHOT";
-
 pub const HELP: &str = "\
 Without --config, the server keeps its data in ./keepright-data. You can change this and any other
 key with -D, or with the environment variables of the official ZooKeeper container image.
@@ -53,10 +50,9 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         Some(path) => Config::load_with(path, &options.define),
         None => environment.load(&options.define),
     };
-    let mut config = environment.load_for_start(options.config.as_deref(), &options.define)?;
+    let config = environment.load_for_start(options.config.as_deref(), &options.define)?;
     let missing_logs = crate::config_check::check_logs(&config)?;
     image::leave_root(&config)?;
-    config.awaits_snapshot = std::env::var_os(AWAITS_SNAPSHOT).is_some_and(|it| it == "1");
     if config.monitoring.log_level.is_some() {
         apply_log_level(&config, log_filter);
     }
@@ -75,16 +71,12 @@ pub fn run(options: &Options, log_filter: &log::Filter) -> anyhow::Result<()> {
         None => environment.config_file(&options.define),
     };
     let result = keepright_server::run(config, file, options.journal.as_deref(), on_hangup);
-    let awaits_snapshot = match &result {
-        // systemd has been notified that the server is stopping, so it must start the next process.
-        Err(RunError::CorruptMemory(_)) if std::env::var_os("NOTIFY_SOCKET").is_none() => Some("0"),
-        Err(RunError::NeedsTree) => Some("0"),
-        Err(RunError::NeedsMemory) => Some("1"),
-        _ => None,
-    };
-    if let (Some(value), Err(reason)) = (awaits_snapshot, &result) {
+    // systemd has been notified that the server is stopping, so it must start the next process.
+    if let Err(reason @ RunError::CorruptMemory(_)) = &result
+        && std::env::var_os("NOTIFY_SOCKET").is_none()
+    {
         tracing::warn!(%reason, "restarting");
-        let error = keepright_platform::process::restart(&[(AWAITS_SNAPSHOT, value)]);
+        let error = keepright_platform::process::restart(&[]);
         tracing::error!(%error, "failed to restart");
     }
     result.map_err(image::name_owner)

@@ -49,6 +49,8 @@ pub enum Command {
     Backup {
         /// Whether it includes the files that only earlier states need.
         has_history: bool,
+        /// Whether it may lack acknowledged writes. It then needs no quorum.
+        may_be_stale: bool,
     },
     /// Sends the changes of a subtree as JSON lines.
     Changes {

@@ -10,13 +10,19 @@ use std::path::Path;
 
 /// Returns the limit in bytes, if it is known.
 pub fn limit() -> Option<u64> {
+    measure().map(|(limit, _)| limit)
+}
+
+/// Returns the limit, and the bytes of it that all processes use apart from the page cache.
+pub fn measure() -> Option<(u64, u64)> {
     #[cfg(target_os = "linux")]
     return detect(&|path| std::fs::read_to_string(path).ok());
     #[cfg(not(target_os = "linux"))]
     {
         let mut system = sysinfo::System::new();
         system.refresh_memory_specifics(sysinfo::MemoryRefreshKind::nothing().with_ram());
-        Some(system.total_memory()).filter(|bytes| *bytes > 0)
+        let total = Some(system.total_memory()).filter(|bytes| *bytes > 0)?;
+        Some((total, total.saturating_sub(system.available_memory())))
     }
 }
 
@@ -28,11 +34,15 @@ pub(crate) fn bytes_in(text: &str, key: &str) -> Option<u64> {
     kibibytes.checked_mul(1024)
 }
 
-/// Returns the smallest of the machine's memory and the limits of the cgroups.
+/// Returns the smallest of the machine's memory and the limits of the cgroups, with its use.
 #[cfg(target_os = "linux")]
-fn detect(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
-    let machine = read(Path::new("/proc/meminfo")).and_then(|text| bytes_in(&text, "MemTotal:"));
-    let mut limits = Vec::from_iter(machine);
+fn detect(read: &dyn Fn(&Path) -> Option<String>) -> Option<(u64, u64)> {
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| {
+        let total = bytes_in(&text, "MemTotal:")?;
+        let available = bytes_in(&text, "MemAvailable:").unwrap_or(total);
+        Some((total, total.saturating_sub(available)))
+    });
+    let mut limits = Vec::from_iter(machine.map(|(total, _)| (total, None)));
     let groups = read(Path::new("/proc/self/cgroup")).unwrap_or_default();
     for line in groups.lines() {
         let (root, names, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
@@ -47,10 +57,21 @@ fn detect(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
         for group in Path::new(group.trim_start_matches('/')).ancestors() {
             let dir = Path::new(root).join(group);
             let values = names.iter().filter_map(|name| read(&dir.join(name)));
-            limits.extend(values.filter_map(|it| it.trim().parse::<u64>().ok()));
+            let values = values.filter_map(|it| it.trim().parse::<u64>().ok());
+            limits.extend(values.map(|limit| (limit, Some(dir.clone()))));
         }
     }
-    limits.into_iter().min()
+    let (limit, group) = limits.into_iter().min()?;
+    let used = match group {
+        None => machine.map(|(_, used)| used),
+        Some(dir) => read(&dir.join("memory.stat")).and_then(|text| {
+            let mut lines = text.lines();
+            let value =
+                lines.find_map(|it| it.strip_prefix("anon ").or(it.strip_prefix("total_rss ")));
+            value?.parse().ok()
+        }),
+    };
+    Some((limit, used.unwrap_or(0)))
 }
 
 #[cfg(target_os = "linux")]
@@ -77,9 +98,11 @@ mod tests {
             let read = |path: &Path| match path.to_str()? {
                 "/proc/meminfo" => Some("MemTotal:   8 kB\n".to_owned()),
                 "/proc/self/cgroup" => Some(groups.to_owned()),
+                path if path.ends_with("/memory.stat") => Some("file 9\nanon 7\n".to_owned()),
                 path => (path == format!("/sys/fs/cgroup/{file}")).then(|| value.to_owned()),
             };
-            assert_eq!(detect(&read), Some(expected), "{groups} {file}");
+            let used = if expected == 100 { 7 } else { 0 };
+            assert_eq!(detect(&read), Some((expected, used)), "{groups} {file}");
         }
     }
 }

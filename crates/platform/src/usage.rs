@@ -30,6 +30,21 @@ pub fn memory_bytes() -> Option<(u64, u64)> {
     inspect(None, |it| (it.memory(), it.virtual_memory()))
 }
 
+/// Returns the resident memory in bytes that the system cannot reclaim. On Linux, this omits the
+/// pages of files.
+pub fn anonymous_memory_bytes() -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    {
+        // The fields are the virtual size, the resident size and the shared part of that, in pages.
+        let text = read_proc("self/statm")?;
+        let mut pages = text.split(' ').skip(1).map(|it| it.parse::<u64>().ok());
+        let own = pages.next()??.saturating_sub(pages.next()??);
+        Some(own * rustix::param::page_size() as u64)
+    }
+    #[cfg(not(target_os = "linux"))]
+    inspect(None, |it| it.memory())
+}
+
 /// Returns the peak of the resident memory in bytes. It is unknown on Windows.
 pub fn peak_memory_bytes() -> Option<u64> {
     #[cfg(target_os = "linux")]

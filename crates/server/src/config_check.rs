@@ -7,6 +7,7 @@
 use crate::config::{Config, HttpAddress};
 use crate::peer::identity::Identity;
 use crate::runtime::machine::memory_limit;
+use crate::runtime::setup;
 use keepright_security::tls::ReloadingAcceptor;
 use keepright_service::capacity::{ALARM_PERCENT, Resources};
 use keepright_storage::{Layout, ZooKeeperCodec, inspect};
@@ -43,6 +44,7 @@ pub fn credential_errors(config: &Config) -> Vec<String> {
 pub fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = repeated_ports(config);
     warnings.extend(even_voters(config));
+    warnings.extend(raised_limit(config));
     let obstacles = [
         (
             Layout::from(config).history.hours == 0,
@@ -68,6 +70,11 @@ pub fn warnings(config: &Config) -> Vec<String> {
 /// Fails if the configuration does not suit the data.
 pub fn data_warnings(config: &Config) -> Result<Vec<String>, crate::RunError> {
     let layout = Layout::from(config);
+    if layout.is_too_large_beside_server() {
+        let warning = "the data was not checked, because its tree does not fit in the memory \
+                       beside the running server";
+        return Ok(vec![warning.to_owned()]);
+    }
     let digests = config.service.digests;
     let Ok(trial) = inspect::trial_recovery(&layout, &ZooKeeperCodec { digests }) else {
         return Ok(Vec::new());
@@ -88,10 +95,13 @@ pub fn capacity_warnings(
     logical_size: u64,
 ) -> Vec<String> {
     let max_disk_bytes = config.and_then(|it| it.disk_bytes).unwrap_or(u64::MAX);
-    let resources = Resources::new(
-        memory_limit(config.and_then(|it| it.memory_bytes)),
-        inspect::space(layout, max_disk_bytes).filter(|_| max_disk_bytes > 0),
-    );
+    let resources = Resources {
+        data_bytes: config.and_then(|it| it.data_bytes),
+        ..Resources::new(
+            memory_limit(config.and_then(|it| it.memory_bytes)),
+            inspect::space(layout, max_disk_bytes).filter(|_| max_disk_bytes > 0),
+        )
+    };
     let capacities = [
         ("memory", resources.data_bytes_in_memory()),
         ("volume of dataDir", resources.data_bytes_on_disk()),
@@ -104,6 +114,25 @@ pub fn capacity_warnings(
         ))
     };
     capacities.into_iter().filter_map(warning).collect()
+}
+
+/// Returns a warning if the settings admit more data than fits twice in the memory.
+fn raised_limit(config: &Config) -> Option<String> {
+    let configured = memory_limit(config.memory_bytes)?;
+    let memory = configured.min(memory_limit(None).unwrap_or(u64::MAX));
+    let safe = Resources::safe_data_bytes(memory);
+    let admitted = setup::resources(config, Some(configured), None).data_bytes_in_memory()?;
+    let key = match config.data_bytes {
+        Some(_) => "admission.dataBytes",
+        None => "admission.memoryBytes",
+    };
+    (admitted > safe).then(|| {
+        format!(
+            "{key} admits {admitted} bytes of data, but only {safe} fit twice in {memory} bytes of \
+             memory. A server holds two trees while it catches up from a snapshot, so the system \
+             may then kill it; enlarge the memory, or remove the key"
+        )
+    })
 }
 
 /// Returns a warning if the number of voters is even. Weighted groups have no such simple rule.

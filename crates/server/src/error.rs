@@ -57,12 +57,6 @@ pub enum RunError {
     /// the data from its files.
     #[error("memory is corrupt: {0}; restart the server, and check the memory of this machine")]
     CorruptMemory(String),
-    /// The server has stopped cleanly, and must start with [`crate::config::Config::awaits_snapshot`].
-    #[error("the memory cannot hold both this server's tree and a snapshot from its leader")]
-    NeedsMemory,
-    /// The server has stopped cleanly, and must start without that setting.
-    #[error("the server needs its own tree, because no snapshot has replaced it")]
-    NeedsTree,
     /// The operating system could not provide a thread, a signal handler or random bytes.
     #[error("operating system error: {0}")]
     System(#[from] std::io::Error),

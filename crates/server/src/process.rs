@@ -17,17 +17,16 @@ use crate::peer::link_layer::LinkLayer;
 use crate::peer::network::Network;
 use crate::platform::{SignalAction, Signals};
 use crate::port::auth::{audit, owner};
-use crate::port::operator::PurgeHistory;
 use crate::port::{AlarmLog, ClientPort, Listener, OutputBuffer, Threads};
 use crate::recovery::{Examined, examine};
 use crate::runtime::control::{Control, Controls};
 use crate::runtime::driver::{self, TimedLogEvent};
 use crate::runtime::machine::{Machine, Server, memory_limit};
+use crate::runtime::memory::MemoryMonitor;
 use crate::runtime::setup::{self, random};
 use crate::runtime::{Event, EventLoop, Exit};
 use crate::systemd;
 use crate::traces::{Traces, WriteTracer};
-use keepright_service::capacity::Resources;
 use keepright_service::{Input, Replica, ZooKeeper};
 use keepright_types::Zxid;
 use keepright_zab::Zab;
@@ -120,15 +119,6 @@ fn current_tree(controls: Controls) -> keepright_storage::CurrentTree {
     })
 }
 
-/// Returns the function with which an operator purges the history.
-fn purge_history(controls: Controls) -> PurgeHistory {
-    Box::new(move |through| {
-        let (reply, response) = tokio::sync::oneshot::channel();
-        let _ = controls.send(Control::PurgeHistory(through, reply));
-        response
-    })
-}
-
 /// A server whose event loop runs on the current `LocalSet`.
 pub(crate) struct Running {
     port: Arc<ClientPort>,
@@ -187,7 +177,7 @@ pub(crate) async fn start(
     }
 
     let disk = recovered.space;
-    let resources = Resources::new(memory_bytes, disk);
+    let resources = setup::resources(&config, memory_bytes, disk);
     let clock = Clock::since_boot();
     let (zab, mut service) = setup::actor_configs(&config, resources, random()?, random_u64()?);
     service.boot_id = clock.boot_id;
@@ -221,6 +211,7 @@ pub(crate) async fn start(
         has_queued_small_save: false,
         alarm_log: AlarmLog::default(),
         memory_read_at: Instant::now(),
+        memory: MemoryMonitor::new(Instant::now(), keepright_platform::memory::limit()),
         is_embedded,
     };
     let seed = random_u64()?;
@@ -228,7 +219,7 @@ pub(crate) async fn start(
     server.set_recovered_state(recovered.end);
     server.step(Input::Resources(resources));
 
-    port.operator.purge.get_or_init(|| purge_history(queue));
+    port.operator.controls.get_or_init(|| queue);
     port.watch_certificates();
     for listener in bound.listeners {
         port.open(listener);
@@ -326,9 +317,7 @@ async fn run_loop(
     server.io.network.close();
     let Some(exit) = exit else { return Ok(()) };
     tracing::info!("shutting down; flushing queued writes");
-    if !matches!(exit, Exit::Unload | Exit::Reload) {
-        systemd::notify_stopping();
-    }
+    systemd::notify_stopping();
     if config.audit {
         audit::on_server("serverStop");
     }
@@ -336,8 +325,6 @@ async fn run_loop(
     match exit {
         Exit::Stop => Ok(()),
         Exit::Restart(problem) => Err(RunError::CorruptMemory(problem)),
-        Exit::Unload => Err(RunError::NeedsMemory),
-        Exit::Reload => Err(RunError::NeedsTree),
     }
 }
 

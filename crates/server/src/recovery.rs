@@ -157,9 +157,6 @@ impl Examined {
             tracing::warn!(%note, "recovery warning");
         }
         bootstrap::resolve_disk_state(config, &mut dir)?;
-        if config.awaits_snapshot {
-            dir.unload(Tree::outline);
-        }
         let loading = dir.loading();
         if config.snapshots_by_size {
             dir.defer_snapshots(MAX_REPLAY_BYTES);

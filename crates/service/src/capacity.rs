@@ -5,10 +5,11 @@
 //! capacity that a quorum has. The leader enforces it in `leader/admission.rs`.
 //!
 //! A capacity depends on the size of the memory and of the volumes, and not on how much of them the
-//! server uses at the moment. Usage lags behind the writes, and it does not fall after a delete.
+//! server uses at the moment. Usage lags behind the writes, and it need not fall after a delete.
+//! The measured [`MemoryPressure`] is only a second line of defense.
 //!
-//! The memory has two parts: the capacity for data, and the *working memory*. The size of every
-//! buffer is a fraction of the second.
+//! The memory holds the data twice, because a snapshot keeps an old version of the tree. The rest
+//! is the *working memory*, and the size of every buffer is a fraction of it.
 //!
 //! Spec: `spec/service/admission.md`.
 
@@ -20,22 +21,20 @@ use keepright_wire::znode::{ErrorCode, TxnBody};
 use keepright_zab::VoterConfig;
 use serde::{Deserialize, Serialize};
 
-/// The result of a request that a limit does not admit at the moment. Every library knows this
-/// error, and the recipes of Curator and kazoo repeat such a request.
-pub const REFUSED: ErrorCode = ErrorCode::OperationTimeout;
+/// The result of a request that a limit does not admit at the moment. Every library passes this
+/// error to its caller, and keeps its session (`spec/service/refusals.md`).
+pub const REFUSED: ErrorCode = ErrorCode::SystemError;
 /// The part of a capacity whose use raises an alarm.
 pub const ALARM_PERCENT: u64 = 80;
 
-/// The working memory of any server, in addition to a fifth of its memory.
-const FIXED_WORKING_BYTES: u64 = 144 << 20;
+/// The memory that a server needs regardless of its data.
+const FIXED_BYTES: u64 = 64 << 20;
 /// The working memory for each byte of transactions between two snapshots.
 const WORKING_PER_LOG_BYTE: u64 = 24;
-/// The working memory for each byte that old versions of the tree may take before writes slow down.
-const WORKING_PER_OLD_BYTE: u64 = 4;
+/// The working memory for each byte of the tree that changes may copy between two snapshots.
+const WORKING_PER_COPIED_BYTE: u64 = 8;
 /// The memory that the change of one znode takes while a snapshot has its old version.
 const COPY_BYTES: u64 = 2048;
-/// The bytes by which a leader changes the tree between two heartbeats while memory is short.
-const SLOW_BYTES_PER_HEARTBEAT: u64 = 128 << 10;
 /// The memory for each session. A session without a connection uses a small part of this.
 const MEMORY_BYTES_PER_SESSION: u64 = 4096;
 /// The capacity of the disk for each session. A session takes 12 bytes in a snapshot.
@@ -67,12 +66,6 @@ pub(crate) fn is_within_share(own: u64, total: u64, limit: u64) -> bool {
         .is_some_and(|free| own <= free.saturating_mul(SHARE_PER_FREE))
 }
 
-/// Returns the largest amount that a client can add to `own` and stay [within its
-/// share](is_within_share), if `free` remains for all clients.
-pub(crate) fn share_of(free: u64, own: u64) -> u64 {
-    free.saturating_mul(SHARE_PER_FREE).saturating_sub(own) / (SHARE_PER_FREE + 1)
-}
-
 /// Returns an estimate of the bytes of the tree that a transaction copies.
 pub(crate) fn copied_by(body: &TxnBody) -> u64 {
     let znodes = match body {
@@ -83,60 +76,66 @@ pub(crate) fn copied_by(body: &TxnBody) -> u64 {
     znodes as u64 * COPY_BYTES
 }
 
+/// How close the measured memory of a process is to its limit.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
+pub enum MemoryPressure {
+    /// The memory has space for a second tree.
+    #[default]
+    Normal,
+    /// A second tree might not fit, so the data must not grow.
+    Short,
+    /// The memory is nearly full, so large values must not be replaced either.
+    Critical,
+}
+
 /// The memory and the disk space that a server may use. `None` means that there is no known limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Resources {
     /// The memory of the machine or of the container.
     pub memory_bytes: Option<u64>,
+    /// The part of that memory which the operator has assigned to data (`admission.dataBytes`).
+    pub data_bytes: Option<u64>,
     /// The space for snapshots and logs.
     pub disk: Option<DiskSpace>,
-    /// Whether the znodes, watches and old transactions exceed [`Self::max_used_bytes`].
-    pub is_memory_short: bool,
+    /// The result of the last measurement of the memory.
+    pub pressure: MemoryPressure,
 }
 
 impl Resources {
-    /// Returns the resources of a server whose memory is not short.
+    /// Returns the resources of a server with the default limit on data, and no memory pressure.
     pub fn new(memory_bytes: Option<u64>, disk: Option<DiskSpace>) -> Self {
         Self {
             memory_bytes,
             disk,
-            is_memory_short: false,
+            ..Self::default()
         }
     }
 
-    /// Returns the largest [logical size](keepright_wire::znode::Tree::logical_size) that fits in
-    /// the memory.
+    /// Returns the largest logical size that fits twice in `memory_bytes`, with space to work.
+    pub fn safe_data_bytes(memory_bytes: u64) -> u64 {
+        (memory_bytes.saturating_sub(FIXED_BYTES) / 3).max(memory_bytes / 4)
+    }
+
+    /// Returns the largest [logical size](keepright_wire::znode::Tree::logical_size) that the
+    /// memory admits.
     pub fn data_bytes_in_memory(&self) -> Option<u64> {
-        let memory = self.memory_bytes?;
-        Some(
-            (memory / 5 * 4)
-                .saturating_sub(FIXED_WORKING_BYTES)
-                .max(memory / 4),
-        )
+        self.data_bytes
+            .or(self.memory_bytes.map(Self::safe_data_bytes))
     }
 
     fn working_bytes(&self) -> Option<u64> {
-        Some(self.memory_bytes? - self.data_bytes_in_memory()?)
+        let memory = self.memory_bytes?;
+        Some(memory - 2 * Self::safe_data_bytes(memory))
     }
 
-    /// Returns the memory that all versions of a tree of this logical size may take, together with the
-    /// watches and the transactions that are kept for learners.
-    pub fn max_used_bytes(&self, logical_size: u64) -> Option<u64> {
-        let old = self.working_bytes()? / WORKING_PER_OLD_BYTE;
-        Some(self.data_bytes_in_memory()?.max(logical_size) + old)
-    }
-
-    /// Returns whether the memory cannot hold two trees of this logical size.
-    pub fn is_large(&self, logical_size: u64) -> bool {
-        (self.data_bytes_in_memory()).is_some_and(|it| logical_size > it / 2)
-    }
-
-    /// Returns the bytes that transactions may copy between two snapshots of a large tree.
+    /// Returns the bytes that transactions may copy between two snapshots, if the tree takes more
+    /// than half of its part of the memory.
     pub(crate) fn max_copied_bytes(&self, logical_size: u64) -> Option<u64> {
-        let working = self
-            .working_bytes()
-            .filter(|_| self.is_large(logical_size))?;
-        Some((working / WORKING_PER_OLD_BYTE / 2).max(MIN_BUFFER_BYTES))
+        let is_large = logical_size > Self::safe_data_bytes(self.memory_bytes?) / 2;
+        let bytes = self.working_bytes()? / WORKING_PER_COPIED_BYTE;
+        is_large.then_some(bytes.max(MIN_BUFFER_BYTES))
     }
 
     /// Returns the largest logical size that fits on the disk.
@@ -148,7 +147,9 @@ impl Resources {
     /// unread events. Both can use the capacity that a tree of this logical size leaves free.
     pub fn watch_bytes(&self, logical_size: u64) -> u64 {
         let part = || {
-            let unused = self.data_bytes_in_memory()?.saturating_sub(logical_size);
+            let unused = Self::safe_data_bytes(self.memory_bytes?).saturating_sub(logical_size);
+            // Under pressure, fragments of deleted data may still occupy that part.
+            let unused = unused * u64::from(self.pressure == MemoryPressure::Normal);
             let own = self.working_bytes()? / WORKING_PER_WATCH_BYTE;
             Some((own + unused).min(self.memory_bytes? / MEMORY_PER_WATCH_BYTE))
         };
@@ -172,7 +173,7 @@ impl Resources {
             data_bytes: smaller(self.data_bytes_in_memory(), on_disk),
             sessions: sessions.max(MIN_SESSIONS),
             has_log_space: self.disk.is_none_or(|it| !it.is_log_space_low),
-            is_memory_short: self.is_memory_short,
+            pressure: self.pressure,
         }
     }
 
@@ -204,9 +205,8 @@ pub struct Capacity {
     pub sessions: u64,
     /// Whether the log has space for large writes.
     pub has_log_space: bool,
-    /// Whether writes must slow down until a snapshot is complete. For a limit, this is true if it
-    /// is for any voter that can hold the data.
-    pub is_memory_short: bool,
+    /// The memory pressure. For a limit, it is the highest of any voter that can hold the data.
+    pub pressure: MemoryPressure,
 }
 
 impl Capacity {
@@ -215,7 +215,7 @@ impl Capacity {
         data_bytes: u64::MAX,
         sessions: u64::MAX,
         has_log_space: true,
-        is_memory_short: false,
+        pressure: MemoryPressure::Normal,
     };
 }
 
@@ -230,9 +230,6 @@ pub struct Capacities {
     pub rejections: u64,
     /// The latest report of each server, including this one.
     pub(crate) reports: VecMap<ServerId, Capacity>,
-    /// The bytes by which the proposals since the last heartbeat have changed the tree. Only those
-    /// count that were made while memory was short.
-    pub(crate) slowed_bytes: u64,
 }
 
 impl Capacities {
@@ -247,13 +244,6 @@ impl Capacities {
             voters.voters()
         };
         self.limit = self.of_best_quorum(voters, &servers);
-    }
-
-    /// Returns the limit for the next proposal. Returns `None` if that must wait for the reports of a
-    /// quorum, or for the next heartbeat.
-    pub(crate) fn limit_for_proposal(&self) -> Option<Capacity> {
-        self.limit
-            .filter(|it| !it.is_memory_short || self.slowed_bytes < SLOW_BYTES_PER_HEARTBEAT)
     }
 
     /// Returns the servers that can hold neither a tree of this logical size nor the limit.
@@ -273,11 +263,11 @@ impl Capacities {
             reports().map(|(_, it)| amount(it)).filter(has_quorum).max()
         };
         let data_bytes = largest(|it| it.data_bytes)?;
-        let mut protected =
+        let protected =
             reports().filter(|(id, it)| voters.votes(**id) && it.data_bytes >= data_bytes);
         Some(Capacity {
             data_bytes,
-            is_memory_short: protected.any(|(_, it)| it.is_memory_short),
+            pressure: protected.map(|(_, it)| it.pressure).max()?,
             sessions: largest(|it| it.sessions)?,
             has_log_space: largest(|it| it.has_log_space.into())? > 0,
         })

@@ -118,13 +118,13 @@ impl Service {
     }
 
     /// Returns the leader under which clients may be served, or `None` if there is no leader or
-    /// this server's tree has diverged or is an outline.
+    /// this server's tree has diverged.
     pub(crate) fn leader_to_serve(
         &mut self,
         me: ServerId,
         replication: &impl Replication,
     ) -> Option<ServerId> {
-        let leader = replication.leader().filter(|_| !self.tree.is_outline())?;
+        let leader = replication.leader()?;
         if let Some(leading) = self.leader_state()
             && leading.differing.are_most(|| replication.ensemble())
         {

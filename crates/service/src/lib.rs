@@ -281,7 +281,7 @@ impl Service {
         mutant!(config.hooks, before_prepare(&mut leading.tree, &self.tree));
         leading.waiting.on_committed(self.applied);
         if let Some(capacities) = &self.capacities {
-            leading.limit = capacities.limit_for_proposal()?;
+            leading.limit = capacities.limit?;
         }
         let ensemble = &|| EnsembleStatus {
             too_small: (self.capacities.as_ref()).map_or(ServerSet::EMPTY, |it| {
@@ -292,10 +292,6 @@ impl Service {
         let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves)?;
         if let Some(capacities) = &mut self.capacities {
             capacities.rejections += std::mem::take(&mut leading.rejections);
-            if leading.limit.is_memory_short {
-                capacities.slowed_bytes +=
-                    txn.body.weight() as u64 + capacity::copied_by(&txn.body);
-            }
         }
         Some(txn)
     }

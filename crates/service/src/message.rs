@@ -67,6 +67,8 @@ pub enum Msg {
     Renew(Vec<SessionId>),
     /// From the runtime: an operator needs a snapshot of the current tree.
     TakeSnapshot,
+    /// From the runtime: an operator needs all transactions that are committed by now.
+    Sync,
 }
 
 /// A pattern for each [`Msg`] that the actor receives but never sends. Unlike a wildcard, it keeps
@@ -85,6 +87,7 @@ macro_rules! input_message {
             | $crate::Msg::Resources(_)
             | $crate::Msg::Stopping
             | $crate::Msg::TakeSnapshot
+            | $crate::Msg::Sync
             | $crate::Msg::Renew(_)
             | $crate::Msg::Build(..)
             | $crate::Msg::Client(_)

@@ -58,6 +58,8 @@ pub struct QuorumStatus {
     pub search: Option<Search>,
     /// The last transaction that is applied to the tree.
     pub applied: Zxid,
+    /// The last [round](crate::requests::sync) whose read index has been applied.
+    pub synced_round: u64,
     /// The digest of the tree.
     pub digest: u64,
     /// The mismatch, if the tree differs from that of other servers.
@@ -174,6 +176,7 @@ impl Replica {
             sessions: state.service().tree().sessions().len() as u64,
             search: zab.search(),
             applied: state.service().applied(),
+            synced_round: state.service().rounds().0,
             digest: state.service().tree().digest(),
             mismatch: state.service().mismatch(),
             version: state.service().version(),

@@ -96,9 +96,7 @@ pub fn settle(
 pub fn has_unapplied(service: &Service, replication: &impl Replication) -> bool {
     let committed = replication.committed();
     let next = || replication.history().after(service.applied()).next();
-    service.applied() < committed
-        && !service.tree.is_outline()
-        && next().is_some_and(|entry| entry.zxid <= committed)
+    service.applied() < committed && next().is_some_and(|entry| entry.zxid <= committed)
 }
 
 /// Speeds up startup by jumping to `end`, the tree that recovery computed from the whole history.
@@ -149,9 +147,6 @@ fn catch_up(
         let snapshot = history.snapshot();
         service.restore(env, snapshot.state.clone(), snapshot.zxid);
         *since_snapshot = 0;
-    }
-    if service.tree.is_outline() {
-        return; // Only a snapshot from the leader can replace it.
     }
     // Most steps commit nothing, and searching the history would dominate their cost.
     if service.applied() < committed {

@@ -18,6 +18,12 @@ const MAX_CAUSES: usize = 8;
 /// The reason why the data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
+    /// A restore was interrupted while it replaced the data.
+    #[error("a restore of {} was interrupted; repeat the same `keepright restore` command", dir.display())]
+    UnfinishedRestore {
+        /// The data directory.
+        dir: PathBuf,
+    },
     /// A file system call failed.
     #[error("cannot {action} {}: {source}; {}, then restart the server", path.display(), io_hint(source))]
     Io {

@@ -4,6 +4,7 @@
 //! size nor the capacities that the servers report.
 
 use keepright_service::ZooKeeper;
+use keepright_service::capacity::MemoryPressure;
 use keepright_service::replica::State;
 use keepright_types::quorum::Membership;
 use keepright_types::rng::Rng;
@@ -84,8 +85,13 @@ impl Overload {
 }
 
 impl Hardware {
-    pub fn is_short(&self, now: Duration) -> bool {
-        self.short_at == Some(now.as_secs() % 10)
+    /// Returns the pressure that the runtime reports. Every second period of it is critical.
+    pub fn pressure(&self, now: Duration) -> MemoryPressure {
+        match self.short_at.map(|at| (now.as_secs() + 20 - at) % 20) {
+            Some(0) => MemoryPressure::Short,
+            Some(10) => MemoryPressure::Critical,
+            Some(_) | None => MemoryPressure::Normal,
+        }
     }
 
     /// Returns whether a server in this state fits. Its memory has two trees and the log since the

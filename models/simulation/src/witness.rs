@@ -46,6 +46,7 @@ witnesses! {
     FatalDiskError: "exits after a disk error",
     UncleanRecovery: "recoveries with a warning",
     Restore: "restored backups",
+    LiveBackup: "backups of running servers",
 }
 
 impl Witness {

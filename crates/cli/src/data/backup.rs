@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use keepright_client::operator::Command;
 use keepright_platform::errln;
 use keepright_storage::Layout;
-use keepright_storage::backup::{self, Received, ZxidRange};
+use keepright_storage::backup::{self, Received, Scratch, ZxidRange};
 use keepright_wire::members::Endpoint;
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal};
@@ -16,8 +16,9 @@ pub const HELP: &str = "\
 A backup does not block a running server. The file is a tar archive of files in ZooKeeper's formats.
 Protect it: it contains all client data and the secret from which session passwords are derived.
 
-Without DIR, a superuser downloads the backup from the first of the servers that can send it. It is
-unpacked and checked in a temporary directory next to the file, or in $TMPDIR for standard output.
+Without DIR, a superuser downloads the backup. It then contains every write that was acknowledged
+before the command began. It is unpacked and checked in a temporary directory next to the file, or
+in $TMPDIR for standard output. With DIR, it contains what that server has, which may be less.
 
 Exit codes:
   0  the backup is complete and durable
@@ -29,6 +30,9 @@ Examples:
   keepright backup /var/lib/keepright /backup/ --keep 7
   keepright backup /var/lib/keepright - > piped.tar.gz
   keepright backup remote.tar.gz --server one,two --auth super.txt";
+
+const NO_SERVER: &str = "no server has sent a backup. If the ensemble has no quorum, --allow-stale \
+                         accepts one that may lack acknowledged writes";
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -46,6 +50,9 @@ pub struct Options {
     /// Copy only the newest snapshot and its logs, without the retained history.
     #[arg(long)]
     no_history: bool,
+    /// Download from a server that may lack acknowledged writes. This needs no quorum.
+    #[arg(long, conflicts_with = "dir")]
+    allow_stale: bool,
 }
 
 pub fn run(options: &Options, global: &Global) -> Result<()> {
@@ -94,13 +101,33 @@ fn backup_to(file: &Path, options: &Options, global: &Global) -> Result<()> {
     } else {
         "which is not known to be committed"
     };
-    let covers = format!("covers every state from zxid {first} to {last}, {note}");
+    let is_current = options.dir.is_none() && !options.allow_stale;
+    let currency = if is_current {
+        "It has every write that was acknowledged before it began."
+    } else {
+        "Other servers may have later writes."
+    };
+    let checks = if range.has_checked_digests {
+        "Its checksums and digests match, and its log has no gap."
+    } else {
+        "Its checksums match, and its log has no gap. The memory is too small to check its digests; \
+         `keepright restore --dry-run` does that."
+    };
+    let covers =
+        format!("covers every state from zxid {first} to {last}, {note}\n{currency} {checks}");
     let file = file.display().to_string();
     match stream {
         Some(_) => errln!("the backup {covers}"),
         None => global.print(
             format!("{file} {covers}"),
-            serde_json::json!({"file": file, "first": first, "last": last, "is_committed": range.is_committed}),
+            serde_json::json!({
+                "file": file,
+                "first": first,
+                "last": last,
+                "is_committed": range.is_committed,
+                "is_current": is_current,
+                "has_checked_digests": range.has_checked_digests,
+            }),
         ),
     }
     Ok(())
@@ -118,20 +145,16 @@ fn download(
         Some(_) => std::env::temp_dir(),
         None => std::path::absolute(file)?.with_file_name(""),
     };
-    let mut scratch = tempfile::Builder::new();
-    if let Some(private) = keepright_platform::fs::private_permissions(true) {
-        scratch.permissions(private);
-    }
     let login = global.login()?;
-    let has_history = !options.no_history;
-    let mut receive = |server: &Endpoint| -> Result<(Received, tempfile::TempDir)> {
-        let dir = scratch.prefix(".keepright").tempdir_in(&parent);
-        let dir = dir.map_err(|error| anyhow!("cannot create a temporary directory: {error}"))?;
-        let mut archive = login.command(server, &Command::Backup { has_history })?;
-        Ok((
-            backup::receive(&mut archive, Path::new("the download"), dir.path())?,
-            dir,
-        ))
+    let command = Command::Backup {
+        has_history: !options.no_history,
+        may_be_stale: options.allow_stale,
+    };
+    let receive = |server: &Endpoint| -> Result<(Received, Scratch)> {
+        let dir = Scratch::new_in(&parent)?;
+        let mut archive = login.command(server, &command)?;
+        let received = backup::receive(&mut archive, Path::new("the download"), dir.path())?;
+        Ok((received, dir))
     };
     let servers = global.hosts().servers;
     let received = servers.iter().find_map(|server| {
@@ -139,7 +162,7 @@ fn download(
             .inspect_err(|error| errln!("{server}: {error}"))
             .ok()
     });
-    let (received, _dir) = received.ok_or_else(|| anyhow!("no server has sent a backup"))?;
+    let (received, _dir) = received.ok_or_else(|| anyhow!(NO_SERVER))?;
     match stream {
         Some(out) => received.write(out)?,
         None => received.save(file)?,

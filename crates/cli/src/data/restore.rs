@@ -33,7 +33,7 @@ intact copy of a transaction. The new history then ends before that transaction.
 
 Exit codes:
   0  the data was restored
-  1  nothing was restored
+  1  the restore failed; the server has its old data, or refuses to start until a restore succeeds
 
 Examples:
   keepright restore /backup/monday.tar.gz --dry-run          show what the backup contains
@@ -153,6 +153,16 @@ fn from_source(
     };
     let summary = restoration.summary;
     describe(&summary, global);
+    if let Some(first) = restoration.skipped.first() {
+        global.note(format_args!(
+            "Files of the source that hold no current data: {}, such as {}.",
+            restoration.skipped.len(),
+            first.display()
+        ));
+    }
+    if restoration.purges_old_history() {
+        global.note("The volume is too small for all old data, so only its latest state is kept.");
+    }
     if options.dry_run {
         return Ok((summary, Vec::new()));
     }

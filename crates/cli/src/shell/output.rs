@@ -126,8 +126,8 @@ pub fn failure(failure: &RequestError, path: &str) -> anyhow::Error {
         ErrorCode::Unimplemented => anyhow!("operation unsupported or disabled: {path}"),
         ErrorCode::ReconfigDisabled => anyhow!("KeeperErrorCode = Reconfig is disabled"),
         ErrorCode::QuotaExceeded => anyhow!("KeeperErrorCode = Quota has exceeded for {path}"),
-        ErrorCode::OperationTimeout => anyhow!(
-            "KeeperErrorCode = OperationTimeout for {path}: the ensemble is full; see \
+        ErrorCode::SystemError => anyhow!(
+            "KeeperErrorCode = SystemError for {path}: the ensemble is full; see \
              `keepright status`"
         ),
         code => anyhow!("KeeperErrorCode = {code:?} for {path}"),

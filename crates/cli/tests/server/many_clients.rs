@@ -3,10 +3,10 @@
 use super::*;
 
 #[test]
-fn a_list_of_any_length_is_encoded_once_for_all_clients() {
+fn a_list_is_encoded_once_for_all_clients_unless_it_is_sent_in_parts() {
     let mut server = Server::start("maxSessionTimeout=60000\n");
     let mut clients = [(); 3].map(|()| server.client());
-    let mut lists = 0;
+    let (mut misses, mut hits) = (0, 0);
     // The last list has few names, but they are much longer than the estimate.
     for (count, width) in [(20, 5), (500, 5), (2100, 20), (17, 20_000)] {
         let path = format!("/{count}");
@@ -27,9 +27,11 @@ fn a_list_of_any_length_is_encoded_once_for_all_clients() {
                 assert!(reply.xid == client.xid && reply.zxid >= zxid);
                 assert!(reply.result == expected, "{path}");
             }
-            lists += 1;
+            let is_cached = width < 1000;
+            misses += if is_cached { 1 } else { 3 };
+            hits += if is_cached { 2 } else { 0 };
             let mntr = server.word("mntr");
-            for (name, count) in [("misses", lists), ("hits", 2 * lists)] {
+            for (name, count) in [("misses", misses), ("hits", hits)] {
                 assert!(
                     mntr.contains(&format!("children_cache_{name}\t{count}\n")),
                     "{path}: {name}"

@@ -356,8 +356,8 @@ fn a_corrupt_or_too_short_backup_is_rejected() {
     }
     fs::write(&file, &whole).unwrap();
     assert_eq!(run(&["restore", &file, &target], "").2, 0);
-    let (_, error, code) = run(&["restore", &file, &target], "");
-    assert!(code == 1 && error.contains("--epoch"), "{error}");
+    // No server has used the result, so the command may have been interrupted at its very end.
+    assert_eq!(run(&["restore", &file, &target], "").2, 0);
     let (_, error, code) = run(&["restore", &file, &target, "--epoch=300000"], "");
     assert!(code == 1 && error.contains("contains data"), "{error}");
     // A second restore needs another epoch, so that the two resulting histories differ.

@@ -7,14 +7,15 @@ use super::browser::parameter;
 use super::connections::Lease;
 use super::response::page;
 use crate::port::ClientPort;
-use crate::port::operator::spawn_writer;
+use crate::port::operator::{catch_up, spawn_writer};
 use hyper::body::{Body, Bytes, Frame, Incoming};
 use hyper::{Method, Request, StatusCode};
 use keepright_client::operator::Failure;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_local;
 
 /// The names of the command.
 const NAMES: [&str; 2] = ["/snapshot", "/snap"];
@@ -44,9 +45,12 @@ pub(super) async fn get(
         ));
     }
     authorize(port, request.headers(), requester, "snapshot").await?;
-    let status = port.status().await.filter(|it| it.quorum.has_quorum());
+    catch_up(port)
+        .await
+        .map_err(|it| unavailable(&it.message))?;
+    let status = port.status().await;
     let tree = status
-        .ok_or_else(|| unavailable("this server has no leader"))?
+        .ok_or_else(|| unavailable("this server is stopping"))?
         .tree;
     let permit = port.admit_backup();
     let permit = permit.map_err(|it| (StatusCode::TOO_MANY_REQUESTS, it.to_owned()))?;
@@ -54,16 +58,44 @@ pub(super) async fn get(
     response
         .headers_mut()
         .insert("last_zxid", tree.last_zxid().0.into());
-    let (sender, parts) = mpsc::channel(1);
-    let result = Box::pin(spawn_writer(&sender, move |out| {
+    let (sender, written) = mpsc::channel(1);
+    let writer = spawn_writer(&sender, move |out| {
         let _permit = permit;
         keepright_wire::jute::write_snapshot(&tree, true, out).map_err(Failure::other)
-    }));
+    });
+    let (sender, parts) = mpsc::channel(1);
+    let relay = spawn_local(relay(written, sender, port.must_release.subscribe()));
+    let result = Box::pin(async {
+        relay.await.map_err(Failure::other)??;
+        writer.await
+    });
     Ok(response.map(|_| Download {
         parts,
         result,
         lease: lease.clone(),
     }))
+}
+
+/// Passes parts on until the server needs the memory of their tree. The writer then fails and drops
+/// that tree, even while the client does not read.
+async fn relay(
+    mut from: mpsc::Receiver<Bytes>,
+    to: mpsc::Sender<Bytes>,
+    mut must_release: watch::Receiver<bool>,
+) -> Result<(), Failure> {
+    let forward = async {
+        while let Some(part) = from.recv().await {
+            to.send(part).await.map_err(Failure::other)?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        result = forward => result,
+        _ = must_release.wait_for(|it| *it) => {
+            tracing::warn!("aborted a download of the snapshot: memory is short");
+            Err(Failure::other("memory is short"))
+        }
+    }
 }
 
 /// The body of the response. An error closes the connection without completing it.

@@ -96,9 +96,13 @@ pub(crate) const KEYS: &[Row] = rows! {
         /// data](../operators/capacity.md#the-limit-on-data); 0 ignores the disk.
         "admission.diskBytes": LONG => config.disk_bytes,
             default "the available space", zookeeper "no";
-        /// The memory of the server, of which the data may take a quarter; 0 ignores the memory.
+        /// The memory of the server, of which the data may take about a third; 0 ignores the memory.
         "admission.memoryBytes": LONG => config.memory_bytes,
             default "the limit of the cgroup, or the memory of the machine", zookeeper "no";
+        /// The data that the memory admits. Above the default, a server [can run out of
+        /// memory](../operators/capacity.md#raising-the-limit).
+        "admission.dataBytes": LONG => config.data_bytes,
+            default "about a third of the memory", zookeeper "no";
         /// The flush duration above which the server logs a warning.
         "fsync.warningthresholdms": NOT_NEGATIVE => config.slow_fsync_threshold,
             default "1000 ms", zookeeper "property";

@@ -107,9 +107,6 @@ pub struct Config {
     /// Whether the size of the tree determines how often snapshot files are written. This is the
     /// case unless `snapCount` or `snapSizeLimitInKb` is set.
     pub snapshots_by_size: bool,
-    /// Whether the server starts without its tree, to make space for a snapshot from its leader. No
-    /// key sets this. See [`RunError::NeedsMemory`](crate::RunError::NeedsMemory).
-    pub awaits_snapshot: bool,
     /// The compression of new snapshots (`snapshot.compression.method`).
     pub snapshot_compression: Compression,
     /// The number of snapshots that a purge keeps, with their logs (`autopurge.snapRetainCount`).
@@ -129,6 +126,8 @@ pub struct Config {
     pub disk_bytes: Option<u64>,
     /// The memory of the server, or 0 to ignore it (`admission.memoryBytes`).
     pub memory_bytes: Option<u64>,
+    /// The logical size that the memory admits, instead of the default (`admission.dataBytes`).
+    pub data_bytes: Option<u64>,
     /// Whether the server creates missing data directories (`datadir.autocreate`).
     pub create_directories: bool,
     /// Whether the server writes an audit log of changes (`audit.enable`).
@@ -185,6 +184,7 @@ impl Config {
             scrub_interval: None,
             disk_bytes: None,
             memory_bytes: None,
+            data_bytes: None,
             create_directories: true,
             audit: false,
             slow_fsync_threshold: Duration::from_secs(1),
@@ -196,7 +196,6 @@ impl Config {
             security: Security::default(),
             peers: Peers::default(),
             snapshots_by_size: true,
-            awaits_snapshot: false,
             monitoring: Monitoring::default(),
             four_letter_commands: BTreeSet::new(),
             members: None,

@@ -13,7 +13,6 @@ use super::encoding::{self, ChunkId, Frame, Inventory, Item, Logged, TransferId}
 use keepright_service::PeerMsg;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::znode::{BuildError, ReceivedZnode, SessionId, Tree, TreeBuilder};
-use keepright_zab::{Difference, Message};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -132,19 +131,9 @@ impl Assembly {
         })
     }
 
-    /// Frees the memory of the transfers that have ended. Returns whether there were any.
-    pub(crate) fn release(&mut self) -> bool {
-        let had_ended = !self.ended.is_empty();
+    /// Frees the memory of the transfers that have ended.
+    pub(crate) fn release(&mut self) {
         self.drop_ended(|_| true);
-        had_ended
-    }
-
-    /// Returns whether a leader has begun to send a snapshot.
-    pub(crate) fn is_receiving_snapshot(&self) -> bool {
-        self.running.values().any(|it| {
-            matches!(&it.outline, PeerMsg::Zab(Message::Sync(sync))
-                if matches!(sync.step, Difference::Snap { .. }))
-        })
     }
 
     /// Returns all chunks that are kept.

@@ -184,11 +184,6 @@ pub(crate) fn verify(message: &PeerMsg, corruption: &OnceLock<String>) {
     }
 }
 
-/// Returns whether the snapshot in a message is only an [outline](Tree::outline).
-pub(crate) fn lacks_tree(message: &PeerMsg) -> bool {
-    content(message).0.is_some_and(Tree::is_outline)
-}
-
 /// Returns the snapshot and the transactions of a synchronization message.
 fn content(message: &PeerMsg) -> (Option<&Tree>, &[Logged]) {
     let step = match message {

@@ -15,12 +15,12 @@ use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{ClientPort, ConnectionId};
 use crate::port::connection::handle::{self, Handle, Outgoing};
 use crate::port::monitoring::operation::Operation;
+use keepright_service::capacity::REFUSED;
 use keepright_service::requests::view::{self, View};
 use keepright_service::{ClientInput, ClientOutput};
 use keepright_wire::jute;
 use keepright_wire::znode::ErrorCode::{AuthFailed, SessionClosedRequireSaslAuth};
 use keepright_wire::znode::SessionId;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -212,7 +212,7 @@ impl ClientPort {
     /// sends it at once and withdraws the view for the rest of the iteration.
     pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
         let list = self.push_short_list(&mut buffer.messages, &output);
-        let special = list.or_else(|| self.push_sasl_failure(&mut buffer.messages, to, &output));
+        let special = list.or_else(|| self.push_error_with_body(&mut buffer.messages, to, &output));
         buffer.size +=
             size_of_val(&output) + special.unwrap_or_else(|| buffer.messages.push(output));
         buffer.recipients.push(to);
@@ -221,8 +221,9 @@ impl ClientPort {
         }
     }
 
-    /// If `output` is the reply to a failed SASL request, appends it and returns its size in bytes.
-    fn push_sasl_failure(
+    /// If `output` is the reply to a failed SASL request or to a refused multi, appends it and
+    /// returns its size in bytes.
+    fn push_error_with_body(
         &self,
         messages: &mut Outgoing,
         to: ConnectionId,
@@ -231,17 +232,26 @@ impl ClientPort {
         let ClientOutput::Reply { reply, .. } = output else {
             return None;
         };
-        let Err(error @ (AuthFailed | SessionClosedRequireSaslAuth)) = reply.result else {
-            return None;
-        };
-        let handle = Arc::clone(self.connections.lock().get(&to)?);
-        handle.has_failed_sasl.load(Relaxed).then(|| {
-            let start = messages.bytes.len();
-            jute::reply::append_sasl_failure(&mut messages.bytes, reply.xid, error);
-            let end = messages.bytes.len();
-            messages.outputs.push((output.clone(), start..end));
-            end - start
-        })
+        let handle = || self.connections.lock().get(&to).cloned();
+        let start = messages.bytes.len();
+        let bytes = &mut messages.bytes;
+        match &reply.result {
+            Err(error @ (AuthFailed | SessionClosedRequireSaslAuth))
+                if handle()?.has_failed_sasl.load(Relaxed) =>
+            {
+                jute::reply::append_sasl_failure(bytes, reply.xid, *error);
+            }
+            Ok(jute::Response::Multi(results))
+                if results.contains(&jute::MultiResult::Error(Some(REFUSED)))
+                    && !handle()?.is_clickhouse.load(Relaxed) =>
+            {
+                jute::reply::append_multi_failure(bytes, (reply.xid, reply.zxid), REFUSED, results);
+            }
+            Ok(_) | Err(_) => return None,
+        }
+        let end = messages.bytes.len();
+        messages.outputs.push((output.clone(), start..end));
+        Some(end - start)
     }
 
     /// If `output` is a list that is too short to be deferred, appends it as an ordinary reply and
@@ -345,6 +355,7 @@ mod tests {
     use keepright_types::{Epoch, ServerId, Zxid};
     use keepright_wire::jute::{ConnectRequest, Request};
     use keepright_wire::znode::Tree;
+    use std::sync::Arc;
 
     const ID: ConnectionId = ConnectionId::FIRST;
 

@@ -150,6 +150,8 @@ pub struct ClientPort {
     event_memory: Arc<connection::event_queue::EventMemory>,
     /// The bytes that those events may take.
     event_limit: std::sync::atomic::AtomicUsize,
+    /// Whether the memory is so full that slow readers must lose their old versions of the tree.
+    pub(crate) must_release: tokio::sync::watch::Sender<bool>,
     /// Limits the connections that write many events between two polls of the sockets.
     event_turns: Turns,
     /// Likewise limits the connections that read and decode many bytes.
@@ -265,9 +267,12 @@ impl ClientPort {
             waiting: Arc::default(),
             long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
             deferred_memory: Semaphore::new(throttling.response_bytes),
-            lists: Arc::default(),
+            lists: Arc::new(connection::list_cache::ListCache::new(
+                throttling.response_bytes,
+            )),
             event_memory: Arc::default(),
             event_limit: config.service.max_queued_event_bytes.into(),
+            must_release: tokio::sync::watch::Sender::new(false),
             event_turns: Turns::new(connection::EVENT_BYTES_PER_POLL),
             request_turns: Turns::new(connection::REQUEST_BYTES_PER_POLL),
             throttle: Mutex::new(throttle),
@@ -464,7 +469,9 @@ impl ClientPort {
         self.sessionless.lock().remove(&id);
         let handle = self.connections.lock().remove(&id);
         if let Some(handle) = handle {
-            self.operator.writers.on_closed(&handle);
+            self.operator
+                .writers
+                .on_closed(&handle, &self.config.security);
             self.scheduler.lock().on_closed(id);
             self.requested.notify_one();
         }
@@ -492,9 +499,16 @@ impl ClientPort {
         memory.acquire_many_owned(length).await.ok()
     }
 
-    /// Returns whether clients are waiting for memory that other clients hold.
+    /// Returns whether the server or other clients need the memory that a stalled client holds.
     fn is_short_of_memory(&self) -> bool {
-        Arc::strong_count(&self.waiting) > 1 || self.scheduler.lock().is_full()
+        Arc::strong_count(&self.waiting) > 1
+            || self.scheduler.lock().is_full()
+            || *self.must_release.borrow()
+    }
+
+    /// Sets whether slow readers must lose their old versions of the tree.
+    pub(crate) fn set_must_release(&self, must_release: bool) {
+        (self.must_release).send_if_modified(|it| std::mem::replace(it, must_release) != *it);
     }
 
     /// Returns whether a rolling restart may continue with the next server, and the name of the

@@ -29,7 +29,10 @@ pub(crate) enum Control {
     LogStatus,
     /// Requests the current tree, for the scrubber.
     Tree(Sender<Tree>),
-    /// See [`crate::port::operator::PurgeHistory`].
+    /// Starts a sync, and requests the number of its round.
+    Sync(oneshot::Sender<u64>),
+    /// Takes a snapshot, and purges the files before the previous one. The result is whether all
+    /// transactions up to the zxid are gone.
     PurgeHistory(Zxid, oneshot::Sender<Result<bool, StorageError>>),
 
     // Only an `EmbeddedServer` sends the remaining messages. Its methods describe them.
@@ -78,6 +81,11 @@ impl Server {
                 tracing::info!("status report for SIGQUIT:\n{report}");
             }
             Control::Tree(reply) => drop(reply.send(self.state().service().tree().clone())),
+            Control::Sync(reply) => {
+                self.update_clock();
+                self.step(Input::Sync);
+                let _ = reply.send(self.state().service().rounds().1);
+            }
             Control::PurgeHistory(through, reply) => {
                 let done = Box::new(|result| drop(reply.send(result)));
                 self.io.log.purge_history(through, done);

@@ -120,6 +120,7 @@ pub(crate) async fn run(
             network.review_addresses();
             server.on_housekeeping();
         }
+        server.review_memory(woke_at);
     }
 }
 

@@ -9,7 +9,6 @@
 //! Spec: `spec/server/server.md`.
 
 use super::io::Io;
-use super::memory::Memory;
 use super::timers::Timers;
 use crate::diagnosis::{Diagnosis, Links};
 use crate::journal::Journal;
@@ -19,7 +18,7 @@ use crate::peer::status::Shutdown;
 use crate::port::ConnectionId;
 use crate::shutdown::{DelayedShutdown, View};
 use crate::state_log::StateLogger;
-use keepright_service::capacity::Resources;
+use keepright_service::capacity::{MemoryPressure, Resources};
 use keepright_service::clock::Time;
 use keepright_service::replica::{State, Timer};
 use keepright_service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
@@ -57,6 +56,8 @@ pub enum Event {
     CorruptMemory(String),
     /// The server may use this number of bytes of memory.
     MemoryLimit(u64),
+    /// The process is this close to that limit.
+    MemoryPressure(MemoryPressure),
     /// The server may use this space for snapshots and logs.
     DiskSpace(DiskSpace),
 }
@@ -68,10 +69,6 @@ pub enum Exit {
     Stop,
     /// The memory has this corruption, so a new process must reload the data from the files.
     Restart(String),
-    /// A new process must start without the tree, to make space for a snapshot from the leader.
-    Unload,
-    /// This process has started without the tree, and a new one must load it.
-    Reload,
 }
 
 /// The progress of a server toward its exit.
@@ -115,7 +112,6 @@ pub struct EventLoop<S> {
     stage: Stage,
     /// The first corruption of the memory, and the time at which the loop learned of it.
     corruption: Option<(String, Instant)>,
-    memory: Memory,
     state_logger: StateLogger,
     diagnosis: Diagnosis,
     /// The current and the proposed members of the ensemble.
@@ -155,7 +151,6 @@ impl<S: Io> EventLoop<S> {
             time: Time::default(),
             stage: Stage::Running,
             corruption: None,
-            memory: Memory::default(),
             state_logger: StateLogger::new(me),
             diagnosis: Diagnosis::default(),
             servers: BTreeMap::new(),
@@ -235,6 +230,7 @@ impl<S: Io> EventLoop<S> {
             Event::Stop { max_wait } => self.on_stop(max_wait),
             Event::CorruptMemory(problem) => self.on_corrupt_memory(problem),
             Event::MemoryLimit(bytes) => self.update_resources(|it| it.memory_bytes = Some(bytes)),
+            Event::MemoryPressure(level) => self.update_resources(|it| it.pressure = level),
             Event::DiskSpace(space) => self.update_resources(|it| it.disk = Some(space)),
         }
     }
@@ -305,7 +301,6 @@ impl<S: Io> EventLoop<S> {
         self.fire_flexible_timer();
         self.report_progress();
         self.restart_if_corrupt();
-        self.review_memory();
         self.review_shutdown();
         self.message_time = Duration::ZERO;
         while let Some(timer) = self.deferred.pop_first() {
@@ -408,24 +403,6 @@ impl<S: Io> EventLoop<S> {
         let due = *found_at + zab.restart_delay(self.me, self.state().zab());
         if self.io.can_restart() && self.io.now() >= due {
             self.restart(Exit::Restart(problem.clone()));
-        }
-    }
-
-    /// Compares the memory in use with its maximum, and restarts the server if necessary.
-    fn review_memory(&mut self) {
-        let state = self.state.as_ref().expect(HAS_STATE);
-        if self.memory.must_reload(state, self.io.now()) {
-            return self.restart(Exit::Reload);
-        }
-        let tree_bytes = self.io.tree_bytes();
-        let Some(is_short) = tree_bytes.and_then(|it| self.memory.is_short(state, it)) else {
-            return;
-        };
-        self.update_resources(|it| it.is_memory_short = is_short);
-        let state = self.state.as_ref().expect(HAS_STATE);
-        let assembly = &mut self.link_layer.assembly;
-        if self.memory.must_unload(state, assembly) && self.io.can_unload() {
-            self.restart(Exit::Unload);
         }
     }
 
@@ -600,10 +577,6 @@ impl<S: Io> EventLoop<S> {
         let Some(peer) = ServerId::from_actor(to) else {
             return;
         };
-        if crate::peer::encoding::lacks_tree(message) {
-            self.memory.needs_tree = true;
-            return;
-        }
         self.io.on_peer_message_sent(peer, message);
         self.link_layer.send(peer, message);
     }

@@ -35,16 +35,6 @@ pub trait Io {
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
     /// Sets the servers to communicate with, after a change of membership.
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
-    /// Returns the memory of all versions of this server's tree in bytes, if it is known.
-    fn tree_bytes(&self) -> Option<u64> {
-        None
-    }
-
-    /// Returns whether a new process follows [`super::Exit::Unload`].
-    fn can_unload(&self) -> bool {
-        false
-    }
-
     /// Returns whether a new process follows [`super::Exit::Restart`].
     fn can_restart(&self) -> bool {
         true

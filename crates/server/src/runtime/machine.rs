@@ -2,6 +2,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::memory::{MemoryMonitor, Usage};
 use super::{Event, EventLoop, Io};
 use crate::clock::Clock;
 use crate::fsync::FsyncMonitor;
@@ -15,6 +16,7 @@ use crate::port::{
 };
 use crate::traces::WriteTracer;
 use keepright_security::tls;
+use keepright_service::capacity::MemoryPressure;
 use keepright_service::clock::Time;
 use keepright_service::quorum::QuorumStatus;
 use keepright_service::replica::State;
@@ -70,6 +72,7 @@ pub(crate) struct Machine {
     pub(crate) has_queued_small_save: bool,
     pub(crate) alarm_log: AlarmLog,
     pub(crate) memory_read_at: Instant,
+    pub(crate) memory: MemoryMonitor,
     /// Whether the server shares its process with a test.
     pub(crate) is_embedded: bool,
 }
@@ -109,15 +112,6 @@ impl Io for Machine {
         self.log.save_all(saves);
     }
 
-    fn tree_bytes(&self) -> Option<u64> {
-        (!self.is_embedded).then(allocated_bytes)
-    }
-
-    fn can_unload(&self) -> bool {
-        // A journal needs the whole tree.
-        cfg!(unix) && self.has_views
-    }
-
     fn can_restart(&self) -> bool {
         !self.is_embedded
     }
@@ -138,9 +132,6 @@ impl Io for Machine {
         if state.zab().serving() {
             self.log.set_committed(state.zab().committed());
         }
-        let capacity = state.service().resources().data_bytes_in_memory();
-        let is_urgent = capacity.is_some_and(|it| allocated_bytes() > it);
-        self.log.set_urgent(is_urgent);
         self.port
             .set_event_limit(state.service().event_limit(replica.config()));
         let applied = state.service().applied();
@@ -262,6 +253,38 @@ impl Server {
             && !zab.is_quorum(zab.voter_config(state), &alone)
     }
 
+    /// Measures the memory if that is due, and reacts to the result. Call it before an iteration
+    /// ends.
+    pub(super) fn review_memory(&mut self, now: Instant) {
+        let is_busy = self.state().service().applied() != self.io.applied;
+        // An embedded server shares its process with others.
+        if self.io.is_embedded || !self.io.memory.take_due(now, is_busy) {
+            return;
+        }
+        let Some(resident) = keepright_platform::usage::anonymous_memory_bytes() else {
+            return;
+        };
+        let service = self.state().service();
+        let usage = Usage {
+            resident,
+            all_trees: allocated_bytes(),
+            logical_size: service.tree().logical_size(),
+        };
+        let verdict = self.io.memory.judge(service.resources(), usage);
+        // The writes of clients do not affect a server that is still receiving a snapshot.
+        let pressure = if service.is_serving() {
+            verdict.pressure
+        } else {
+            MemoryPressure::Normal
+        };
+        self.io.log.set_urgent(verdict.must_release);
+        self.io.port.set_must_release(verdict.must_release);
+        if verdict.must_release {
+            self.link_layer.assembly.release();
+        }
+        self.on_event(Event::MemoryPressure(pressure));
+    }
+
     /// Runs the periodic checks, about once per second.
     pub(super) fn on_housekeeping(&mut self) {
         let now = Instant::now();
@@ -275,6 +298,7 @@ impl Server {
             io.memory_read_at = now;
             // A process without a free file descriptor cannot read the limit, and keeps the last
             // one.
+            io.memory.system_limit = keepright_platform::memory::limit().or(io.memory.system_limit);
             if let Some(bytes) = memory_limit(io.port.config().memory_bytes) {
                 self.on_event(Event::MemoryLimit(bytes));
             }

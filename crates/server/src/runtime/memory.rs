@@ -1,108 +1,171 @@
-//! Keeps the versions of a large tree within the memory.
+//! Compares the real memory of the process with its limit.
 //!
-//! A tree can take more than half of the memory, so a second one may not fit:
+//! The limit on data leaves space for two trees, but the allocator cannot move a value. After
+//! deletes, the memory between the remaining values may be unusable for values of another size. A
+//! server therefore also measures its resident memory, and reacts in three steps:
 //!
-//! * A snapshot keeps the old version of each changed znode while it is written or sent, and a
-//!   leader keeps the later transactions for its recipient. If those take too much memory, the
-//!   server reports that, and the leader slows down.
-//! * A learner that receives a snapshot would have two whole trees. It restarts with only the
-//!   [outline](keepright_wire::znode::Tree::outline) of its own, which stays on its disk. If it needs
-//!   that tree after all, it restarts again. The protocol sees only two crashes.
+//! | condition | reaction |
+//! | --- | --- |
+//! | with a second tree, it would exceed 85 % | the data must not grow |
+//! | it exceeds 70 %, and has old versions of the tree | slow readers lose those versions |
+//! | it exceeds 80 % | large values must not be replaced |
+//!
+//! A delete makes the second tree smaller, so a cleanup helps even if no memory is released.
 //!
 //! Spec: `spec/service/admission.md`.
 
-use crate::peer::assembly::Assembly;
-use keepright_service::ZooKeeper;
-use keepright_service::replica::State;
-use keepright_types::Zxid;
-use keepright_zab::Payload;
+use keepright_service::capacity::{MemoryPressure, Resources};
 use std::time::{Duration, Instant};
 
-/// The time for which a server without its tree waits for the next part of a snapshot.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The memory stays short until its use is below the maximum by this fraction.
-const HYSTERESIS: u64 = 64;
+const SHORT_PERCENT: u64 = 85;
+const RELEASE_PERCENT: u64 = 70;
+const CRITICAL_PERCENT: u64 = 80;
+/// A level of pressure ends when the use is this many percent of the limit below its start.
+const HYSTERESIS_PERCENT: u64 = 2;
+/// The memory that a learner needs while it receives a tree, in addition to that tree.
+const TRANSFER_BYTES: u64 = 16 << 20;
+/// A configured memory below this size limits only the data, because the process itself needs more.
+const MIN_MEASURED_BYTES: u64 = 128 << 20;
+/// The times between two measurements, while the tree changes and while it does not.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The size of a transaction in memory, in addition to its weight.
-const ENTRY_BYTES: usize = 128;
-
-/// The state of this module.
-#[derive(Default)]
-pub(super) struct Memory {
-    /// The zxid of the last snapshot, and the bytes of the transactions that are retained before it.
-    retained: (Zxid, u64),
-    unloaded: Option<Unloaded>,
-    /// Whether a peer needs a snapshot that this process has not loaded.
-    pub(super) needs_tree: bool,
+/// One measurement, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// The resident memory of the process, without the pages of files.
+    pub(crate) resident: u64,
+    /// The part of it that all versions of the tree take.
+    pub(crate) all_trees: u64,
+    /// The logical size of the current tree.
+    pub(crate) logical_size: u64,
 }
 
-/// The state of a server that has started without its tree.
-struct Unloaded {
-    /// The end of the history at the start.
-    last_zxid: Zxid,
-    /// The time at which the server reloads its tree.
-    deadline: Instant,
+/// The reaction to a measurement.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    pub(crate) pressure: MemoryPressure,
+    /// Whether old versions of the tree must be dropped as soon as possible.
+    pub(crate) must_release: bool,
 }
 
-impl Memory {
-    /// Returns whether the memory in use is too high, or `None` if there is no limit. `tree_bytes`
-    /// is the size of all versions of the tree.
-    pub(super) fn is_short(&mut self, state: &State, tree_bytes: u64) -> Option<bool> {
-        let service = state.service();
-        let resources = service.resources();
-        let max_bytes = resources.max_used_bytes(service.tree().logical_size())?;
-        let indexes = service.tree().index_bytes() + service.watches().bytes();
-        let used = tree_bytes + indexes + self.retained_bytes(state);
-        let margin = max_bytes / HYSTERESIS * u64::from(resources.is_memory_short);
-        let is_short = used > max_bytes - margin;
-        if is_short && !resources.is_memory_short {
-            tracing::info!(used, max_bytes, "memory is short; writes will slow down");
+/// Schedules and judges the measurements.
+pub(crate) struct MemoryMonitor {
+    /// The limit that the operating system enforces.
+    pub(crate) system_limit: Option<u64>,
+    measured_at: Instant,
+}
+
+impl MemoryMonitor {
+    pub(crate) fn new(now: Instant, system_limit: Option<u64>) -> Self {
+        Self {
+            system_limit,
+            measured_at: now,
         }
-        Some(is_short)
     }
 
-    /// Returns whether a learner must drop its tree, because the snapshot in `assembly` does not fit
-    /// beside it. First frees the chunks that the snapshot does not need.
-    pub(super) fn must_unload(&self, state: &State, assembly: &mut Assembly) -> bool {
-        let resources = state.service().resources();
-        state.zab().following().is_some()
-            && assembly.is_receiving_snapshot()
-            && (resources.is_memory_short && !assembly.release()
-                || resources.is_large(state.service().tree().logical_size()))
-            && self.unloaded.is_none()
+    /// Returns whether to measure now.
+    pub(crate) fn take_due(&mut self, now: Instant, is_busy: bool) -> bool {
+        let interval = if is_busy {
+            BUSY_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        };
+        let is_due = now >= self.measured_at + interval;
+        if is_due {
+            self.measured_at = now;
+        }
+        is_due
     }
 
-    /// Returns the memory of the transactions before the snapshot, which only learners need.
-    fn retained_bytes(&mut self, state: &State) -> u64 {
-        let history = &state.zab().storage().history;
-        let snapshot = history.snapshot().zxid;
-        if self.retained.0 != snapshot {
-            let entries = history.entries().iter();
-            let entries = entries.take_while(|it| it.zxid <= snapshot);
-            let sizes = entries.map(|it| (ZooKeeper::weight(&it.txn) + ENTRY_BYTES) as u64);
-            self.retained = (snapshot, sizes.sum());
+    /// Judges a measurement. `resources` has the previous pressure.
+    pub(crate) fn judge(&self, resources: Resources, usage: Usage) -> Verdict {
+        let Some(configured) = resources.memory_bytes else {
+            return Verdict::default();
+        };
+        let limit = (configured.max(MIN_MEASURED_BYTES)).min(self.system_limit.unwrap_or(u64::MAX));
+        let exceeds = |bytes: u64, percent: u64| bytes > limit / 100 * percent;
+        let margin = |level| HYSTERESIS_PERCENT * u64::from(resources.pressure >= level);
+
+        // Pages and size classes add up to a quarter to most trees.
+        let tree = usage.logical_size / 4 * 5;
+        // An operator who raises the limit gives up the space for a second tree.
+        let is_raised = resources.data_bytes_in_memory() > Some(Resources::safe_data_bytes(limit));
+        let second = if is_raised { 0 } else { tree + TRANSFER_BYTES };
+        let old_versions = usage.all_trees.saturating_sub(tree);
+        let projected = usage.resident + second.saturating_sub(old_versions);
+
+        let critical = CRITICAL_PERCENT - margin(MemoryPressure::Critical);
+        let pressure = if exceeds(usage.resident, critical) {
+            MemoryPressure::Critical
+        } else if exceeds(projected, SHORT_PERCENT - margin(MemoryPressure::Short)) {
+            MemoryPressure::Short
+        } else {
+            MemoryPressure::Normal
+        };
+        Verdict {
+            pressure,
+            must_release: old_versions > 0 && exceeds(usage.resident, RELEASE_PERCENT),
         }
-        self.retained.1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use MemoryPressure::{Critical, Normal, Short};
+
+    /// Judges a server with 1,000 MiB. All sizes are in MiB.
+    fn judge(resources: Resources, [resident, all_trees, logical_size]: [u64; 3]) -> Verdict {
+        let usage = Usage {
+            resident: resident << 20,
+            all_trees: all_trees << 20,
+            logical_size: logical_size << 20,
+        };
+        let resources = Resources {
+            memory_bytes: Some(1000 << 20),
+            ..resources
+        };
+        MemoryMonitor::new(Instant::now(), Some(1000 << 20)).judge(resources, usage)
     }
 
-    /// Returns whether the server has only an outline, and no snapshot is about to replace it.
-    pub(super) fn must_reload(&mut self, state: &State, now: Instant) -> bool {
-        let zab = state.zab();
-        let history = &zab.storage().history;
-        if !history.snapshot().state.is_outline() {
-            self.unloaded = None;
-            return false;
+    #[test]
+    fn verdict_depends_on_the_space_for_a_second_tree() {
+        for (case, sizes, pressure, must_release) in [
+            ("a full tree", [400, 350, 300], Normal, false),
+            ("a second version", [690, 640, 300], Normal, false),
+            ("that version grows", [750, 700, 300], Normal, true),
+            ("a third version", [810, 760, 300], Critical, true),
+            ("fragmentation", [600, 290, 250], Short, false),
+            ("a cleanup releases nothing", [600, 120, 100], Normal, false),
+        ] {
+            let expected = Verdict {
+                pressure,
+                must_release,
+            };
+            assert_eq!(judge(Resources::default(), sizes), expected, "{case}");
         }
-        let last_zxid = history.last_zxid();
-        let deadline = now + SNAPSHOT_TIMEOUT;
-        let unloaded = self.unloaded.get_or_insert(Unloaded {
-            last_zxid,
-            deadline,
-        });
-        let is_overdue = now >= unloaded.deadline;
-        if !zab.transferring.is_empty() {
-            unloaded.deadline = deadline;
+    }
+
+    #[test]
+    fn pressure_ends_below_the_use_at_which_it_starts() {
+        for (pressure, sizes) in [(Short, [525, 280, 240]), (Critical, [790, 0, 0])] {
+            let before = Resources {
+                pressure,
+                ..Resources::default()
+            };
+            assert_eq!(judge(before, sizes).pressure, pressure);
+            assert_eq!(judge(Resources::default(), sizes).pressure, Normal);
         }
-        self.needs_tree || zab.is_leading() || last_zxid != unloaded.last_zxid || is_overdue
+    }
+
+    #[test]
+    fn raised_limit_needs_no_space_for_a_second_tree() {
+        let raised = Resources {
+            data_bytes: Some(700 << 20),
+            ..Resources::default()
+        };
+        assert_eq!(judge(raised, [750, 690, 600]).pressure, Normal);
+        assert_eq!(judge(raised, [810, 740, 650]).pressure, Critical);
     }
 }

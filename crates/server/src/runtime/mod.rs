@@ -20,7 +20,7 @@ pub(crate) mod driver;
 pub mod event_loop;
 mod io;
 pub(crate) mod machine;
-mod memory;
+pub(crate) mod memory;
 pub mod setup;
 #[cfg(test)]
 mod tests;

@@ -7,6 +7,7 @@ use crate::peer::identity::{Identity, IdentityError};
 use crate::peer::transport::{Settings, Transport};
 use keepright_service::capacity::Resources;
 use keepright_service::sessions::secret::SECRET_BYTES;
+use keepright_types::storage::DiskSpace;
 
 /// Returns random bytes from the operating system.
 ///
@@ -37,6 +38,14 @@ pub fn actor_configs(
     let mut zab = zab_config(config);
     resources.restrict(&mut zab);
     (zab, service)
+}
+
+/// Returns the resources of a server with this memory and this disk space.
+pub fn resources(config: &Config, memory_bytes: Option<u64>, disk: Option<DiskSpace>) -> Resources {
+    Resources {
+        data_bytes: config.data_bytes,
+        ..Resources::new(memory_bytes, disk)
+    }
 }
 
 /// Reduces the buffers for clients to their parts of the memory, if its size is known.

@@ -5,10 +5,10 @@
 //!
 //! Spec: `spec/service/admission.md`. Deviations from ZooKeeper: D260 in `spec/deviations.toml`.
 
-use super::reserve::{self, Growth, Reserve};
+use super::reserve::{self, Growth};
 use super::state::LeaderState;
 use crate::Env;
-use crate::capacity::REFUSED;
+use crate::capacity::{MemoryPressure, REFUSED};
 use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::prepare::{self, Requester};
@@ -18,7 +18,7 @@ use keepright_wire::jute::KeeperWrite;
 use keepright_wire::znode::{ErrorCode, TxnBody};
 use std::net::{IpAddr, Ipv4Addr};
 
-/// A write of this size needs no space in the log, because its rejection would be logged too.
+/// A write of this size needs no space, because its rejection would be logged too.
 const SMALL_WRITE_BYTES: u64 = 256;
 
 impl LeaderState {
@@ -90,26 +90,28 @@ impl LeaderState {
     fn has_space_for(&mut self, zxid: Zxid, requester: Requester, body: &TxnBody) -> bool {
         let before = self.tree.logical_size();
         let limit = self.limit;
-        let unreserved = reserve::start(limit.data_bytes);
+        self.reserve.update(limit, before);
+        let unreserved = reserve::start(limit);
+        let takes_large_writes = limit.has_log_space && limit.pressure < MemoryPressure::Critical;
         // Far from the limit, an estimate saves applying the transaction once more.
-        if limit.has_log_space && before + body.max_growth() <= unreserved {
+        if takes_large_writes && before + body.max_growth() <= unreserved {
             return true;
         }
+        let session = requester.session;
         let mut tree = self.tree.clone();
-        let _ = tree.apply_unwatched(zxid, &new_txn(requester.session, 0, 0, body.clone()));
+        let _ = tree.apply_unwatched(zxid, &new_txn(session, 0, 0, body.clone()));
         let size = tree.logical_size();
         let freed = before.saturating_sub(size);
-        if !limit.has_log_space && body.weight() as u64 > freed + SMALL_WRITE_BYTES {
+        if !takes_large_writes && body.weight() as u64 > freed + SMALL_WRITE_BYTES {
             return false;
         }
-        let client = (requester.session, address_of(requester));
-        let tree = &self.tree;
-        let growth = Growth { tree, body, size };
-        size <= before.max(unreserved)
-            || (self
-                .reserve
-                .get_or_insert_with(|| Box::new(Reserve::after(tree))))
-            .admits(limit.data_bytes, client, &growth)
+        let growth = Growth {
+            tree: &self.tree,
+            session,
+            body,
+            size,
+        };
+        size <= before.max(unreserved) || self.reserve.admits(limit, &growth)
     }
 }
 

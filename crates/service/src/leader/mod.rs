@@ -81,7 +81,7 @@ impl LeaderState {
             tree,
             shared: None,
             limit: Capacity::UNLIMITED,
-            reserve: None,
+            reserve: Default::default(),
             rejections: 0,
             proposed,
             inboxes: OrdMap::new(),
@@ -310,13 +310,8 @@ impl LeaderState {
             // A quorum of the new members need not know of any earlier renewal.
             self.inherited = Inherited::default();
         }
-        let reserve = self.reserve.take().map(|it| (it, self.tree.clone()));
         // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply_with(zxid, txn, false, count.as_deref());
-        self.reserve = reserve.and_then(|(mut it, before)| {
-            let is_needed = it.on_proposed(self.limit.data_bytes, &before, &self.tree, txn);
-            is_needed.then_some(it)
-        });
         self.last_transactions.record(zxid, txn, &self.tree);
         self.proposed = zxid;
     }

@@ -34,8 +34,8 @@ pub struct LeaderState {
     pub(crate) builds: VecMap<ServerId, Build>,
     /// The capacity of a quorum.
     pub(crate) limit: Capacity,
-    /// The consumers of the last part of that limit, while the data reaches it.
-    pub(super) reserve: Option<Box<Reserve>>,
+    /// The last part of that limit.
+    pub(super) reserve: Reserve,
     /// The rejections because of that limit which the service has not counted yet.
     pub(crate) rejections: u64,
     /// The last transaction that has been proposed.

@@ -4,7 +4,7 @@
 
 use super::ActorStep;
 use crate::PeerMsg;
-use crate::capacity::{Capacity, Resources};
+use crate::capacity::{Capacity, MemoryPressure, Resources};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 
@@ -24,17 +24,14 @@ impl ActorStep<'_> {
     /// Repeats the report, which may have been lost or overtaken by an older one.
     pub(super) fn on_capacity_tick(&mut self) {
         self.report_capacity();
-        // Rejected writes add little to the log, so the next regular snapshot may be far away.
+        // Rejected writes and deletes add little to the log, so the next regular snapshot may be
+        // far away. Until then, the last one keeps the deleted znodes in memory.
         let resources = self.service.resources();
-        if resources.is_memory_short || resources.disk.is_some_and(|it| it.needs_snapshot) {
+        let kept = &self.replication.state.storage().history.snapshot().state;
+        let has_shrunk = self.service.tree().logical_size() < kept.logical_size() / 32 * 31;
+        let frees_memory = has_shrunk && resources.pressure > MemoryPressure::Normal;
+        if frees_memory || resources.disk.is_some_and(|it| it.needs_snapshot) {
             self.take_snapshot();
-        }
-    }
-
-    /// Allows the next proposals of a leader that has slowed down.
-    pub(super) fn on_capacity_heartbeat(&mut self) {
-        if let Some(capacities) = &mut self.service.capacities {
-            capacities.slowed_bytes = 0;
         }
     }
 

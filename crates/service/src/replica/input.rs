@@ -60,6 +60,8 @@ pub enum Input {
     Resources(Resources),
     /// An operator needs a snapshot of the current tree.
     TakeSnapshot,
+    /// An operator needs all transactions that are committed by now.
+    Sync,
 }
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
@@ -131,6 +133,7 @@ impl Input {
             Self::Build(peer, build) => (id, Msg::Build(peer, build)),
             Self::Resources(resources) => (id, Msg::Resources(resources)),
             Self::TakeSnapshot => (id, Msg::TakeSnapshot),
+            Self::Sync => (id, Msg::Sync),
             Self::Stopping => (id, Msg::Stopping),
             Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
         };
@@ -174,6 +177,7 @@ impl Input {
                 it.capacity().data_bytes
             ),
             Self::TakeSnapshot => format!("server {server} takes a snapshot"),
+            Self::Sync => format!("server {server} starts a sync for an operator"),
             Self::Stopping => format!("server {server} prepares to stop"),
             Self::Clock(_) => format!("server {server} reads its clock"),
             Self::Links(links) if links.is_empty() => {

@@ -311,6 +311,7 @@ impl Replica {
             Msg::Build(peer, build) => step.service.on_build(peer, build),
             Msg::Resources(resources) => step.on_resources(resources),
             Msg::TakeSnapshot => step.take_snapshot(),
+            Msg::Sync => step.service.start_round(),
             Msg::Stopping => {
                 step.replication.on_msg(id, keepright_zab::Msg::Stopping);
             }
@@ -345,7 +346,6 @@ impl Replica {
                     step.reads.requested = None;
                     step.repeats_renewals = true;
                     step.release_late_clients();
-                    step.on_capacity_heartbeat();
                 }
                 step.replication
                     .step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));

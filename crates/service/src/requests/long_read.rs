@@ -197,6 +197,31 @@ impl LongRead {
         Some(jute::encode_children(header, names, stat, self.size()))
     }
 
+    /// Returns the number of names and their encoded size, or `None` when [`Self::version`] does.
+    pub fn measure_names(&self) -> Option<(usize, usize)> {
+        self.listed()?;
+        let names = visible::names(&self.tree, &self.path);
+        Some(names.fold((0, 0), |(count, bytes), name| {
+            (count + 1, bytes + 4 + name.len())
+        }))
+    }
+
+    /// Like [`Self::encode_children`], but returns the length of the response and its parts of about
+    /// `part_bytes`. `measured` is the result of [`Self::measure_names`].
+    pub fn encode_children_in_parts(
+        &self,
+        measured: (usize, usize),
+        part_bytes: usize,
+    ) -> Option<(usize, impl Iterator<Item = Vec<u8>>)> {
+        let (node, with_stat) = self.listed()?;
+        let stat = with_stat.then(|| visible::stat(&self.tree, &self.path, &node));
+        let names = visible::names(&self.tree, &self.path);
+        let header = (self.xid, self.zxid);
+        Some(jute::reply::encode_children_in_parts(
+            header, names, measured, stat, part_bytes,
+        ))
+    }
+
     /// Returns whether the encoded names of the children take at most `bytes`, both by the estimate
     /// and in fact.
     pub fn names_fit(&self, bytes: usize) -> bool {
@@ -293,10 +318,13 @@ mod tests {
             for with_stat in [false, true] {
                 let query = (Query::Names { with_stat }, path);
                 let long = LongRead::new((SessionId(1), 2, Zxid(3)), &tree, &[].into(), query);
-                assert_eq!(
-                    long.encode_children(),
-                    Some(jute::encode_reply(&long.respond()))
-                );
+                let expected = jute::encode_reply(&long.respond());
+                assert_eq!(long.encode_children().as_ref(), Some(&expected));
+                let measured = long.measure_names().expect("a listing");
+                let in_parts = long.encode_children_in_parts(measured, 100);
+                let (length, parts) = in_parts.expect("a listing");
+                assert_eq!(Vec::from_iter(parts.flatten()), expected);
+                assert_eq!(length, expected.len());
             }
         }
     }

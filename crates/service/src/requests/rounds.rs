@@ -32,7 +32,7 @@ impl Rounds {
         self.completed
     }
 
-    fn latest(&self) -> u64 {
+    pub(super) fn latest(&self) -> u64 {
         self.completed + self.waiting.len() as u64
     }
 

@@ -17,11 +17,22 @@ use crate::{Env, Service};
 use keepright_types::Zxid;
 use keepright_wire::znode::Txn;
 use keepright_zab::mutant;
+use stateright::actor::Id;
 
 impl Service {
     /// Returns the number of the latest round, if it needs a read index.
     pub fn awaited_round(&self) -> Option<u64> {
         self.rounds.awaited()
+    }
+
+    /// Starts a round for which no client waits.
+    pub fn start_round(&mut self) {
+        self.rounds.join(Id::default());
+    }
+
+    /// Returns the numbers of the last completed round and of the last started one.
+    pub fn rounds(&self) -> (u64, u64) {
+        (self.rounds.completed(), self.rounds.latest())
     }
 
     /// Provides the read index for `round`. It must cover everything that was committed when

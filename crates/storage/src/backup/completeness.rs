@@ -68,6 +68,7 @@ impl Codec<Self> for Outline {
 /// Reads the outline of a directory. Fails unless it has every transaction that is known to have
 /// been durable before the call.
 pub(crate) fn outline(layout: &Layout) -> Result<Storage<Outline>, StorageError> {
+    layout.ensure_no_restore()?;
     pairing::examine(layout)?;
     Ok(examine_complete(layout, &Outline)?.storage)
 }

@@ -19,13 +19,17 @@
 pub(crate) mod completeness;
 pub(crate) mod manifest;
 pub mod new_ensemble;
+mod restoration;
+mod scratch;
 mod sources;
+mod switch;
 
 use crate::backup::completeness::{Outline, oldest_state, outline};
 pub use crate::backup::manifest::Manifest;
-use crate::backup::new_ensemble::{MAX_FIRST_EPOCH, Summary, default_epoch};
-use crate::backup::sources::unpack;
-use crate::directory::examined_dir::ExaminedDir;
+use crate::backup::new_ensemble::{MAX_FIRST_EPOCH, default_epoch};
+pub use crate::backup::restoration::{Restoration, RestorePoint, restore};
+pub use crate::backup::scratch::Scratch;
+use crate::backup::sources::Unpacker;
 use crate::directory::layout::Layout;
 use crate::disk::checksummed::read_if_exists;
 use crate::disk::{Disk, temporary};
@@ -36,14 +40,14 @@ use crate::log::log_reader::{LogReader, Part};
 use crate::log::replacement::pending_replacement;
 use crate::metadata;
 use crate::recovery::{OnCorruption, Recovered, examine, examine_complete};
+use crate::retention::AllFiles;
 use crate::retention::purge_lock::PurgeLock;
-use crate::retention::{AllFiles, is_from_zookeeper};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use flate2::write::GzEncoder;
 use keepright_service::ZooKeeper;
-use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_zab::{DiskState, History, Storage};
+use keepright_types::{Epoch, Zxid};
+use keepright_zab::Storage;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::mem::ManuallyDrop;
@@ -54,11 +58,6 @@ use std::time::Duration;
 /// The maximum number of attempts to copy a directory that keeps changing.
 const MAX_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
-/// The leader of the epoch that a restore creates. It is the same for all servers, so that they
-/// derive the same ensemble id. No server can have this id.
-const RESTORE_LEADER: ServerId = ServerId(u64::MAX);
-
-const SCRATCH: &str = "keepright.restoring";
 
 /// The reason why a backup, a restore or the creation of a new ensemble failed.
 #[derive(Debug, thiserror::Error)]
@@ -77,6 +76,31 @@ pub enum BackupError {
     /// The backup cannot be written to its stream.
     #[error("cannot write the backup: {0}; discard the output and try again")]
     Stream(io::Error),
+    /// The volume of a backup file or of a temporary file is full.
+    #[error("{} has too little space: free some, or use another volume", .0.display())]
+    VolumeFull(PathBuf),
+    /// The volume of a restored directory has too little space. Nothing was replaced.
+    #[error(
+        "the restored data needs {needed} bytes, but {} has only {free} free: enlarge the volume, or delete old data such as version-2.aside-*",
+        dir.display()
+    )]
+    NoSpace {
+        /// The data directory.
+        dir: PathBuf,
+        /// The size of the new snapshot with a margin, in bytes.
+        needed: u64,
+        /// The free space in bytes.
+        free: u64,
+    },
+    /// The server has not recorded the commit of this transaction, which the backup must contain.
+    #[error("this server has not recorded the commit of zxid {:#x}: try again, or use another server", .0.0)]
+    Stale(Zxid),
+    /// The source has no log, although its files show that it had one. This is its last zxid.
+    #[error(
+        "the source has no transaction log, so it lacks the writes after its newest snapshot: include the dataLogDir. To restore only that snapshot, pass --to {:#x}",
+        .0.0
+    )]
+    NoLogs(Zxid),
     /// The data directory contains no transaction.
     #[error(
         "{} contains no data: its server has never joined an ensemble, or its data was reset. Use a server that has the data",
@@ -143,7 +167,10 @@ pub enum BackupError {
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> BackupError {
     let path = path.to_owned();
-    move |source| BackupError::File { path, source }
+    move |source| match source.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => BackupError::VolumeFull(path),
+        _ => BackupError::File { path, source },
+    }
 }
 
 /// The range of zxids whose states a backup can restore.
@@ -155,6 +182,9 @@ pub struct ZxidRange {
     pub last: Zxid,
     /// Whether that transaction is known to be committed.
     pub is_committed: bool,
+    /// Whether the tree was loaded and compared with the digests. Checksums and the completeness of
+    /// the log are always verified.
+    pub has_checked_digests: bool,
 }
 
 /// The files to back up. A [`Layout`] converts to all of its files.
@@ -325,14 +355,15 @@ pub fn backup<'a>(source: impl Into<Source<'a>>, file: &Path) -> Result<ZxidRang
     let source @ Source { layout, .. } = source.into();
     must_be_new(file)?;
     with_retries(layout, |files, outline| {
-        let (range, contents) = verify(source, outline, &load(layout)?, false)?;
+        let (range, contents) = verify(source, outline, load(layout)?.as_ref(), None)?;
         write_private(file, |out| files.write(layout, &contents, out)).map(|()| range)
     })
 }
 
-/// Loads the data as a server would.
-fn load(layout: &Layout) -> Result<Recovered<ZooKeeper>, StorageError> {
-    examine_complete(layout, &ZooKeeperCodec::default())
+/// Loads the data as a server would, unless it does not fit in the memory.
+fn load(layout: &Layout) -> Result<Option<Recovered<ZooKeeper>>, StorageError> {
+    let load = || examine_complete(layout, &ZooKeeperCodec::default());
+    layout.tree_fits_in_memory().then(load).transpose()
 }
 
 /// Loads an unpacked archive, and compares it with its manifest.
@@ -355,50 +386,49 @@ fn load_archive(copy: &Layout) -> Result<Recovered<ZooKeeper>, BackupError> {
     Ok(loaded)
 }
 
-/// Checks that the loaded data is not empty. Returns the zxids that it covers, and what to copy.
+/// Checks that the data is not empty. Returns the zxids that it covers, and what to copy. `found` is
+/// the loaded data if it fits in the memory, and `sent` is the manifest of a download.
 fn verify<'a>(
     Source {
         layout,
         has_history,
     }: Source<'_>,
     outline: &'a Storage<Outline>,
-    found: &Recovered<ZooKeeper>,
-    is_download: bool,
+    found: Option<&Recovered<ZooKeeper>>,
+    sent: Option<Manifest>,
 ) -> Result<(ZxidRange, Contents<'a>), BackupError> {
-    if new_ensemble::is_empty(&found.storage.history) {
+    if found.is_some_and(|it| new_ensemble::is_empty(&it.storage.history)) {
         return Err(BackupError::NoData(layout.data_dir.clone()));
     }
+    let snapshot = outline.history.snapshot().zxid;
+    let base = found.map_or(snapshot, |it| it.base);
     let first = if has_history {
         oldest_state(layout, outline)?
     } else {
-        found.base.min(outline.history.snapshot().zxid)
+        base.min(snapshot)
     };
-    let end = match Manifest::read(&layout.snapshots())?.filter(|_| is_download) {
-        Some(sent) => sent,
-        None => Manifest::choose(layout, &found.storage.history)?,
+    let end = match (sent, found) {
+        (Some(sent), _) => sent,
+        (None, Some(found)) => Manifest::choose(layout, &found.storage.history)?,
+        (None, None) => Manifest::choose(layout, &outline.history)?,
     };
-    let Manifest {
-        zxid: last,
-        is_committed,
-        ..
-    } = end;
+    let manifest = found.map_or(end, |found| Manifest {
+        is_committed: end.is_committed,
+        ..Manifest::of(found, end.zxid)
+    });
+    let range = ZxidRange {
+        first,
+        last: end.zxid,
+        is_committed: end.is_committed,
+        has_checked_digests: found.is_some(),
+    };
     let contents = Contents {
         outline,
-        manifest: Manifest {
-            is_committed,
-            ..Manifest::of(found, last)
-        },
+        manifest,
         oldest: if has_history { Zxid::ZERO } else { first },
-        snapshot: found.base.max(outline.history.snapshot().zxid),
+        snapshot: base.max(snapshot),
     };
-    Ok((
-        ZxidRange {
-            first,
-            last,
-            is_committed,
-        },
-        contents,
-    ))
+    Ok((range, contents))
 }
 
 /// Returns whether a directory has snapshots of ZooKeeper but no log. Its logs are then probably in
@@ -429,7 +459,12 @@ fn write_private(
     let private = keepright_platform::fs::private_permissions(false);
     let hide = || private.map_or(Ok(()), |it| fs::set_permissions(temporary(file), it));
     let disk = Disk::default().paced(&Default::default(), 1);
-    Ok(disk.write_file(file, |out| hide().and_then(|()| content(out)))?)
+    let written = disk.write_file(file, |out| hide().and_then(|()| content(out)));
+    // The advice in the error of a data directory would not suit this file.
+    written.map_err(|error| match error {
+        StorageError::Io { source, .. } => file_error(file)(source),
+        other => other.into(),
+    })
 }
 
 /// Like [`backup`], but writes to a stream such as a pipe. There is no retry after the first byte.
@@ -442,7 +477,7 @@ pub fn backup_to_stream<'a>(
 ) -> Result<ZxidRange, BackupError> {
     let source @ Source { layout, .. } = source.into();
     with_retries(layout, |files, outline| {
-        let (range, contents) = verify(source, outline, &load(layout)?, false)?;
+        let (range, contents) = verify(source, outline, load(layout)?.as_ref(), None)?;
         files
             .write(layout, &contents, out)
             .map_err(BackupError::Stream)?;
@@ -454,17 +489,26 @@ pub fn backup_to_stream<'a>(
 /// [`receive`].
 ///
 /// # Errors
-/// Fails if the directory is corrupt or keeps changing, or if `out` cannot be written.
-pub fn send<'a>(source: impl Into<Source<'a>>, out: &mut dyn Write) -> Result<(), BackupError> {
+/// Fails if the directory is corrupt or keeps changing, if the backup would end before the zxid
+/// `committed`, or if `out` cannot be written.
+pub fn send<'a>(
+    source: impl Into<Source<'a>>,
+    committed: Zxid,
+    out: &mut dyn Write,
+) -> Result<(), BackupError> {
     let Source {
         layout,
         has_history,
     } = source.into();
     with_retries(layout, |files, outline| {
         let snapshot = outline.history.snapshot().zxid;
+        let manifest = Manifest::choose(layout, &outline.history)?;
+        if manifest.zxid < committed {
+            return Err(BackupError::Stale(committed));
+        }
         let contents = Contents {
             outline,
-            manifest: Manifest::choose(layout, &outline.history)?,
+            manifest,
             oldest: if has_history { Zxid::ZERO } else { snapshot },
             snapshot,
         };
@@ -493,14 +537,16 @@ pub fn receive(
 ) -> Result<Received, BackupError> {
     let path = scratch.join("backup.tar.gz");
     let copy = Layout::new(scratch, scratch);
-    fs::create_dir(copy.snapshots()).map_err(file_error(scratch))?;
-    unpack(archive, &copy.snapshots()).map_err(file_error(source))?;
+    Unpacker::new(&copy, source, true)?.archive(archive)?;
     let outline = outline(&copy)?;
-    let (range, contents) = match verify(Source::from(&copy), &outline, &load_archive(&copy)?, true)
-    {
+    let sent = Manifest::read(&copy.snapshots())?;
+    let found = copy.tree_fits_in_memory().then(|| load_archive(&copy));
+    let found = found.transpose()?;
+    let (range, contents) = match verify(Source::from(&copy), &outline, found.as_ref(), sent) {
         Err(BackupError::NoData(_)) => return Err(BackupError::NoData(source.to_owned())),
         verified => verified?,
     };
+    drop(found);
     // The archive is written again, so that its manifest includes the digest.
     let files = Files::of(&copy)?;
     File::create_new(&path)
@@ -568,251 +614,4 @@ fn with_retries<T>(
             result => return result,
         }
     }
-}
-
-/// A temporary directory that is removed on drop.
-struct Scratch(PathBuf);
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        // A failure is harmless, because the next restore removes the directory.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
-/// Directories that are removed on drop if they are empty, starting with the innermost.
-struct NewDirs<'a>(Vec<&'a Path>);
-
-impl Drop for NewDirs<'_> {
-    fn drop(&mut self) {
-        let _ = self.0.iter().try_for_each(fs::remove_dir);
-    }
-}
-
-/// The options of a restore.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct RestorePoint {
-    /// The last transaction to restore. The default is the one in the manifest.
-    pub to: Option<Zxid>,
-    /// The first epoch of the restored ensemble. The default is the backup's epoch plus 100,000.
-    pub epoch: Option<Epoch>,
-}
-
-/// Creates a data directory from a backup, like [`Restoration`].
-///
-/// # Errors
-/// Also fails if the target contains data.
-pub fn restore(
-    archive: &mut dyn Read,
-    file: &Path,
-    target: &Layout,
-    start: RestorePoint,
-) -> Result<Summary, BackupError> {
-    let restoration = Restoration::of_archive(archive, file, target, start)?;
-    match restoration.occupied() {
-        Some(dir) => Err(BackupError::NotEmpty { dir }),
-        None => {
-            let summary = restoration.summary;
-            restoration.commit()?;
-            Ok(summary)
-        }
-    }
-}
-
-/// The first state of a new ensemble, from a backup. The same backup and options always produce the
-/// same state, so each server can restore its own copy.
-pub struct Restoration {
-    /// A description of the new ensemble.
-    pub summary: Summary,
-    storage: Storage<ZooKeeper>,
-    target: Layout,
-}
-
-impl Restoration {
-    /// Reads a backup, any other tar archive of a data directory, or one snapshot. `file` is its name
-    /// in error messages.
-    ///
-    /// # Errors
-    /// Fails if the target is in use, if the backup is corrupt, or if it does not contain the
-    /// requested zxid. Also fails if old data in the target has reached the new epoch, because servers
-    /// that still have such data would be mistaken for members of the new ensemble.
-    pub fn of_archive(
-        archive: &mut dyn Read,
-        file: &Path,
-        target: &Layout,
-        start: RestorePoint,
-    ) -> Result<Self, BackupError> {
-        Self::of(&mut |dir| unpack(archive, dir), file, target, start)
-    }
-
-    /// Reads a data directory, or its directory `version-2`. It may be that of the target.
-    ///
-    /// # Errors
-    /// Fails like [`Self::of_archive`].
-    pub fn of_directory(
-        source: &Path,
-        target: &Layout,
-        start: RestorePoint,
-    ) -> Result<Self, BackupError> {
-        let is_target = keepright_platform::fs::is_same_file(source, &target.data_dir);
-        let logs = Some(target.logs()).filter(|it| is_target && *it != target.snapshots());
-        let mut all = [source].into_iter().chain(logs.as_deref());
-        let mut fill = |dir: &Path| all.try_for_each(|it| sources::copy(it, dir));
-        Self::of(&mut fill, source, target, start)
-    }
-
-    /// Reads the files that `fill` puts into an empty directory.
-    fn of(
-        fill: &mut dyn FnMut(&Path) -> io::Result<()>,
-        file: &Path,
-        target: &Layout,
-        start: RestorePoint,
-    ) -> Result<Self, BackupError> {
-        target.ensure_unused()?;
-        // A dry run must not leave a new directory behind.
-        let is_new = |dir: &&Path| !dir.as_os_str().is_empty() && dir.symlink_metadata().is_err();
-        let new = Vec::from_iter(target.data_dir.ancestors().take_while(is_new));
-        let _new = NewDirs(new);
-        let scratch = Scratch(target.data_dir.join(SCRATCH));
-        drop(Scratch(scratch.0.clone()));
-        let copy = Layout::new(&scratch.0, &scratch.0);
-        fs::create_dir_all(copy.snapshots()).map_err(file_error(&scratch.0))?;
-        fill(&copy.snapshots()).map_err(file_error(file))?;
-        sources::name_lone_snapshot(&copy, file)?;
-        let (storage, summary) = restored_state(&copy, file, start)?;
-        let known = epoch_of_data_beside(target);
-        if storage.current_epoch <= known {
-            return Err(BackupError::EpochAlreadyUsed { known });
-        }
-        Ok(Self {
-            summary,
-            storage,
-            target: target.clone(),
-        })
-    }
-
-    /// Returns a directory of the target that has data.
-    pub fn occupied(&self) -> Option<PathBuf> {
-        let target = &self.target;
-        // `Layout::move_aside` leaves only the metadata of a wiped disk.
-        let was_reset =
-            matches!(metadata::read(target), Ok(Some(it)) if it.disk_state == DiskState::Wiped);
-        let is_marker = |it: fs::DirEntry| was_reset && target.metadata().contains(&it.path());
-        [target.snapshots(), target.logs()].into_iter().find(|dir| {
-            let mut entries = dir.read_dir().into_iter().flatten();
-            !entries.all(|entry| entry.is_ok_and(is_marker))
-        })
-    }
-
-    /// Moves any data of the target aside, and writes the new state. Returns the directories with
-    /// the old data.
-    ///
-    /// # Errors
-    /// Fails if the target is in use, or if a file system call fails.
-    pub fn commit(self) -> Result<Vec<PathBuf>, StorageError> {
-        let moved = self.occupied().map(|_| self.target.move_aside());
-        let moved = moved.transpose()?.unwrap_or_default();
-        let mut dir = ExaminedDir::read(self.target, ZooKeeperCodec::default())?.open()?;
-        new_ensemble::install(&mut dir, self.storage)?;
-        Ok(moved.into_iter().map(|(_, to)| to).collect())
-    }
-}
-
-/// Returns the highest accepted epoch in any subdirectory of the target, such as old data that was
-/// moved aside.
-fn epoch_of_data_beside(target: &Layout) -> Epoch {
-    let beside = target.data_dir.read_dir().into_iter().flatten().flatten();
-    let epochs = beside.filter_map(|entry| {
-        let text = fs::read_to_string(entry.path().join("acceptedEpoch")).ok()?;
-        text.lines().next()?.trim().parse().ok() // The second line is a checksum.
-    });
-    Epoch(epochs.max().unwrap_or(0))
-}
-
-/// Builds the initial state of a new ensemble from the unpacked backup in `copy`.
-fn restored_state(
-    copy: &Layout,
-    file: &Path,
-    RestorePoint { to, epoch }: RestorePoint,
-) -> Result<(Storage<ZooKeeper>, Summary), BackupError> {
-    let snapshots = AllFiles::list(copy)?.snapshots;
-    let is_later = |zxid: &Zxid| to.is_some_and(|to| *zxid > to);
-    if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
-        return Err(BackupError::BeforeStart(*first));
-    }
-    let mut found = load_archive(copy)?.storage;
-    if let Some(to) = to.filter(|to| found.history.snapshot().zxid > *to) {
-        drop(std::mem::take(&mut found.history));
-        found.history = history_around(copy, to)?;
-    }
-    if new_ensemble::is_empty(&found.history) {
-        return Err(BackupError::NotABackup(file.to_owned()));
-    }
-    let end = found.history.last_zxid();
-    // ZooKeeper reports the start of an epoch as its last zxid, although it logs nothing.
-    if let Some(to) = to.filter(|it| *it <= end && it.counter() > 0)
-        && let Some(before) = found.history.floor(to).filter(|it| *it != to)
-    {
-        return Err(BackupError::Unknown(before));
-    }
-    // The logs may continue beyond the manifest, with transactions that were never committed.
-    let recorded = Manifest::read(&copy.snapshots())?.map(|it| it.zxid);
-    let to = to.or(recorded).unwrap_or(end);
-    if to > end {
-        return Err(BackupError::AfterEnd(end));
-    }
-    // The digest covers the zxids of all znodes, so the id differs if the data or the epoch does.
-    let old = found.lineage.ensemble().founder.incarnation;
-    new_ensemble::derive(&found, to, epoch, |digest| EpochId {
-        leader: RESTORE_LEADER,
-        incarnation: digest ^ old,
-    })
-}
-
-/// Loads the part of an unpacked backup around `to`, and removes the later files. The transactions of
-/// a whole day would not fit into memory.
-fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupError> {
-    let all = AllFiles::list(copy)?;
-    let (earlier, later) = (all.snapshots).split_at(all.snapshots.partition_point(|it| it.0 <= to));
-    let (base, base_file) = earlier.last().ok_or(BackupError::BeforeStart(to))?;
-    let is_fuzzy = is_from_zookeeper(base_file);
-    // Only later transactions can show whether a fuzzy snapshot gives the exact state. ZooKeeper may
-    // name a snapshot after the start of an epoch, which is not a transaction.
-    let next = later.iter().map(|it| it.0).find(|it| it.counter() > 0);
-    let next = if is_fuzzy { next } else { Some(to) };
-    let next = next.unwrap_or(Zxid(u64::MAX));
-    let needed = all
-        .logs
-        .partition_point(|it| it.0 <= *base)
-        .saturating_sub(1)
-        ..all
-            .logs
-            .len()
-            .min(all.logs.partition_point(|it| it.0 <= next) + 1);
-    sources::revive(base_file)?;
-    (all.logs[needed].iter()).try_for_each(|(_, path)| sources::revive(path))?;
-    let mut snapshots = copy.list_snapshots()?;
-    snapshots.retain(|(zxid, _)| *zxid > to);
-    // One more log remains, so that recovery notices a gap before it.
-    let logs = copy
-        .list_logs()?
-        .into_iter()
-        .filter(|it| it.0 > next)
-        .skip(1);
-    for (_, path) in snapshots.into_iter().chain(logs) {
-        fs::remove_file(&path).map_err(file_error(&path))?;
-    }
-    // Recovery applies the transactions up to the snapshot in the metadata, and does not keep them.
-    if let Some(metadata) = metadata::read(copy)? {
-        let mut metadata = metadata.for_backup();
-        let last_log = all.logs.iter().rfind(|it| it.0 <= to && !is_fuzzy);
-        metadata.snapshot = last_log.map_or(Zxid::ZERO, |it| Zxid(it.0.0.saturating_sub(1)));
-        let files = copy.metadata().map(|path| (path, metadata.encode()));
-        Disk::default().overwrite_and_flush(&files, None)?;
-    }
-    let found = examine(copy, &ZooKeeperCodec::default())?;
-    if found.storage.history.last_zxid() < next {
-        found.check(copy, OnCorruption::Fail)?;
-    }
-    Ok(found.storage.history)
 }

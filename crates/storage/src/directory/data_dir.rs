@@ -1,6 +1,6 @@
 //! Opens a data directory for a server, or moves its content aside.
 
-use crate::directory::layout::Layout;
+use crate::directory::layout::{ASIDE, Layout};
 use crate::directory::pairing;
 use crate::disk::files;
 use crate::disk::space::{SpaceMonitor, Usage};
@@ -129,15 +129,6 @@ impl<P: Payload, C: Codec<P>> DataDir<P, C> {
         self.end.take()
     }
 
-    /// Frees the memory of the recovered snapshot, unless the history is corrupt. `outline` returns
-    /// the state that takes its place, which the codec must refuse to write.
-    pub fn unload(&mut self, outline: impl FnOnce(&P::Snapshot) -> P::Snapshot) {
-        if self.storage().corruption.is_none() {
-            (self.end, self.rebuilt) = (None, None);
-            self.store.unload(outline);
-        }
-    }
-
     /// Returns the recovered protocol state.
     pub fn storage(&self) -> &Storage<P> {
         self.store.saved()
@@ -187,6 +178,7 @@ impl Layout {
             moved.push((dir, to));
         }
         MetadataFile::create(self, &disk, Metadata::wiped())?;
+        disk.remove(&self.restore_marker())?;
         Ok(moved)
     }
 
@@ -233,7 +225,7 @@ impl Layout {
     }
 
     /// Returns the lowest number that no directory that was moved aside has.
-    fn free_aside_number(&self) -> u32 {
+    pub(crate) fn free_aside_number(&self) -> u32 {
         let dirs = self.dirs();
         let free = |number: &u32| dirs.iter().all(|dir| !aside_path(dir, *number).exists());
         (1..).find(free).unwrap_or_default()
@@ -241,6 +233,6 @@ impl Layout {
 }
 
 /// Returns the name that `dir` gets when it is moved aside.
-fn aside_path(dir: &Path, number: u32) -> PathBuf {
-    dir.with_file_name(format!("version-2.aside-{number}"))
+pub(crate) fn aside_path(dir: &Path, number: u32) -> PathBuf {
+    dir.with_file_name(format!("{ASIDE}{number}"))
 }

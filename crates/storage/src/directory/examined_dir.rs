@@ -41,6 +41,7 @@ impl<P: Payload, C: Codec<P>> ExaminedDir<P, C> {
     /// Fails if another process uses them, or if their files contradict each other.
     pub fn read(layout: Layout, codec: C) -> Result<Self, StorageError> {
         layout.ensure_unused()?;
+        layout.ensure_no_restore()?;
         let listing = list(&layout);
         let mut content = None;
         let history = if !layout.snapshots().is_dir() {

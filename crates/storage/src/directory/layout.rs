@@ -1,6 +1,7 @@
 //! The names of the files in a data directory, and the directory locks.
 
 use crate::disk::files::{self, in_memory};
+use crate::disk::space::file_bytes;
 use crate::error::StorageError;
 use keepright_types::Zxid;
 use keepright_types::storage::{Compression, Purge, Retention, Settings};
@@ -14,6 +15,9 @@ pub(crate) const LOCK_FILE: &str = "keepright.lock";
 pub(crate) const METADATA: &str = "keepright.meta";
 /// The copy of the metadata next to the logs.
 pub(crate) const LOG_METADATA: &str = "keepright.logmeta";
+
+/// The start of the name of a directory that was moved aside. A number follows.
+pub(crate) const ASIDE: &str = "version-2.aside-";
 
 /// The location of a server's files, and the settings for writing and purging them.
 #[derive(Clone, Debug)]
@@ -151,6 +155,47 @@ impl Layout {
     /// [fetched](crate::recovery::fetched).
     pub(crate) fn fetched(&self) -> PathBuf {
         self.logs().join("keepright.fetched")
+    }
+
+    /// Returns the path of the file that exists while a restore replaces the data.
+    pub(crate) fn restore_marker(&self) -> PathBuf {
+        self.data_dir.join("keepright.unfinished-restore")
+    }
+
+    /// Fails if a restore has started to replace the data, and has not finished.
+    pub(crate) fn ensure_no_restore(&self) -> Result<(), StorageError> {
+        if files::exists(&self.restore_marker()) {
+            let dir = self.data_dir.clone();
+            return Err(StorageError::UnfinishedRestore { dir });
+        }
+        Ok(())
+    }
+
+    /// Returns whether a tool may load the tree of this directory without endangering a server that
+    /// shares its memory. At most half of the memory may be in use afterwards.
+    pub fn tree_fits_in_memory(&self) -> bool {
+        /// The size up to which any tool loads a tree.
+        const SMALL_BYTES: u64 = 4 << 20;
+        /// The assumed ratio of a compressed snapshot.
+        const COMPRESSION: u64 = 8;
+        let newest = self.list_snapshots().ok().and_then(|mut it| it.pop());
+        let (zxid, snapshot) = newest.map_or((Zxid::ZERO, 0), |(zxid, path)| {
+            let is_plain = file_name(&path) == format!("snapshot.{:x}", zxid.0);
+            let ratio = if is_plain { 1 } else { COMPRESSION };
+            (zxid, ratio * path.metadata().map_or(0, |it| it.len()))
+        });
+        let logs = self.list_logs().unwrap_or_default();
+        let first = logs.iter().rposition(|it| it.0 <= zxid).unwrap_or(0);
+        let logs = logs[first..].iter().map(|it| file_bytes(&it.1));
+        let needed = (snapshot + logs.sum::<u64>()) / 2 * 3;
+        let fits = |(limit, used): (u64, u64)| used.saturating_add(needed) <= limit / 2;
+        needed <= SMALL_BYTES || keepright_platform::memory::measure().is_none_or(fits)
+    }
+
+    /// Returns whether a running server uses this directory, and a second tree does not
+    /// [fit](Self::tree_fits_in_memory).
+    pub fn is_too_large_beside_server(&self) -> bool {
+        is_locked(&self.data_dir) && !self.tree_fits_in_memory()
     }
 
     /// Takes the lock of each directory. The locks are released when the files are dropped.

@@ -10,7 +10,7 @@
 //!
 //! Spec: `spec/service/admission.md`.
 
-use crate::directory::layout::Layout;
+use crate::directory::layout::{ASIDE, Layout, file_name};
 use crate::disk::files;
 use crate::retention::retired;
 use keepright_platform::fs::{FileId, allocated_bytes};
@@ -118,8 +118,12 @@ impl Usage {
             };
             // A file that was written or removed meanwhile must not count as both used and free.
             let free = free_before[index].min(free_bytes(&dirs[index]));
-            let total = free.saturating_add(used).min(max_bytes);
-            let free = total.saturating_sub(used);
+            let own = free.saturating_add(used).min(max_bytes);
+            let free = own.saturating_sub(used);
+            // Old data that was moved aside may take the part that the history would otherwise have.
+            let aside = aside_bytes(&dirs[index]).min(own / 3);
+            let total = own.saturating_add(aside).min(max_bytes);
+            let used = used.saturating_add(total - own);
             Volume { total, free, used }
         });
         Some(Self {
@@ -292,6 +296,20 @@ impl Write for GuardedFile<'_> {
     }
 }
 
+/// Returns the space of the directories that a restore or a reset has moved aside from `dir`.
+fn aside_bytes(dir: &Path) -> u64 {
+    let beside = dir.parent().and_then(|it| it.read_dir().ok());
+    let paths = beside.into_iter().flatten().flatten().map(|it| it.path());
+    let aside = paths.filter(|it| file_name(it).starts_with(ASIDE));
+    aside.map(|it| dir_bytes(&it)).sum()
+}
+
+/// Returns the space that the files of a directory take.
+pub(crate) fn dir_bytes(dir: &Path) -> u64 {
+    let paths = files::list(dir).unwrap_or_default();
+    paths.iter().map(|it| file_bytes(it)).sum()
+}
+
 /// Returns the space that a file takes. ZooKeeper's logs are sparse, so they take less than their
 /// length.
 pub(crate) fn file_bytes(path: &Path) -> u64 {
@@ -299,7 +317,7 @@ pub(crate) fn file_bytes(path: &Path) -> u64 {
 }
 
 /// Returns the free space of a volume, or `u64::MAX` if its file system does not report a size.
-fn free_bytes(dir: &Path) -> u64 {
+pub(crate) fn free_bytes(dir: &Path) -> u64 {
     keepright_platform::fs::free_bytes(dir).unwrap_or(u64::MAX)
 }
 

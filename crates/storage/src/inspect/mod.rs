@@ -8,6 +8,7 @@
 pub mod dump;
 pub(crate) mod zookeeper_verdict;
 
+use crate::backup::completeness::{Outline, outline};
 use crate::directory::layout::{Layout, is_locked};
 use crate::directory::pairing;
 use crate::disk::space::Usage;
@@ -63,7 +64,7 @@ pub struct Report {
     pub in_use: bool,
     /// A description of the state that a server would recover, or the error that would stop it.
     pub start: Result<String, StorageError>,
-    /// The [logical size](Tree::logical_size) of that state, or 0 after an error.
+    /// The [logical size](Tree::logical_size) of that state, or 0 if it was not loaded.
     pub logical_size: u64,
 }
 
@@ -152,6 +153,7 @@ const MAX_ATTEMPTS_IN_USE: usize = 5;
 /// Returns the error that would prevent the start.
 pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, StorageError> {
     let attempt = || {
+        layout.ensure_no_restore()?;
         pairing::examine(layout)?;
         let found = examine_complete::<ZooKeeper, _>(layout, codec)?;
         Ok(Trial {
@@ -185,6 +187,7 @@ pub fn space(layout: &Layout, max_bytes: u64) -> Option<DiskSpace> {
 /// Fails if a directory cannot be listed.
 pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
     let in_use = is_locked(&layout.data_dir) || is_locked(&layout.log_dir);
+    let loads_trees = !layout.is_too_large_beside_server();
     let mut findings = Vec::new();
     let mut found = |file: PathBuf, state: FileState, zookeeper| {
         // A running server shrinks old files before it removes them, so they can look corrupt.
@@ -197,14 +200,14 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
         }
     };
     for (zxid, file) in layout.list_snapshots()? {
-        let (state, tree) = snapshot_state(zxid, &file);
-        let verdict = zookeeper_verdict::of_snapshot(&file, tree.as_ref());
-        found(file, state, Some(verdict));
+        let (state, tree) = snapshot_state(zxid, &file, loads_trees);
+        let verdict = loads_trees.then(|| zookeeper_verdict::of_snapshot(&file, tree.as_ref()));
+        found(file, state, verdict);
     }
     if layout.incoming().exists() {
         let file = layout.incoming();
         let marker = pending_replacement(layout).ok().flatten();
-        let state = snapshot_state(marker.map_or(Zxid::ZERO, |it| it.zxid), &file).0;
+        let state = snapshot_state(marker.map_or(Zxid::ZERO, |it| it.zxid), &file, loads_trees).0;
         found(file, state, None);
     }
     let bounds = metadata::log_bounds(layout);
@@ -275,6 +278,7 @@ pub fn fsck(layout: &Layout) -> Result<Report, StorageError> {
             found(file, FileState::Repairable(leftover.to_owned()), None);
         }
     }
+    let start = if loads_trees { start } else { start_unloaded };
     let attempt = || start(layout);
     let attempts = if in_use { MAX_ATTEMPTS_IN_USE } else { 1 };
     let start = (1..attempts).fold(attempt(), |start, _| start.or_else(|_| attempt()));
@@ -327,9 +331,15 @@ const RESYNC_OR_RESTORE_HINT: &str = "if the other servers are healthy, move thi
 const REPAIR_HINT: &str = "leave the file in place, because its intact parts may be needed. A running \
     server replaces it. The last line shows whether transactions are missing";
 
-fn snapshot_state(zxid: Zxid, file: &Path) -> (FileState, Option<Tree>) {
-    match snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, file) {
-        Ok(tree) => (FileState::Valid(content(&tree)), Some(tree)),
+fn snapshot_state(zxid: Zxid, file: &Path, loads_tree: bool) -> (FileState, Option<Tree>) {
+    let read = if loads_tree {
+        snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, file).map(Some)
+    } else {
+        snapshots::read(&Outline, zxid, file).map(|()| None)
+    };
+    match read {
+        Ok(Some(tree)) => (FileState::Valid(content(&tree)), Some(tree)),
+        Ok(None) => (FileState::Valid("its checksums match".to_owned()), None),
         Err(problem) => (corrupt(None, problem, REPAIR_HINT), None),
     }
 }
@@ -400,8 +410,19 @@ fn corrupt(offset: Option<u64>, problem: impl ToString, hint: &str) -> FileState
     }
 }
 
+/// Describes the history that recovery would find, without loading a tree.
+fn start_unloaded(layout: &Layout) -> Result<(String, u64), StorageError> {
+    let text = format!(
+        "history up to zxid {:#x}; the digests were not checked, because the tree does not fit in \
+         the memory beside the running server",
+        outline(layout)?.history.last_zxid().0
+    );
+    Ok((text, 0))
+}
+
 /// Describes the state that recovery would find.
 fn start(layout: &Layout) -> Result<(String, u64), StorageError> {
+    layout.ensure_no_restore()?;
     pairing::examine(layout)?;
     let found = examine_complete::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
     let history = &found.storage.history;

@@ -68,6 +68,8 @@ pub(crate) struct Store<P: Payload, C> {
     pub(crate) committed: Arc<AtomicU64>,
     /// The names of the corrupt files that recovery has found. A repair keeps them aside.
     pub(crate) corrupt: Vec<String>,
+    /// A durable file with the snapshot of the next replacement. Only a restore has one.
+    pub(crate) prepared_snapshot: Option<std::path::PathBuf>,
     /// The zxid of the last transaction that was appended.
     end: Zxid,
     log: Option<Segment>,
@@ -108,6 +110,7 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
             end,
             saved,
             corrupt: Vec::new(),
+            prepared_snapshot: None,
             committed: Arc::default(),
             log: None,
             has_lost_log: false,
@@ -123,16 +126,6 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     pub(crate) fn saved(&self) -> &Storage<P> {
         &self.saved
-    }
-
-    /// See [`DataDir::unload`](crate::DataDir::unload).
-    pub(crate) fn unload(&mut self, outline: impl FnOnce(&P::Snapshot) -> P::Snapshot) {
-        let history = &mut self.saved.history;
-        let snapshot = Snapshot {
-            zxid: history.snapshot().zxid,
-            state: outline(&history.snapshot().state),
-        };
-        history.compact(snapshot, usize::MAX, Zxid::ZERO);
     }
 
     /// Returns the values that determine the store's future behavior, so that the model checker can
@@ -494,7 +487,11 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
 
     fn stage_snapshot(&self, snapshot: &Snapshot<P::Snapshot>) -> Result<(), StorageError> {
         let incoming = self.layout.incoming();
-        snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
+        // A rename fails if the directory is a volume of its own.
+        let prepared = self.prepared_snapshot.as_ref();
+        if prepared.is_none_or(|it| self.disk.rename(it, &incoming).is_err()) {
+            snapshots::write(&self.layout, &self.codec, &self.disk, snapshot, &incoming)?;
+        }
         // This file is about to become the only copy of the history.
         snapshots::verify(&self.codec, snapshot.zxid, &incoming)
     }

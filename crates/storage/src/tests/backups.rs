@@ -3,6 +3,8 @@
 use super::zookeeper_files::{create, directory, log};
 use super::*;
 use crate::backup::{self, BackupError, RestorePoint};
+use crate::directory::layout::file_name;
+use crate::disk::files;
 use keepright_wire::jute;
 use keepright_wire::znode::Tree;
 
@@ -80,7 +82,7 @@ fn every_kind_of_backup_fails_if_the_latest_state_is_lost() {
         let succeeded = [
             backup::backup(&layout, &file).is_ok() || file.exists(),
             backup::backup_to_stream(&layout, &mut io::sink()).is_ok(),
-            backup::send(&layout, &mut io::sink()).is_ok(),
+            backup::send(&layout, Zxid::ZERO, &mut io::sink()).is_ok(),
         ];
         assert_eq!(succeeded, [false; 3], "{corruption:?} {names:?}");
     };
@@ -106,7 +108,7 @@ fn backup_reports_only_the_states_that_it_can_restore() {
             let mut local = Vec::new();
             let range = backup::backup_to_stream(&layout, &mut local).unwrap();
             let mut sent = Vec::new();
-            backup::send(&layout, &mut sent).unwrap();
+            backup::send(&layout, Zxid::ZERO, &mut sent).unwrap();
             let received = backup::receive(&mut &*sent, Path::new("-"), scratch().path()).unwrap();
             for (archive, range) in [(local, range), (sent, received.range)] {
                 assert_eq!(
@@ -145,7 +147,7 @@ fn corruption_during_the_copy_leaves_an_archive_that_cannot_be_restored() {
             let (_dir, layout) = busy_server();
             let mut out = Interrupted(Some(|| corruption.apply(&layout, name)), Vec::new());
             assert!(
-                backup::send(&layout, &mut out).is_err(),
+                backup::send(&layout, Zxid::ZERO, &mut out).is_err(),
                 "{corruption:?} {name}"
             );
             assert!(restored(&out.1, None).is_err(), "{corruption:?} {name}");
@@ -159,7 +161,7 @@ fn restore_rejects_a_valid_archive_with_other_data_than_was_backed_up() {
     let mut local = Vec::new();
     backup::backup_to_stream(&layout, &mut local).unwrap();
     let mut sent = Vec::new();
-    backup::send(&layout, &mut sent).unwrap();
+    backup::send(&layout, Zxid::ZERO, &mut sent).unwrap();
     let dir = scratch();
     let mut downloaded = Vec::new();
     let received = backup::receive(&mut &*sent, Path::new("-"), dir.path());
@@ -199,7 +201,7 @@ fn only_a_running_server_omits_transactions_that_are_not_known_to_be_committed()
         edit(&layout, |it| it.committed = Zxid(committed));
         let _locks = is_running.then(|| layout.lock().unwrap());
         let mut sent = Vec::new();
-        backup::send(&layout, &mut sent).unwrap();
+        backup::send(&layout, Zxid::ZERO, &mut sent).unwrap();
         let download = scratch();
         let received = backup::receive(&mut &sent[..], dir.path(), download.path()).unwrap();
         assert_eq!(received.range.is_committed, committed == last);
@@ -214,4 +216,82 @@ fn only_a_running_server_omits_transactions_that_are_not_known_to_be_committed()
         );
         assert_eq!(restored.unwrap().last, Zxid(last));
     }
+}
+
+#[test]
+fn server_does_not_send_a_backup_that_ends_before_a_known_commit() {
+    let (_dir, layout) = busy_server();
+    let send = |zxid| backup::send(&layout, Zxid(zxid), &mut io::sink());
+    assert!(send(LAST).is_ok());
+    assert!(matches!(send(LAST + 1), Err(BackupError::Stale(_))));
+}
+
+/// Returns a plain archive of the files of [`busy_server`]. `change` can edit the header of each
+/// one, and returns its name.
+fn archive_with(change: impl Fn(&str, &mut tar::Header) -> String) -> Vec<u8> {
+    let (_dir, layout) = busy_server();
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut paths = files::list(&layout.snapshots()).unwrap();
+    paths.sort();
+    for path in paths {
+        let bytes = fs::read(&path).unwrap();
+        let mut header = tar::Header::new_gnu();
+        header.set_size(bytes.len() as u64);
+        let name = change(&file_name(&path), &mut header);
+        archive.append_data(&mut header, name, &bytes[..]).unwrap();
+    }
+    archive.into_inner().unwrap()
+}
+
+#[test]
+fn restore_fails_for_each_entry_with_data_that_it_cannot_read() {
+    let with_kind = |kind| {
+        archive_with(|name, header| {
+            if name == "log.7" {
+                header.set_entry_type(kind);
+            }
+            name.to_owned()
+        })
+    };
+    let without_logs = |name: &str, _: &mut _| name.replace("log.", "other.");
+    for (archive, problem) in [
+        (with_kind(tar::EntryType::Link), "hard link"),
+        (with_kind(tar::EntryType::Symlink), "--dereference"),
+        (
+            archive_with(|it, _| it.replace("log.7", "log.7.gz")),
+            "log.7.gz",
+        ),
+        (archive_with(without_logs), "--to 0x6"),
+    ] {
+        let error = restored(&archive, None).unwrap_err().to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+    let snapshot = restored(&archive_with(without_logs), Some(Zxid(6)));
+    assert_eq!(snapshot.unwrap(), 6);
+}
+
+#[test]
+fn restore_fails_for_an_archive_that_is_cut_anywhere() {
+    let archive = archive_with(|name, _| name.to_owned());
+    assert_eq!(restored(&archive, None).unwrap(), LAST);
+    for length in (0..archive.len() - 512).step_by(256) {
+        assert!(restored(&archive[..length], None).is_err(), "{length}");
+    }
+}
+
+#[test]
+fn restore_reads_concatenated_archives_and_padded_gzip_members() {
+    let part = |is_logs: bool| {
+        let archive = archive_with(|name, _| {
+            let is_kept = name.starts_with("log.") == is_logs;
+            if is_kept { name } else { "keepright.lock" }.to_owned()
+        });
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        encoder.write_all(&archive).unwrap();
+        [encoder.finish().unwrap(), vec![0; 100]].concat()
+    };
+    assert_eq!(
+        restored(&[part(false), part(true)].concat(), None).unwrap(),
+        LAST
+    );
 }

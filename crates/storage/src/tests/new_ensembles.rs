@@ -2,10 +2,10 @@
 
 use super::{layout, scratch};
 use crate::backup::new_ensemble::{ForcedEnsemble, MAX_FIRST_EPOCH, default_epoch, derive};
-use crate::backup::{BackupError, RestorePoint, backup_to_stream, restore};
+use crate::backup::{BackupError, Restoration, RestorePoint, backup_to_stream, restore};
 use crate::disk::Disk;
 use crate::testing::{Fault, Faults, Plan};
-use crate::{DataDir, Layout, ZooKeeperCodec};
+use crate::{DataDir, ExaminedDir, Layout, StorageError, ZooKeeperCodec};
 use keepright_service::ZooKeeper;
 use keepright_service::sessions::secret::{self, Secret};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
@@ -170,6 +170,64 @@ fn forcing_keeps_the_old_data_and_can_be_interrupted_at_any_call() {
         assert_eq!(*open(&layout).storage(), old, "call {call}");
         if !faults.is_hit() {
             return assert!(call > 10 && result.is_ok());
+        }
+    }
+}
+
+#[test]
+fn restore_can_be_interrupted_at_any_call_and_repeated() {
+    let source = scratch();
+    let mut archive = Vec::new();
+    let backed_up = fill(&layout(&source));
+    backup_to_stream(&layout(&source), &mut archive).unwrap();
+    let point = RestorePoint::default();
+    let start = |layout: &Layout| {
+        let examined = ExaminedDir::read(layout.clone(), ZooKeeperCodec::default())?;
+        Ok::<_, StorageError>(examined.open()?.storage().clone())
+    };
+    for (has_data, from_itself) in [(true, false), (true, true), (false, false)] {
+        let prepare = |layout: &Layout| {
+            if from_itself {
+                return Restoration::of_directory(&layout.data_dir, layout, point);
+            }
+            Restoration::of_archive(&mut &archive[..], Path::new("-"), layout, point)
+        };
+        for call in 0.. {
+            let dir = scratch();
+            let layout = layout(&dir);
+            let old = has_data.then(|| fill(&layout));
+            let old = old.unwrap_or_default().history;
+            let mut restoration = prepare(&layout).unwrap();
+            let faults = Arc::new(Faults::new(dir.path(), Plan::Last(call, Fault::Fails)));
+            restoration.switch.disk.faults = Some(Arc::clone(&faults));
+            let result = restoration.commit();
+            match start(&layout) {
+                Ok(found) if found.history == old && result.is_err() => {}
+                // The source is gone, because the restore has completed.
+                Ok(found) if from_itself => {
+                    assert_is_detached(&found, &backed_up);
+                    if faults.is_hit() {
+                        continue;
+                    }
+                    break;
+                }
+                Ok(found) => assert_is_detached(&found, &backed_up),
+                Err(StorageError::UnfinishedRestore { .. }) => {}
+                Err(error) => panic!("call {call}: {error}"),
+            }
+            prepare(&layout).unwrap().commit().unwrap();
+            assert_is_detached(&start(&layout).unwrap(), &backed_up);
+            if has_data {
+                for dir in layout.dirs() {
+                    std::fs::remove_dir_all(&dir).unwrap();
+                    std::fs::rename(dir.with_file_name("version-2.aside-1"), dir).unwrap();
+                }
+                assert_eq!(start(&layout).unwrap().history, old, "call {call}");
+            }
+            if !faults.is_hit() {
+                assert!(call > 10 && result.is_ok());
+                break;
+            }
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Encodes and decodes the messages that a server sends to a client.
 //!
 //! The encoders add the length prefix. The decoders, which clients and tests use, take a message
-//! without it. Except for SASL, an error reply has no body, because clients expect the next reply
-//! directly after its header.
+//! without it. Except for SASL and a refused multi, an error reply has no body, because clients
+//! expect the next reply directly after its header.
 //!
 //! Spec: `spec/service/service.md`.
 
@@ -78,6 +78,20 @@ pub fn append_sasl_failure(bytes: &mut Vec<u8>, xid: i32, error: ErrorCode) {
     });
 }
 
+/// Appends the reply to a multi with `error` in its header, followed by its `results`. Some clients
+/// ignore the results, and the C client needs them in spite of the header.
+pub fn append_multi_failure(
+    bytes: &mut Vec<u8>,
+    (xid, zxid): (i32, Zxid),
+    error: ErrorCode,
+    results: &[MultiResult],
+) {
+    Writer::append_message(bytes, |writer| {
+        let writer = writer.i32(xid).zxid(zxid).error(Some(error));
+        results.iter().fold(writer, encode_result).end_multi();
+    });
+}
+
 /// Encodes [`Response::Children`] from borrowed names, or [`Response::ChildrenAndStat`] if `stat`
 /// is given. `size` is the expected size of the message in bytes.
 pub fn encode_children<'a>(
@@ -92,6 +106,41 @@ pub fn encode_children<'a>(
         writer.stat(&stat);
     }
     writer.into_message()
+}
+
+/// Returns the length of the message of [`encode_children`], and its parts of about `part_bytes`.
+/// `names` must have `count` items, which take `name_bytes` with their length prefixes.
+pub fn encode_children_in_parts<'a>(
+    (xid, zxid): (i32, Zxid),
+    names: impl Iterator<Item = &'a [u8]>,
+    (count, name_bytes): (usize, usize),
+    stat: Option<Stat>,
+    part_bytes: usize,
+) -> (usize, impl Iterator<Item = Vec<u8>>) {
+    let mut tail = Writer::new();
+    if let Some(stat) = stat {
+        tail.stat(&stat);
+    }
+    let mut header = Writer::new();
+    header.i32(xid).zxid(zxid).error(None).length(count);
+    let length = header.as_bytes().len() + name_bytes + tail.as_bytes().len();
+    let mut prefix = Writer::new();
+    prefix.length(length);
+    let head = [prefix.as_bytes(), header.as_bytes()].concat();
+    let mut names = names.peekable();
+    let body = std::iter::from_fn(move || {
+        names.peek()?;
+        let mut part = Writer::new();
+        while part.as_bytes().len() < part_bytes
+            && let Some(name) = names.next()
+        {
+            part.buffer(name);
+        }
+        Some(part.into_bytes())
+    });
+    let tail = Some(tail.into_bytes()).filter(|it| !it.is_empty());
+    let parts = std::iter::once(head).chain(body).chain(tail);
+    (prefix.as_bytes().len() + length, parts)
 }
 
 fn encode_response<'w>(response: &Response, writer: &'w mut Writer) -> &'w mut Writer {

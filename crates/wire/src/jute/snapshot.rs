@@ -131,12 +131,8 @@ pub enum SnapshotError {
 ///
 /// # Errors
 /// Returns any error from writing to or flushing `out`. Fails with an error that contains a
-/// [`crate::znode::CorruptZnode`] if a znode has changed in memory, and for an
-/// [outline](Tree::outline).
+/// [`crate::znode::CorruptZnode`] if a znode has changed in memory.
 pub fn write_snapshot(tree: &Tree, with_digest: bool, out: impl Write) -> io::Result<()> {
-    if tree.is_outline() {
-        return Err(io::Error::other("the tree is not in memory"));
-    }
     let mut stream = Output::new(out);
     stream.sessions(tree.sessions().iter().map(|(id, ms)| (*id, *ms)))?;
 

@@ -11,8 +11,6 @@ use super::Acl;
 pub(super) const ZNODE_BYTES: u64 = 96;
 /// The additional size of a znode that has children.
 pub(super) const CHILD_LIST_BYTES: u64 = 192;
-/// The part of that size which stores the path of the parent.
-pub(super) const KEY_BYTES: u64 = 96;
 /// The size of an entry in an index, without its key.
 const INDEX_ENTRY_BYTES: u64 = 128;
 /// The size of an ACL entry without its scheme and id.

@@ -38,28 +38,6 @@ impl Tree {
     }
 }
 
-impl Tree {
-    /// Returns a tree with only the root and `/zookeeper`, which describes the ensemble.
-    ///
-    /// It takes the place of this tree in a server that needs its memory to receive another one. It
-    /// must not be changed, served, stored or sent.
-    #[must_use]
-    pub fn outline(&self) -> Self {
-        let mut builder = TreeBuilder::new(self.last_zxid);
-        let is_kept = |path: &str| matches!(path.split('/').nth(1), Some("" | "zookeeper"));
-        let mut kept = self.walk().filter(|(path, _)| is_kept(path));
-        let added = kept.try_for_each(|(path, node)| builder.node(&path, node));
-        let mut outline = added.and_then(|()| builder.finish()).unwrap_or_default();
-        outline.is_outline = true;
-        outline
-    }
-
-    /// Returns whether this tree is an [outline](Self::outline).
-    pub fn is_outline(&self) -> bool {
-        self.is_outline
-    }
-}
-
 impl TreeBuilder {
     /// Adds a znode from another server.
     ///

@@ -43,8 +43,6 @@ pub struct Tree {
     pub(super) acls_size: u64,
     /// The digest of all znodes; see [`crate::znode::digest`].
     digest: u64,
-    /// Whether this is only the [outline](Self::outline) of a tree.
-    pub(super) is_outline: bool,
 }
 
 /// An interned ACL and the number of znodes that use it.
@@ -221,12 +219,6 @@ impl Tree {
         self.data_size + znodes + child_lists + self.owned_size + self.acls_size
     }
 
-    /// Returns an estimate of the memory that [`allocated_bytes`](super::allocated_bytes) omits. The
-    /// versions of a tree share nearly all of it.
-    pub fn index_bytes(&self) -> u64 {
-        self.nodes.child_list_count() as u64 * size::KEY_BYTES + self.owned_size + self.acls_size
-    }
-
     /// Returns the digest of the znodes, as ZooKeeper computes it.
     pub fn digest(&self) -> u64 {
         self.digest
@@ -319,7 +311,6 @@ impl Tree {
             owned_size: 0,
             acls_size: 0,
             digest: 0,
-            is_outline: false,
         }
     }
 

@@ -107,7 +107,7 @@ pub fn caller(session: SessionId, is_privileged: bool) -> Caller {
 
 /// Returns whether a leader has rejected a request because the ensemble is full.
 pub fn is_rejected(txn: &Txn) -> bool {
-    let full = Some(ErrorCode::OperationTimeout);
+    let full = Some(ErrorCode::SystemError);
     match &txn.body {
         TxnBody::FailedMulti(errors) => errors.contains(&full),
         body => *body == TxnBody::Error(full),

@@ -21,8 +21,6 @@ use std::time::Duration;
 
 /// The znode whose creation ends a run.
 const LAST_PATH: &str = "/last";
-/// A logical size below the reserve of every run with a lock.
-const UNRESERVED_BYTES: u64 = 480 << 10;
 /// The time that each phase may take after the ensemble has recovered from the faults.
 const PHASE_LIMIT: Duration = Duration::from_secs(120);
 
@@ -40,7 +38,8 @@ impl World<'_> {
         let is_low = hardware.low_at <= self.now && !has_space_again;
         let resources = Resources {
             memory_bytes: Some(hardware.memory_bytes),
-            is_memory_short: !self.setup.runs_servers && hardware.is_short(self.now),
+            data_bytes: None,
+            pressure: hardware.pressure(self.now),
             disk: Some(DiskSpace {
                 is_log_space_low: is_low,
                 needs_snapshot: is_low && index.is_multiple_of(2),
@@ -53,11 +52,10 @@ impl World<'_> {
         if !self.setup.runs_servers {
             return self.step(index, Input::Resources(resources));
         }
-        let events = resources
-            .disk
-            .map(Event::DiskSpace)
-            .into_iter()
-            .chain([Event::MemoryLimit(hardware.memory_bytes)]);
+        let events = resources.disk.map(Event::DiskSpace).into_iter().chain([
+            Event::MemoryLimit(hardware.memory_bytes),
+            Event::MemoryPressure(resources.pressure),
+        ]);
         self.iterate(index, |server| {
             events.for_each(|it| server.event_loop.on_event(it))
         });
@@ -100,13 +98,9 @@ impl World<'_> {
         let attempts = self.users.iter_mut();
         let attempts = Vec::from_iter(attempts.flat_map(|it| it.client.lock_attempts.drain(..)));
         for (zxid, error) in attempts {
-            let Some(tree) = self.oracle.tree(zxid) else {
-                continue;
-            };
-            // A subtree that was created within the reserve has no share of its own.
-            let at_creation = tree.node(LOCKS).and_then(|it| self.oracle.tree(it.czxid));
-            let has_share = at_creation.is_some_and(|it| it.logical_size() < UNRESERVED_BYTES);
-            if error == Some(REFUSED) && has_share {
+            // The parent of a lock is persistent, so a runaway client can keep it from being created.
+            let has_parent = self.oracle.tree(zxid).is_some_and(|it| it.contains(LOCKS));
+            if error == Some(REFUSED) && has_parent {
                 let problem = format!("the leader has refused a lock at {zxid}");
                 self.fail(Promise::Capacity.violation(problem));
             } else if error.is_none() && self.oracle.last_rejection + millis(1000) > self.now {

@@ -13,6 +13,8 @@ const SKEWS_MS: [i64; 3] = [3000, 3_600_000, 30 * 86_400_000];
 
 /// The interval at which the operator checks whether an old copy may be restored.
 const RESTORE_RETRY: Duration = Duration::from_millis(70);
+/// One in this many faults follows a backup of its server.
+const FAULTS_PER_BACKUP: u64 = 8;
 
 impl World<'_> {
     /// Releases some of the faults that wait for an event, which has occurred on a machine.
@@ -42,6 +44,11 @@ impl World<'_> {
         let mut rng = Rng::new(fault.seed);
         let drawn = rng.below(self.machines.len() as u64) as usize;
         for index in self.targets(fault.aim, drawn) {
+            // These kinds are attempted again and again.
+            let is_repeated = matches!(fault.kind, FaultKind::OldCopy | FaultKind::EmptyQuorum);
+            if fault.seed.is_multiple_of(FAULTS_PER_BACKUP) && !is_repeated {
+                self.check_live_backup(index);
+            }
             self.inject_at(index, fault, rng.clone());
         }
     }

@@ -346,7 +346,7 @@ fn failure(request: &Request, error: RequestError) -> anyhow::Error {
         }
         Unimplemented => "a TTL znode requires extendedTypesEnabled=true",
         QuotaExceeded => "a quota would be exceeded",
-        OperationTimeout => "the ensemble is full; `keepright status` shows its limit",
+        SystemError => "the ensemble is full; `keepright status` shows its limit",
         _ => &error.to_string(),
     };
     anyhow!("cannot write {at}: {cause}")

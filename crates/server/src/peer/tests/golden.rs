@@ -374,7 +374,7 @@ fn messages() -> Vec<PeerMsg> {
             data_bytes: 5,
             sessions: 6,
             has_log_space: true,
-            is_memory_short: false,
+            pressure: Default::default(),
         }),
         PeerMsg::LeaderAddress {
             shown: client_address("0.0.0.0"),

@@ -132,6 +132,7 @@ mod tests {
         let active = [(one, Some(Zxid::new(Epoch(2), 1))), (two, None)];
         let quorum = QuorumStatus {
             capacities: Default::default(),
+            synced_round: 0,
             logical_size: 0,
             watch_bytes: 0,
             sessions: 0,

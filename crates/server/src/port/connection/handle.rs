@@ -66,6 +66,9 @@ pub(crate) struct Handle {
     pub(crate) identities: Mutex<znode::Identities>,
     /// Whether a SASL request has failed. It is then the last request of the connection.
     pub(crate) has_failed_sasl: AtomicBool,
+    /// Whether the client has asked for the features of ClickHouse Keeper. It then ends its session
+    /// if the header of a multi has an error (`spec/service/refusals.md`).
+    pub(crate) is_clickhouse: AtomicBool,
     outbox: Mutex<Outbox>,
     /// Notified when the queued events have been discarded.
     pub(crate) flooded: Notify,
@@ -118,6 +121,7 @@ impl Handle {
             stats: Mutex::default(),
             identities: Mutex::default(),
             has_failed_sasl: AtomicBool::new(false),
+            is_clickhouse: AtomicBool::new(false),
             outbox: Mutex::new(Outbox {
                 events: EventQueue::new(event_memory),
                 ..Outbox::default()

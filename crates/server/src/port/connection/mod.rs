@@ -36,8 +36,10 @@ use bytes::{Buf, BytesMut};
 use keepright_security::tls;
 use keepright_service::{ClientInput, LongRead};
 use keepright_wire::jute;
+use keepright_wire::jute::Reply;
 use keepright_wire::jute::{ConnectRequest, Request, Response};
 use keepright_wire::znode::{AuthId, Identities, SessionId};
+use list_cache::Built;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -74,6 +76,8 @@ const MAX_BATCH_REQUESTS: usize = 128;
 const YIELD_AFTER_BYTES: usize = 16 << 10;
 /// The size up to which a connection copies a cached list on its own thread.
 const MAX_COPY_BYTES: usize = 256 << 10;
+/// The size of the parts in which a very long list is encoded.
+const LIST_PART_BYTES: usize = 64 << 10;
 /// A connection whose events take more memory than this takes turns with others to write them.
 const MANY_EVENTS_BYTES: usize = 16 << 10;
 /// The minimum size of such a turn.
@@ -495,6 +499,9 @@ impl Connection<'_> {
         let (xid, request) = jute::decode_request_in(self.port.config.dialect(), message)
             .map_err(|error| invalid(format!("malformed request: {error}")))?;
         let is_sasl = matches!(request, Request::Sasl { .. });
+        if matches!(&request, Request::GetData { path, .. } if path.starts_with("/keeper/")) {
+            self.handle.is_clickhouse.store(true, Relaxed);
+        }
         let (auth_ids, result) = match authenticator.admit(request) {
             Admission::Request(request) => return Ok(ClientInput::Request { xid, request }),
             Admission::Authentication { auth_ids, result } => (auth_ids, result),
@@ -548,48 +555,96 @@ impl Connection<'_> {
     async fn write(&self, mut writer: impl AsyncWrite + Unpin) -> io::Result<()> {
         let mut credit = 0;
         loop {
-            // A deferred response keeps its reservation until it is written.
-            let _reservation;
-            let bytes = match self.handle.take() {
-                WriterAction::Write(bytes) => bytes,
+            match self.handle.take() {
+                WriterAction::Write(bytes) => {
+                    self.write_all(&mut writer, &bytes, &mut credit).await?;
+                }
                 WriterAction::Make(read) => {
-                    let size = read.size().min(self.port.config.throttling.response_bytes) as u32;
-                    // The semaphore is never closed.
-                    _reservation = self.port.deferred_memory.acquire_many(size).await;
-                    let bytes = Box::pin(self.build_deferred(read)).await?;
-                    self.handle.on_built(bytes.len());
-                    bytes
+                    Box::pin(self.write_deferred(&mut writer, read, &mut credit)).await?;
                 }
                 WriterAction::Close => return writer.shutdown().await,
                 WriterAction::Wait => {
                     credit = 0;
                     self.handle.has_output.notified().await;
-                    continue;
-                }
-            };
-            let mut rest = &bytes[..];
-            loop {
-                if credit == 0 && self.handle.event_bytes() > MANY_EVENTS_BYTES {
-                    credit = self.wait_for_turn().await;
-                }
-                let renew = || self.port.request_renewal(self.handle);
-                let write = self.handle.write(&mut writer, rest, renew);
-                let (responses, events) =
-                    Box::pin(self.with_stall_timeout(write, Direction::Output)).await?;
-                credit = credit.saturating_sub(events);
-                if responses > 0 {
-                    rest = &rest[responses..];
-                    self.port.on_written(self.id, responses);
-                    self.handle.has_capacity.notify_one();
-                }
-                if rest.is_empty() {
-                    break;
                 }
             }
-            // TLS buffers encrypted data until it is flushed.
-            self.with_stall_timeout(writer.flush(), Direction::Output)
-                .await?;
         }
+    }
+
+    /// Writes responses, and the events before and among them. `credit` is the rest of the
+    /// connection's turn to write events, in bytes.
+    async fn write_all(
+        &self,
+        writer: &mut (impl AsyncWrite + Unpin),
+        mut rest: &[u8],
+        credit: &mut usize,
+    ) -> io::Result<()> {
+        loop {
+            if *credit == 0 && self.handle.event_bytes() > MANY_EVENTS_BYTES {
+                *credit = self.wait_for_turn().await;
+            }
+            let renew = || self.port.request_renewal(self.handle);
+            let write = self.handle.write(writer, rest, renew);
+            let (responses, events) =
+                Box::pin(self.with_stall_timeout(write, Direction::Output)).await?;
+            *credit = credit.saturating_sub(events);
+            if responses > 0 {
+                rest = &rest[responses..];
+                self.port.on_written(self.id, responses);
+                self.handle.has_capacity.notify_one();
+            }
+            if rest.is_empty() {
+                break;
+            }
+        }
+        // TLS buffers encrypted data until it is flushed.
+        self.with_stall_timeout(writer.flush(), Direction::Output)
+            .await
+    }
+
+    /// Builds and writes a deferred response, such as a long list of children. Unless a short copy
+    /// from the cache is enough, a blocking thread builds or measures it.
+    async fn write_deferred(
+        &self,
+        writer: &mut (impl AsyncWrite + Unpin),
+        read: Box<LongRead>,
+        credit: &mut usize,
+    ) -> io::Result<()> {
+        let port = self.port;
+        let (session, expected) = (read.session, read.size());
+        let reserved = expected.min(port.config.throttling.response_bytes) as u32;
+        // The semaphores are never closed.
+        let _reservation = port.deferred_memory.acquire_many(reserved).await;
+        let mut message = Vec::new();
+        let (built, reply) = match port.lists.append(&read, MAX_COPY_BYTES, &mut message) {
+            Some(reply) => {
+                drop(read);
+                (Built::Whole(message), reply)
+            }
+            None => {
+                let _permit = port.long_reads.acquire().await;
+                let lists = Arc::clone(&port.lists);
+                spawn_blocking(move || lists.response(read)).await?
+            }
+        };
+        let (read, measured) = match built {
+            Built::Whole(message) => {
+                self.on_built(session, &reply, expected, message.len());
+                return self.write_all(writer, &message, credit).await;
+            }
+            Built::Parts(read, measured) => (read, measured),
+        };
+        let in_parts = read.encode_children_in_parts(measured, LIST_PART_BYTES);
+        let (length, parts) = in_parts.ok_or(io::ErrorKind::InvalidData)?;
+        self.on_built(session, &reply, expected, length);
+        for part in parts {
+            self.write_all(writer, &part, credit).await?;
+            if *port.must_release.borrow() {
+                return Err(invalid("memory is short, and a long list is unfinished"));
+            }
+            yield_now().await;
+        }
+        Ok(())
     }
 
     /// Waits until the connection may write more events, and returns their size in bytes.
@@ -601,36 +656,20 @@ impl Connection<'_> {
         EVENT_TURN_BYTES.max(self.handle.event_bytes() / 64)
     }
 
-    /// Builds a deferred response, such as a long list of children. Unless a short copy from the
-    /// cache is enough, this happens on a blocking thread.
-    async fn build_deferred(&self, read: Box<LongRead>) -> io::Result<Vec<u8>> {
-        let session = read.session;
-        let expected = read.size();
+    /// Records that a deferred response has `length` bytes instead of the `expected` ones.
+    fn on_built(&self, session: SessionId, reply: &Reply, expected: usize, length: usize) {
         let port = self.port;
         let handle = self.handle;
-        let mut message = Vec::new();
-        let (message, reply) = match port.lists.append(&read, MAX_COPY_BYTES, &mut message) {
-            Some(reply) => (message, reply),
-            None => {
-                // The semaphore is never closed.
-                let _permit = port.long_reads.acquire().await;
-                let lists = Arc::clone(&port.lists);
-                spawn_blocking(move || lists.response(&read)).await?
-            }
-        };
         {
             let mut server = port.stats.lock();
             let mut stats = handle.stats.lock();
-            handle.on_reply(&mut stats, &mut server, session, &reply, Instant::now());
-            stats
-                .usage
-                .on_reply(&mut server.usage, session, &reply, message.len());
-            server.on_response_bytes(message.len());
+            handle.on_reply(&mut stats, &mut server, session, reply, Instant::now());
+            (stats.usage).on_reply(&mut server.usage, session, reply, length);
+            server.on_response_bytes(length);
         }
-        // Replace the estimated size with the real size.
-        port.scheduler.lock().on_output(self.id, 1, message.len());
+        port.scheduler.lock().on_output(self.id, 1, length);
         port.on_written(self.id, expected);
-        Ok(message)
+        handle.on_built(length);
     }
 
     /// Waits until `condition` holds. It is tested again after each response and each write.

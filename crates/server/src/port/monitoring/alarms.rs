@@ -9,7 +9,7 @@ use crate::config::Config;
 use crate::state_log::{FORCE_NEW_CLUSTER, describe_members, list};
 use keepright_client::status::{Alarm, AlarmKind};
 use keepright_security::tls::Expiry;
-use keepright_service::capacity::{ALARM_PERCENT, Resources};
+use keepright_service::capacity::{ALARM_PERCENT, MemoryPressure, Resources};
 use keepright_service::quorum::{FileRequest, QuorumStatus};
 use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_zab::{DiskHealth, DiskState, Gap};
@@ -199,14 +199,16 @@ pub(crate) fn of_replica(quorum: &QuorumStatus) -> Vec<Alarm> {
 /// Raises the alarms of this server's own resources. A quorum may have more.
 fn of_capacity(quorum: &QuorumStatus, raise: &mut dyn FnMut(AlarmKind, &str)) {
     let resources = quorum.capacities.resources;
+    if resources.pressure > MemoryPressure::Normal {
+        let text = "the process uses so much memory that new data is refused; delete znodes, \
+                    enlarge the memory, or restart this server to defragment it";
+        raise(AlarmKind::Memory, text);
+    }
     let memory = Resources {
         disk: None,
         ..resources
     };
-    let disk = Resources {
-        memory_bytes: None,
-        ..resources
-    };
+    let disk = Resources::new(None, resources.disk);
     for (kind, place, part) in [
         (AlarmKind::Memory, "memory", memory),
         (AlarmKind::DiskSpace, "volume of dataDir", disk),

@@ -6,16 +6,17 @@
 
 use super::output::{Parts, spawn_writer};
 use crate::port::ClientPort;
+use crate::runtime::control::Control;
 use keepright_client::operator::{Failure, FailureKind};
 use keepright_service::stats::Mode;
+use keepright_storage::Layout;
 use keepright_storage::past::{Cursor, Depth, Past, PastError, Point, Scope};
-use keepright_storage::{Layout, StorageError};
 use keepright_types::Zxid;
 use keepright_wire::znode;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -30,11 +31,6 @@ const MAX_POLLS: usize = 50;
 /// A batch of changes ends after this much output, or after this many transactions.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 const MAX_BATCH_TXNS: usize = 200_000;
-
-/// Takes a snapshot, and purges the files before the previous one. The result is whether all
-/// transactions up to the given zxid are gone.
-pub type PurgeHistory =
-    Box<dyn Fn(Zxid) -> oneshot::Receiver<Result<bool, StorageError>> + Send + Sync>;
 
 /// Validates the parameters that select a subtree.
 pub(super) fn scope(path: String, depth: &str) -> Result<Scope, Failure> {
@@ -120,7 +116,7 @@ pub(super) async fn subtree(
 
 /// Purges all history after this server has applied `at_least`. Returns the last purged zxid.
 pub(super) async fn purge(port: &ClientPort, at_least: Zxid) -> Result<Zxid, Failure> {
-    let purge = port.operator.purge.get().ok_or_else(not_serving)?;
+    catch_up(port).await?;
     let mut through = readable_end(port).await?;
     // The snapshot of a lagging server would still contain the deleted data.
     let mut polls = 0..MAX_POLLS;
@@ -132,7 +128,8 @@ pub(super) async fn purge(port: &ClientPort, at_least: Zxid) -> Result<Zxid, Fai
     }
     // A log that continues after one snapshot becomes obsolete only with the next one.
     for _ in 0..MAX_POLLS {
-        let purged = purge(through).await.unwrap_or(Ok(false));
+        let purged = port.control(|reply| Control::PurgeHistory(through, reply));
+        let purged = purged.await.unwrap_or(Ok(false));
         if purged.map_err(Failure::other)? {
             return Ok(through);
         }
@@ -156,8 +153,25 @@ fn position(zxid: Zxid) -> Value {
     json!({"zxid": Point::Zxid(zxid).to_string(), "changes": []})
 }
 
+/// Waits until this server has applied every write that was acknowledged before the call.
+pub(crate) async fn catch_up(port: &ClientPort) -> Result<(), Failure> {
+    let has_leader = port.status().await.is_some_and(|it| it.quorum.has_quorum());
+    has_leader.then_some(()).ok_or_else(not_serving)?;
+    let round = port.control(Control::Sync).await.ok_or_else(not_serving)?;
+    for _ in 0..MAX_POLLS {
+        let status = port.status().await.ok_or_else(not_serving)?;
+        if status.quorum.synced_round >= round {
+            return Ok(());
+        }
+        drop(status);
+        sleep(POLL_INTERVAL).await;
+    }
+    let problem = "no quorum has confirmed that this server is up to date; use another server";
+    Err(Failure::other(problem))
+}
+
 /// Returns the last applied zxid, as soon as it is also in this server's files.
-async fn readable_end(port: &ClientPort) -> Result<Zxid, Failure> {
+pub(super) async fn readable_end(port: &ClientPort) -> Result<Zxid, Failure> {
     let mut applied = None;
     for _ in 0..MAX_POLLS {
         let status = port.status().await.ok_or_else(not_serving)?;

@@ -9,12 +9,13 @@ mod history;
 mod output;
 mod writers;
 
-pub use history::PurgeHistory;
+pub(crate) use history::catch_up;
 pub(crate) use output::{Parts, spawn_writer};
 
 use super::ClientPort;
 use super::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch, audit};
 use super::connection::frames::Frames;
+use crate::runtime::control::{Control, Controls};
 use keepright_client::operator::{Command, Failure, FailureKind, Greeting, frame};
 use keepright_storage::Layout;
 use keepright_storage::backup::{self, Source};
@@ -27,7 +28,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The size limit of each message from the client.
@@ -37,8 +38,8 @@ const MAX_LOGIN_REQUESTS: usize = 8;
 
 /// The state that the commands of one server share.
 pub(crate) struct Operator {
-    /// Purges the history. It is set before the port opens.
-    pub(crate) purge: OnceLock<PurgeHistory>,
+    /// The queue of the event loop. It is set before the port opens.
+    pub(crate) controls: OnceLock<Controls>,
     /// Has one permit for each concurrent reader of the history.
     readers: Arc<Semaphore>,
     /// Has one permit, so that backups cannot occupy the disk and all blocking threads.
@@ -50,7 +51,7 @@ pub(crate) struct Operator {
 impl Operator {
     pub(super) fn new() -> Self {
         Self {
-            purge: OnceLock::new(),
+            controls: OnceLock::new(),
             readers: Arc::new(Semaphore::new(history::MAX_READERS)),
             backup: Arc::new(Semaphore::new(1)),
             last_backup: Mutex::default(),
@@ -161,7 +162,8 @@ async fn authorize(
         Command::Purge { .. } => ("purgeHistory", "/", false),
         Command::Shed { .. } => ("shedConnections", "/", false),
     };
-    let result = if !Identities::from_iter(ids.iter().cloned()).is_superuser() {
+    let ids = Identities::from_iter(ids.iter().cloned());
+    let result = if !ids.is_superuser() {
         on_denied(port).await;
         Err(Failure {
             kind: FailureKind::Denied,
@@ -175,7 +177,7 @@ async fn authorize(
     } else {
         Ok(())
     };
-    let user = writers::names(ids.iter()).join(",");
+    let user = writers::names(&ids, &port.config.security).join(",");
     if port.config.audit {
         let user = result.is_ok().then_some(&*user);
         audit::on_command(from.ip(), user, operation, path);
@@ -194,8 +196,16 @@ async fn run(
     parts: &Parts,
 ) -> Result<(), Failure> {
     let response = match command {
-        Command::Backup { has_history } => {
-            return send_backup(port, client, has_history, parts).await;
+        Command::Backup {
+            has_history,
+            may_be_stale,
+        } => {
+            let mut committed = Zxid::ZERO;
+            if !may_be_stale {
+                catch_up(port).await?;
+                committed = history::readable_end(port).await?;
+            }
+            return send_backup(port, client, has_history, committed, parts).await;
         }
         Command::Changes {
             path,
@@ -222,11 +232,13 @@ async fn run(
     sent.map_err(Failure::other)
 }
 
-/// Sends a backup. The server does not load the tree, so the client verifies the digests.
+/// Sends a backup that reaches at least the zxid `committed`. The server does not load the tree, so
+/// the client verifies the digests.
 async fn send_backup(
     port: &ClientPort,
     client: IpAddr,
     has_history: bool,
+    committed: Zxid,
     parts: &Parts,
 ) -> Result<(), Failure> {
     let permit = port.admit_backup().map_err(Failure::other)?;
@@ -239,6 +251,7 @@ async fn send_backup(
                 layout,
                 has_history,
             },
+            committed,
             out,
         )
         .map_err(Failure::other)
@@ -257,6 +270,13 @@ async fn members(port: &ClientPort) -> Result<Vec<u64>, Failure> {
 }
 
 impl ClientPort {
+    /// Sends a request to the event loop, and returns its reply. Returns `None` if it has ended.
+    async fn control<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Control) -> Option<T> {
+        let (reply, response) = oneshot::channel();
+        self.operator.controls.get()?.send(request(reply)).ok()?;
+        response.await.ok()
+    }
+
     /// Applies the limits on concurrent and frequent backups. The permit marks a running one.
     pub(crate) fn admit_backup(&self) -> Result<OwnedSemaphorePermit, &'static str> {
         let permit = Arc::clone(&self.operator.backup).try_acquire_owned();

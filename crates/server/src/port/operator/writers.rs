@@ -1,10 +1,11 @@
 //! Remembers the clients that have sent writes, because a transaction names only its session.
 
+use crate::config::Security;
 use crate::port::ClientPort;
 use crate::port::connection::handle::Handle;
 use crate::port::monitoring::usage::identity;
 use keepright_client::operator::Writer;
-use keepright_wire::znode::AuthId;
+use keepright_wire::znode::{AuthId, Identities};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
@@ -18,8 +19,8 @@ const MAX_USERS: usize = 3;
 pub(crate) struct Writers(Mutex<VecDeque<Writer>>);
 
 impl Writers {
-    pub(crate) fn on_closed(&self, handle: &Handle) {
-        if let Some(writer) = writer_of(handle) {
+    pub(crate) fn on_closed(&self, handle: &Handle, security: &Security) {
+        if let Some(writer) = writer_of(handle, security) {
             let mut closed = self.0.lock();
             if closed.len() == MAX_CLOSED {
                 closed.pop_front();
@@ -33,23 +34,35 @@ impl Writers {
 pub(super) fn all(port: &ClientPort) -> Vec<Writer> {
     let open = Vec::from_iter(port.connections.lock().values().cloned());
     let mut all = Vec::from(port.operator.writers.0.lock().clone());
-    all.extend(open.iter().filter_map(|it| writer_of(it)));
+    all.extend(
+        open.iter()
+            .filter_map(|it| writer_of(it, &port.config.security)),
+    );
     all
 }
 
 /// Formats identities without the hashes of passwords.
-pub(super) fn names<'a>(ids: impl Iterator<Item = &'a AuthId>) -> Vec<String> {
-    let own = ids.filter(|it| it.scheme != "super");
-    own.take(MAX_USERS).map(identity).collect()
+///
+/// The digest scheme accepts any password, so anyone can use the name of the superuser.
+pub(super) fn names(ids: &Identities, security: &Security) -> Vec<String> {
+    let superuser = security.super_digest.as_deref();
+    let user = |digest: &str| digest.split(':').next().map(str::to_owned);
+    let name = |id: &AuthId| {
+        let is_impostor = id.scheme == "digest"
+            && superuser.is_some_and(|it| it != id.id && user(it) == user(&id.id));
+        identity(id) + if is_impostor { "(wrong-password)" } else { "" }
+    };
+    let own = ids.iter().filter(|it| it.scheme != "super");
+    own.take(MAX_USERS).map(name).collect()
 }
 
-fn writer_of(handle: &Handle) -> Option<Writer> {
+fn writer_of(handle: &Handle, security: &Security) -> Option<Writer> {
     let stats = handle.stats.lock();
     let session = stats.usage.has_written.then_some(stats.session.0)?;
     drop(stats);
     Some(Writer {
         session,
         address: handle.address.ip(),
-        users: names(handle.identities.lock().iter()),
+        users: names(&handle.identities.lock(), security),
     })
 }

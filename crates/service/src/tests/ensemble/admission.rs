@@ -1,10 +1,10 @@
 //! Checks of the admission rule.
 
 use super::*;
-use crate::capacity::{Capacities, Capacity, Resources};
+use crate::capacity::{Capacities, Capacity, MemoryPressure, Resources};
 use keepright_types::storage::DiskSpace;
 
-const FULL: Result<(), ErrorCode> = Err(ErrorCode::OperationTimeout);
+const FULL: Result<(), ErrorCode> = Err(ErrorCode::SystemError);
 
 fn memory_for(data_bytes: u64) -> Input {
     Input::Resources(Resources::new(Some(4 * data_bytes), None))
@@ -162,7 +162,7 @@ fn client_that_fills_the_ensemble_leaves_space_for_locks() {
         }
         ensemble.fill(reconnects, name);
         let size = ensemble.service(1).tree().logical_size();
-        assert!((LIMIT / 8 * 7..LIMIT).contains(&size), "{size}");
+        assert!((LIMIT / 32 * 31..LIMIT).contains(&size), "{size}");
         ensemble.assert_locks_work();
     }
 }
@@ -291,23 +291,47 @@ fn connection_is_closed_if_there_are_too_many_sessions() {
 }
 
 #[test]
-fn writes_slow_down_while_a_voter_that_can_hold_the_data_is_short_of_memory() {
-    let answered_at_once = |short: u64| {
+fn memory_pressure_of_a_voter_that_can_hold_the_data_limits_the_writes() {
+    use MemoryPressure::{Critical, Normal, Short};
+    for (server, pressure, expected) in [
+        (1, Short, [FULL, Ok(())]),
+        (3, Critical, [FULL, FULL]),
+        (2, Critical, [Ok(()), Ok(())]),
+    ] {
         let mut ensemble = Ensemble::holding([1 << 20, 1 << 10, 1 << 20]);
-        let resources = Resources {
-            is_memory_short: true,
-            ..ensemble.service(short).resources()
+        for (path, bytes) in [("/apps", 50_000), ("/apps/good", 0)] {
+            assert_eq!(ensemble.attempt(create_of(path, bytes)), Ok(()));
+        }
+        let report = |ensemble: &mut Ensemble, pressure| {
+            let resources = Resources {
+                pressure,
+                ..ensemble.service(server).resources()
+            };
+            ensemble.run(server, Input::Resources(resources));
         };
-        let client = ensemble.connect(1, 1);
-        ensemble.run(short, Input::Resources(resources));
-        ensemble.outputs.clear();
-        (0..100).for_each(|_| ensemble.send(1, client, set("/", "", -1)));
-        let at_once = ensemble.outputs.len();
-        ensemble.advance(200);
-        assert_eq!(ensemble.outputs.len(), 100);
-        at_once == 100
-    };
-    assert_eq!([1, 2, 3].map(answered_at_once), [false, true, false]);
+        report(&mut ensemble, pressure);
+        let writes = [create_of("/new", 50_000), set_of("/apps", 50_000)];
+        assert_eq!(writes.map(|it| ensemble.attempt(it)), expected);
+        ensemble.assert_locks_work();
+        report(&mut ensemble, Normal);
+        assert_eq!(ensemble.attempt(create_of("/later", 50_000)), Ok(()));
+    }
+}
+
+#[test]
+fn queue_that_does_not_grow_keeps_working_in_the_reserve() {
+    let mut ensemble = Ensemble::holding([1 << 20; 3]);
+    ensemble.fill(false, |it| format!("/bad/{it}"));
+    let [producer, consumer] = [1, 2].map(|it| ensemble.connect(it, (1 << 21) + it));
+    ensemble.send(1, producer, create_of("/queue", 0));
+    for round in 0..500 {
+        ensemble.send(1, producer, create_of("/queue/item", 100));
+        assert!(
+            ensemble.service(1).tree().contains("/queue/item"),
+            "{round}"
+        );
+        ensemble.send(2, consumer, delete("/queue/item"));
+    }
 }
 
 #[test]
@@ -329,8 +353,8 @@ fn reconfiguration_needs_a_quorum_that_can_hold_the_data() {
 #[test]
 fn watches_get_less_memory_beside_more_data() {
     let resources = Resources::new(Some(1 << 30), None);
-    let mebibytes = [0, 600, 700].map(|data| resources.watch_bytes(data << 20) >> 20);
-    assert_eq!(mebibytes, [256, 133, 58]);
+    let mebibytes = [0, 250, 320].map(|data| resources.watch_bytes(data << 20) >> 20);
+    assert_eq!(mebibytes, [256, 134, 64]);
 }
 
 #[test]

@@ -1,4 +1,5 @@
 //! The checks after a run of whole servers: nothing leaks, the files are valid, and a backup works.
+//! Backups are also checked while the servers run.
 
 use crate::promises::{Promise, Violation};
 use crate::server::directory::Directory;
@@ -7,10 +8,11 @@ use crate::world::limits::LIMITS;
 use crate::world::{Event, ProcessEvent, World};
 use keepright_engine::explore::display::svg::Mark;
 use keepright_storage::Layout;
-use keepright_storage::backup::{RestorePoint, backup, restore};
-use keepright_storage::inspect::{FileState, fsck};
+use keepright_storage::backup::{RestorePoint, backup, backup_to_stream, restore};
+use keepright_storage::inspect::{FileState, fsck, trial_recovery};
 use keepright_storage::past::{Cursor, Depth, Past, PastError, Point, receive_subtree};
 use keepright_storage::testing::{Plan, oldest};
+use keepright_types::Zxid;
 use keepright_wire::znode::{Lifetime, Node, Tree};
 use std::error::Error;
 use std::fs::File;
@@ -188,6 +190,48 @@ impl World<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Takes a backup of a whole server that serves, and compares its restored tree with the
+    /// specification.
+    pub(in crate::world) fn check_live_backup(&mut self, index: usize) {
+        let machine = &self.machines[index];
+        let is_intact = machine.server().is_some() && !machine.directory().was_corrupt;
+        let is_usable = is_intact && machine.serves() && machine.is_healthy(self.now);
+        let Some(zab) = machine.zab().filter(|_| is_usable) else {
+            return;
+        };
+        let zxid = zab.committed().min(zab.durable().last_zxid);
+        if let Some(expected) = self.oracle.tree(zxid).filter(|_| zxid.counter() > 0) {
+            match self.compare_backup(index, zxid, expected) {
+                Ok(()) => self.count(Witness::LiveBackup),
+                Err(problem) => self.fail_files(index, format!("their backup {problem}")),
+            }
+        }
+    }
+
+    /// Checks that a backup has the persistent znodes of `expected`, which is the tree at `zxid`.
+    fn compare_backup(&self, index: usize, zxid: Zxid, expected: &Tree) -> Result<(), String> {
+        let mut archive = Vec::new();
+        let layout = Layout::from(&self.configure(index));
+        let range = backup_to_stream(&layout, &mut archive).map_err(|it| format!("fails: {it}"))?;
+        // Without a limit, the result would include transactions that are not committed yet.
+        let point = RestorePoint {
+            to: Some(zxid).filter(|it| *it != range.last),
+            epoch: None,
+        };
+        let folder = Directory::new(false);
+        let target = Layout::new(&folder.data_dir(), &folder.data_dir());
+        let restored = restore(&mut &archive[..], "archive".as_ref(), &target, point);
+        restored.map_err(|it| format!("cannot be restored to {zxid}: {it}"))?;
+        let found = trial_recovery(&target, &Default::default());
+        let found = found.map_err(|it| format!("is unreadable: {it}"))?.tree;
+        let persistent = |tree| {
+            let kept = of_clients(tree).filter(|(_, it)| !it.is_ephemeral());
+            kept.map(|(path, it)| (path, it.data, it.acl, it.version, it.mzxid))
+        };
+        let is_equal = persistent(expected).eq(persistent(&found));
+        (is_equal.then_some(())).ok_or_else(|| format!("has a wrong state at {zxid}"))
     }
 
     /// Restores a backup of one member on all. They must serve without any session, and at a higher
