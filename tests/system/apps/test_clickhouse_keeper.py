@@ -7,12 +7,11 @@ interserver port, which it needs to insert into such a table."""
 import collections
 import os
 import re
-import socket
-import threading
 
 import pytest
 
 from harness import packages
+from harness.proxy import Proxy
 
 OPERATIONS = {
     500: "FilteredList",
@@ -35,48 +34,19 @@ CONFIG = """<clickhouse>
 </clickhouse>"""
 
 
-class Proxy:
+class CountingProxy(Proxy):
     """A proxy for one keepright server that counts requests by opcode."""
 
     counts = collections.Counter()
 
-    def __init__(self, port):
-        self.server = port
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self):
-        while True:
-            client, _ = self.listener.accept()
-            try:
-                server = socket.create_connection(("127.0.0.1", self.server), 5)
-            except OSError:
-                client.close()
-                continue
-            server.settimeout(None)
-            for pair in [(client, server, self.count), (server, client, lambda message: None)]:
-                threading.Thread(target=self.copy, args=pair, daemon=True).start()
-
-    def copy(self, source, target, look):
-        try:
-            stream = source.makefile("rb")
-            while length := stream.read(4):
-                message = stream.read(int.from_bytes(length, "big"))
-                look(message)
-                target.sendall(length + message)
-        except OSError:
-            pass
-        for end in (source, target):
-            try:
-                end.shutdown(socket.SHUT_RDWR)
-            except OSError:
-                pass
+    def filters(self):
+        return self.count, bytes
 
     def count(self, message):
         opcodes = [int.from_bytes(message[4:8], "big")]
         opcodes += [256 + part[0] for part in PART.findall(message)]
         self.counts.update(OPERATIONS[opcode] for opcode in opcodes if opcode in OPERATIONS)
+        return message
 
 
 @pytest.mark.settings("keeper.operations=true")
@@ -84,7 +54,7 @@ def test_tables(servers):
     chdb = packages.load("clickhouse", "chdb.session")
     home = os.path.join(servers.dir, "clickhouse")
     os.makedirs(home)
-    proxies = [Proxy(port) for port in servers.client_ports.values()]
+    proxies = [CountingProxy(port) for port in servers.client_ports.values()]
     nodes = "".join(
         f"<node><host>127.0.0.1</host><port>{proxy.port}</port></node>" for proxy in proxies
     )
@@ -119,7 +89,7 @@ def test_tables(servers):
             ask(f"DROP TABLE {table} SYNC")
     print(
         "  ClickHouse has asked for",
-        ", ".join(f"{name} ({count})" for name, count in sorted(Proxy.counts.items())),
+        ", ".join(f"{name} ({count})" for name, count in sorted(CountingProxy.counts.items())),
     )
-    missing = {"CreateIfNotExists", "RemoveRecursive"} - set(Proxy.counts)
+    missing = {"CreateIfNotExists", "RemoveRecursive"} - set(CountingProxy.counts)
     assert not missing, f"never asked for: {missing}"
