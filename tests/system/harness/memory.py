@@ -13,7 +13,7 @@ from harness.ensemble import Ensemble
 from zookeeper.wire import OPEN, Op, access, number, several, text
 
 MIB = 1 << 20
-REFUSED = -7
+REFUSED = -1
 # The end of a create request: an open ACL, and the flags of a persistent znode.
 PERSISTENT = access(OPEN) + number(0)
 
@@ -21,14 +21,14 @@ PERSISTENT = access(OPEN) + number(0)
 class Confined(Ensemble):
     """An ensemble whose servers each have a cgroup with `mebibytes` of memory. It needs root."""
 
-    def __init__(self, binary, mebibytes, lines=()):
-        super().__init__(binary, lines=lines)
+    def __init__(self, binary, mebibytes, lines=(), count=3):
+        super().__init__(binary, count, lines)
         self.snap_count = None
         self.mebibytes = mebibytes
         own = dict(it.split(":", 2)[1:] for it in Path("/proc/self/cgroup").read_text().split())
         self.is_v1 = "memory" in own
         parent = f"/sys/fs/cgroup/memory{own['memory']}" if self.is_v1 else "/sys/fs/cgroup"
-        self.groups = {sid: Path(parent, f"keepright-{os.getpid()}-{sid}") for sid in self.ids}
+        self.groups = {sid: Path(parent, f"{Path(self.dir).name}-{sid}") for sid in self.ids}
 
     @contextlib.contextmanager
     def running(self):
@@ -44,17 +44,28 @@ class Confined(Ensemble):
 
     def command(self, config):
         sid = next(it for it in self.ids if config.startswith(self.home(it)))
+        return self.inside(sid, *super().command(config))
+
+    def inside(self, sid, *command):
+        """Return a command that runs in the cgroup of a server, as with `kubectl exec`."""
         enter = f'echo $$ > {self.groups[sid]}/cgroup.procs && exec "$@"'
-        return ["sh", "-c", enter, "sh", *super().command(config)]
+        return ["sh", "-c", enter, "sh", *map(str, command)]
+
+    def used_bytes(self, sid):
+        """Return the memory of all processes in the cgroup of a server, without the page cache."""
+        text = (self.groups[sid] / "memory.stat").read_text()
+        return int(re.search(r"^(?:rss|anon) (\d+)", text, re.MULTILINE)[1])
 
     def take_peak(self):
-        """Return the highest resident memory of any server since the last call, in MiB."""
+        """Return the highest resident memory of any server since the last call, in MiB.
+
+        It omits the pages of the program's file, which the kernel can reclaim.
+        """
         self.check_alive()
         peaks = []
         for pid in self.pids:
-            peaks.append(
-                int(re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
-            )
+            status = dict(re.findall(r"(\w+):\s*(\d+) kB", Path(f"/proc/{pid}/status").read_text()))
+            peaks.append(int(status["VmHWM"]) - int(status["RssFile"]))
             Path(f"/proc/{pid}/clear_refs").write_text("5")
         return max(peaks) / 1024
 
@@ -65,6 +76,10 @@ def create(path, data):
 
 def set_data(path, data):
     return Op.SET_DATA, text(path) + text(data) + number(-1)
+
+
+def delete(path):
+    return Op.DELETE, text(path) + number(-1)
 
 
 def in_multis(requests, size):
@@ -91,10 +106,10 @@ def pipeline(host, requests, window):
 
         def has_succeeded():
             response = receive()
-            # A failed multi has the error of its first operation that stores data after a header.
-            is_failed_multi = response[16:21] == number(Op.ERROR) + b"\0"
-            error = response[21:25] if is_failed_multi else response[12:16]
-            assert error in (number(0), number(REFUSED)), f"a request has failed: {response[:32]}"
+            error = response[12:16]
+            has_failed_results = response[16:21] == number(Op.ERROR) + b"\0"
+            is_valid = error == number(REFUSED) or error == number(0) and not has_failed_results
+            assert is_valid, f"a request has failed: {response[:32]}"
             return error == number(0)
 
         connection.sendall(text(struct.pack(">iqiqi16s", 0, 0, 40_000, 0, 16, b"")))

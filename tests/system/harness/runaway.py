@@ -5,7 +5,7 @@ import itertools
 import threading
 import time
 
-from kazoo.exceptions import KazooException, OperationTimeoutError
+from kazoo.exceptions import KazooException, SystemZookeeperError
 
 from harness.clients import connected
 from harness.process import eventually
@@ -26,7 +26,7 @@ def filled(servers):
                     client.create("/runaway/", bytes(size), sequence=True, makepath=True)
                 return
             except KazooException as error:
-                if size == 0 and isinstance(error, OperationTimeoutError):
+                if size == 0 and isinstance(error, SystemZookeeperError):
                     is_full.set()
                 time.sleep(0.02)
 

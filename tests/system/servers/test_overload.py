@@ -9,12 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from kazoo.exceptions import OperationTimeoutError
+from kazoo.exceptions import NoNodeError, SystemZookeeperError
 
 from harness.clients import connected
 from harness.ensemble import Ensemble
-from harness.memory import MIB, Confined, create, pipeline, set_data
-from harness.process import attempt, eventually, sh
+from harness.memory import MIB, Confined, create, delete, in_multis, pipeline, set_data
+from harness.process import attempt, eventually, run, sh
 from harness.runaway import SMALL_MEMORY, filled
 
 pytestmark = pytest.mark.quick
@@ -31,7 +31,7 @@ def mount(directory, mebibytes):
 def is_admitted(write, path):
     try:
         write(path, VALUE)
-    except OperationTimeoutError:
+    except SystemZookeeperError:
         return False
     return True
 
@@ -66,7 +66,7 @@ def fill_restart_and_clean_up(servers, alarm, overwrites):
         servers.wait_serving()
         with connected(servers.hosts) as client:
             assert len(client.get_children("/leak")) == created
-            with pytest.raises(OperationTimeoutError):
+            with pytest.raises(SystemZookeeperError):
                 client.create("/more", VALUE * 12)
             client.delete("/leak", recursive=True)
             client.create("/more", VALUE * 12)
@@ -112,12 +112,12 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         def try_to_write(number):
             writes = (set_data(f"/{(6 * number + it) % count}", value) for it in range(6))
             try:
-                assert pipeline(servers.host(number % 3 + 1), writes, window=1) == 6
+                # A server whose memory is nearly full refuses large values for a moment.
+                return pipeline(servers.host(number % 3 + 1), writes, window=1) == 6
             except ConnectionError as error:
                 servers.check_alive()
                 lost.append(error)
                 return False
-            return True
 
         def write(number):
             eventually(lambda: try_to_write(number), "a client completes its writes", limit=120)
@@ -126,10 +126,11 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
             list(pool.map(write, range(165)))
         # This load can stall the leader until it is replaced. Only that may close a connection.
         assert not lost or latest_epoch(servers) > epoch
+        assert servers.take_peak() < 0.9 * 256
 
 
 @pytest.mark.settings(f"admission.memoryBytes={16 * MIB}", "snapCount=100")
-def test_a_follower_unloads_its_tree_to_receive_one_that_does_not_fit_beside_it(servers):
+def test_a_full_follower_receives_a_snapshot_in_the_same_process(servers):
     leader = servers.wait_serving()
     follower = leader % 3 + 1
     with connected(servers.host(leader)) as client:
@@ -140,21 +141,81 @@ def test_a_follower_unloads_its_tree_to_receive_one_that_does_not_fit_beside_it(
             client.set(path, os.urandom(len(VALUE)))
     servers.start(follower)
     servers.wait_serving()
-    assert servers.log(follower).count("cannot hold both") == 1
     eventually(lambda: len(servers.digests()) == 1, "the follower has the new data")
+    eventually(lambda: "replaced by a snapshot" in servers.log(follower), "it stores the snapshot")
+    assert servers.log(follower).count("starting server") == 2
 
 
-def test_a_server_reloads_its_tree_if_no_snapshot_replaces_it(servers, monkeypatch):
-    with connected(servers.hosts) as client:
-        client.create("/value", VALUE)
-    servers.kill(*servers.ids)
-    monkeypatch.setenv("KEEPRIGHT_AWAITS_SNAPSHOT", "1")
-    servers.start_all()
-    with connected(servers.hosts) as client:
-        assert client.set("/value", b"").version == 1
-    servers.wait_serving()
-    assert all("needs its own tree" in servers.log(sid) for sid in servers.ids)
-    eventually(lambda: len(servers.digests()) == 1, "the trees are equal")
+@pytest.mark.settings(f"admission.memoryBytes={16 * MIB}")
+def test_a_refused_multi_raises_an_error_except_for_clickhouse(servers):
+    def put_all(client):
+        client.LockingQueue("/jobs").put_all([VALUE] * 10)
+
+    with connected(servers.hosts) as client, connected(servers.hosts) as clickhouse:
+        stored = 0
+        with pytest.raises(SystemZookeeperError):
+            for _ in range(20):
+                put_all(client)
+                stored += 10
+        assert len(client.LockingQueue("/jobs")) == stored
+        with pytest.raises(NoNodeError):
+            clickhouse.get("/keeper/api_version")
+        transaction = clickhouse.transaction()
+        transaction.create("/jobs/entries/large", VALUE * 15)
+        assert [type(it) for it in transaction.commit()] == [SystemZookeeperError]
+
+
+@pytest.mark.root
+def test_tools_fit_beside_a_server_that_a_leak_of_locks_has_filled(keepright):
+    with Confined(keepright, 256, count=1).running() as servers:
+        host, home = servers.host(1), servers.home(1)
+        pipeline(host, [create("/locks", b"")], window=1)
+        leak = (create(f"/locks/{number:060}", b"") for number in itertools.count())
+        count = 1000 * pipeline(host, in_multis(leak, 1000), window=4)
+        assert count > 350_000
+        with connected(host) as client:
+            assert len(client.get_children("/locks")) == count
+        for tool in [
+            ("backup", home, "backup.tar.gz"),
+            ("fsck", home),
+            ("shell", host, "deleteall", "/locks"),
+        ]:
+            run(*servers.inside(1, keepright, *tool))
+        assert servers.take_peak() < 0.9 * 256
+        assert pipeline(host, [create("/locks", VALUE)], window=1) == 1
+
+
+@pytest.mark.root
+def test_fragmented_memory_stops_growth_until_a_cleanup(keepright):
+    with Confined(keepright, 256, count=1).running() as servers:
+        host = servers.host(1)
+        for size in [2000, 5000, 3000, 7000, 1500, 4000, 6000]:
+            paths = (f"/{size}/{number}" for number in itertools.count())
+            pipeline(host, [create(f"/{size}", b"")], window=1)
+            count = 20 * pipeline(host, in_multis((create(it, bytes(size)) for it in paths), 20), 4)
+            if "new data is refused" in servers.word(1, "quor"):
+                break
+            # Each remaining value keeps the allocator from releasing its neighbors.
+            deletes = (delete(f"/{size}/{number}") for number in range(count) if number % 8)
+            pipeline(host, in_multis(deletes, 100), window=4)
+        else:
+            pytest.fail("the memory has not become short")
+        assert servers.take_peak() < 0.9 * 256
+        with connected(host) as client:
+            assert client.Lock("/lock").acquire(timeout=30)
+            for name in set(client.get_children("/")) - {"zookeeper", "lock"}:
+                run(keepright, "shell", host, "deleteall", f"/{name}")
+        large = [create("/large", VALUE * 20)]
+        eventually(lambda: pipeline(host, large, window=1), "the server accepts data again")
+
+
+def test_config_check_explains_the_risk_of_a_raised_limit(keepright):
+    servers = Ensemble(keepright, count=1, lines=[f"admission.memoryBytes={16 * MIB}"])
+    with servers.running():
+        check = [keepright, "config", "check", f"{servers.home(1)}/zoo.cfg", "-D"]
+        for mebibytes, warns in [(4, False), (8, True)]:
+            result = attempt(*check, f"admission.dataBytes={mebibytes * MIB}")
+            assert ("may then kill it" in result.stdout) == warns
 
 
 def test_the_checks_warn_before_a_start_with_too_much_data(keepright):

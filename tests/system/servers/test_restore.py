@@ -1,8 +1,10 @@
 """Restores the kinds of backups that existing jobs take (docs/src/operators/restore.md)."""
 
 import contextlib
+import json
 import os
 import shutil
+import signal
 import tarfile
 import threading
 import time
@@ -14,7 +16,7 @@ import pytest
 
 from harness.clients import connected
 from harness.ensemble import SUPERUSER, Ensemble, free_ports
-from harness.process import eventually, run
+from harness.process import attempt, eventually, output, run, sh
 
 pytestmark = pytest.mark.quick
 
@@ -110,3 +112,63 @@ def test_each_kind_of_backup_restores_an_ensemble(keepright):
         servers.start_all()
         with connected(servers.hosts) as client:
             assert len(client.get_children("/kept")) == len(kept)
+
+
+def restored_znodes(keepright, source):
+    return json.loads(output(keepright, "restore", source, "--dry-run", "--json"))["znodes"]
+
+
+def test_an_archive_of_two_directories_with_sparse_logs_has_all_znodes(keepright):
+    servers = Ensemble(keepright, count=1, lines=lambda _: [f"dataLogDir={servers.dir}/logs"])
+    with servers.running(), connected(servers.hosts) as client:
+        for _ in range(50):
+            client.create("/kept/", sequence=True, makepath=True)
+    # ZooKeeper preallocates its logs like this.
+    sh(f"truncate --size=+64M {servers.dir}/logs/version-2/log.*")
+    sh(f"tar --sparse -czf both.tar.gz -C {servers.dir} server-1 logs")
+    assert restored_znodes(keepright, "both.tar.gz") == restored_znodes(keepright, servers.dir) > 50
+    for options, problem in [("--format=pax logs", "extract the archive"), ("", "no data")]:
+        sh(f"tar --sparse -czf other.tar.gz -C {servers.dir} {options} server-1")
+        result = attempt(keepright, "restore", "other.tar.gz", "--dry-run")
+        assert result.returncode == 1 and problem in result.stdout
+
+
+@pytest.mark.settings(SUPERUSER)
+def test_a_download_has_all_acknowledged_writes_or_fails(keepright, servers):
+    leader = servers.wait_serving()
+    follower = leader % 3 + 1
+    Path("super.txt").write_text("digest super:test")
+    backup = [keepright, "backup", f"--server={servers.host(follower)}", "--auth=super.txt"]
+    with connected(servers.host(leader)) as client:
+        servers.processes[follower].send_signal(signal.SIGSTOP)
+        for _ in range(300):
+            client.create("/kept/", bytes(10_000), sequence=True, makepath=True)
+        servers.processes[follower].send_signal(signal.SIGCONT)
+    if attempt(*backup, "current.tar.gz").returncode == 0:
+        assert restored_znodes(keepright, "current.tar.gz") > 300
+    servers.wait_serving()
+    servers.kill(*(it for it in servers.ids if it != follower))
+    result = attempt(*backup, "refused.tar.gz")
+    assert result.returncode == 1 and "--allow-stale" in result.stdout
+    assert "may have later writes" in output(*backup, "stale.tar.gz", "--allow-stale")
+
+
+@pytest.mark.namespaces
+def test_admitted_data_can_be_restored_on_its_own_volume(keepright):
+    servers = Ensemble(keepright, count=1)
+    home, value = servers.home(1), os.urandom(50_000)
+    os.makedirs(home)
+    sh(f"mount -t tmpfs -o size=64m volume {home}")
+    with servers.running(), connected(servers.hosts) as client:
+        paths = [client.create("/value", value, sequence=True) for _ in range(230)]
+        for path in paths * 3:
+            client.set(path, value)
+    run(keepright, "backup", home, "backup.tar.gz")
+    run(keepright, "restore", "backup.tar.gz", home, "--yes")
+    assert restored_znodes(keepright, f"{home}/version-2.aside-1") > len(paths)
+    with servers.running(), connected(servers.hosts) as client:
+        client.create("/more", value * 10)
+
+
+def test_empty_variables_count_as_unset(keepright, servers):
+    run(keepright, "fsck", servers.home(1), env={"KEEPRIGHT_SERVER": "", "KEEPRIGHT_AUTH": ""})

@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 from kazoo.client import KazooState
-from kazoo.exceptions import NoAuthError, OperationTimeoutError, QuotaExceededError
+from kazoo.exceptions import NoAuthError, QuotaExceededError, SystemZookeeperError
 from kazoo.security import make_digest_acl
 
 from harness.clients import connected
@@ -159,7 +159,7 @@ def test_metrics_name_a_bounded_number_of_namespaces(servers, cleanup):
 @pytest.mark.settings("admission.memoryBytes=4194304")
 def test_watches_and_identities_cannot_fill_the_memory(servers, cleanup):
     greedy, other = (cleanup.enter_context(connected(servers.host(1))) for _ in range(2))
-    with pytest.raises(OperationTimeoutError):
+    with pytest.raises(SystemZookeeperError):
         for number in range(200):
             greedy.exists(f"/{number:010000}", watch=id)
     other.create("/lock", ephemeral=True)
