@@ -170,7 +170,9 @@ def test_no_mix_of_loads_exhausts_the_memory(keepright, pytestconfig, mebibytes)
     ports = dict(enumerate(free_ports(3), 1))
     common = [*PRODUCTION_SETTINGS, SUPERUSER, "admin.enableServer=true"]
     common += ["admin.rateLimiterIntervalInMS=0", f"admission.diskBytes={8 * mebibytes * MIB}"]
-    servers = Confined(keepright, mebibytes, lambda sid: [*common, f"admin.serverPort={ports[sid]}"])
+    servers = Confined(
+        keepright, mebibytes, lambda sid: [*common, f"admin.serverPort={ports[sid]}"]
+    )
     has_ended, peak = threading.Event(), 0
 
     def repeat(step):

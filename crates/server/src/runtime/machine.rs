@@ -256,7 +256,9 @@ impl Server {
     /// Measures the memory if that is due, and reacts to the result. Call it before an iteration
     /// ends.
     pub(super) fn review_memory(&mut self, now: Instant) {
-        let is_busy = self.state().service().applied() != self.io.applied;
+        // A server that does not serve may be receiving a whole tree.
+        let service = self.state().service();
+        let is_busy = service.applied() != self.io.applied || !service.is_serving();
         // An embedded server shares its process with others.
         if self.io.is_embedded || !self.io.memory.take_due(now, is_busy) {
             return;

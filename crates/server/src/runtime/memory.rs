@@ -26,7 +26,7 @@ const HYSTERESIS_PERCENT: u64 = 2;
 const TRANSFER_BYTES: u64 = 16 << 20;
 /// A configured memory below this size limits only the data, because the process itself needs more.
 const MIN_MEASURED_BYTES: u64 = 128 << 20;
-/// The times between two measurements, while the tree changes and while it does not.
+/// The times between two measurements, while a tree may change and while none does.
 const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
