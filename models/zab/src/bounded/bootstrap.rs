@@ -52,10 +52,11 @@ pub fn actions(model: &Environment, world: &World, actions: &mut Vec<Action>) {
             continue;
         };
         let others = || world.ids().filter(move |id| *id != server);
-        // Assumption: the last copy of the data is never lost. An observer needs a transaction for that.
+        // Assumption: the last copy of the data is never lost. A server that is not one of the first
+        // voters is a copy only if it has a transaction.
         let is_copy = |id: ServerId| {
-            let is_observer = model.zab.config.membership.observers.contains(id);
-            has_data(id) && (!is_observer || world.server(id).get().disk.end() > Zxid::ZERO)
+            let is_voter = model.zab.config.membership.voters.contains(id);
+            has_data(id) && (is_voter || world.server(id).get().disk.end() > Zxid::ZERO)
         };
         if world.budget.wipes > 0 && others().any(is_copy) {
             actions.push(Action::Wipe(server));
