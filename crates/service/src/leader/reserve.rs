@@ -1,6 +1,6 @@
 //! Shares the last part of the limit on data, so that one client cannot stop the others.
 //!
-//! The *reserve* is the last 32nd of the limit. A runaway client adds many znodes to one parent, or
+//! The *reserve* is the last 32nd of the limit. A runaway client adds many znodes to one subtree, or
 //! many ephemerals to one session. A lock adds a small znode to a parent with few children. In the
 //! reserve, the leader therefore estimates the size of the *group* that a write joins, as if all its
 //! members were like the new one. The group must stay within its [share](is_within_share).
@@ -19,6 +19,8 @@ const LIMIT_PER_EXCESS: u64 = 64;
 const MAX_EXCESS_BYTES: u64 = 1 << 20;
 /// The excess divided by its last part, which only ephemeral znodes may use.
 const EXCESS_PER_EPHEMERAL: u64 = 4;
+/// The number of ancestors that the estimate of a group examines, apart from the parent.
+const MAX_LEVELS: usize = 16;
 
 /// Returns the logical size at which the reserve begins.
 pub(super) fn start(limit: Capacity) -> u64 {
@@ -106,16 +108,26 @@ impl<'a> Store<'a> {
         Some(Self { path, is_ephemeral })
     }
 
-    /// Returns the number of children of the parent, or of ephemerals of the session if that is
-    /// higher.
+    /// Returns the number of members of the group.
+    ///
+    /// For an ephemeral znode, these are its siblings or the ephemerals of its session. For another
+    /// one, they are the znodes at its depth in its top-level subtree. The product of the numbers of
+    /// children along its path is an estimate of that. Source: Knuth, "Estimating the Efficiency of
+    /// Backtrack Programs".
     fn group_members(&self, growth: &Growth) -> u64 {
-        let parent = path::parent(self.path).and_then(|it| growth.tree.node(it));
-        let siblings = parent.map_or(0, |it| it.num_children.into());
-        let owned = growth.tree.owned_count(growth.session) as u64;
+        let children = |path| {
+            growth
+                .tree
+                .node(path)
+                .map_or(0, |it| it.num_children.into())
+        };
+        let mut ancestors = std::iter::successors(path::parent(self.path), |it| path::parent(it));
+        let siblings: u64 = ancestors.next().map_or(0, children);
         if self.is_ephemeral {
-            owned.max(siblings)
-        } else {
-            siblings
+            return siblings.max(growth.tree.owned_count(growth.session) as u64);
         }
+        let below_root = ancestors.filter(|it| *it != "/").take(MAX_LEVELS);
+        let factors = below_root.map(|it| children(it).max(1));
+        factors.fold(siblings + 1, u64::saturating_mul) - 1
     }
 }

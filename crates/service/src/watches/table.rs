@@ -9,6 +9,9 @@ use keepright_wire::znode::{TreeEvent, TreeEventKind, path};
 use stateright::actor::Id;
 use std::sync::Arc;
 
+/// The memory for watches that each connection has regardless of the limit. A lock needs one watch.
+const GUARANTEED_BYTES: u64 = 4096;
+
 /// The kind of a watch, which defines the changes that fire it and whether it is persistent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WatchKind {
@@ -237,6 +240,8 @@ impl Watches {
     }
 
     /// Returns whether a connection stays within its share of `limit` bytes if it watches `paths`.
+    ///
+    /// The limit can fall below what other connections already have, so a few watches always fit.
     pub(crate) fn has_memory_for(
         &self,
         connection: Id,
@@ -245,7 +250,9 @@ impl Watches {
     ) -> bool {
         let more: u64 = paths.map(size_of_watch).sum();
         let own = self.by_connection.get(&connection).map_or(0, |it| it.bytes);
-        more == 0 || is_within_share(own + more, self.bytes + more, limit)
+        more == 0
+            || own + more <= GUARANTEED_BYTES
+            || is_within_share(own + more, self.bytes + more, limit)
     }
 
     /// Returns the number of watched paths.

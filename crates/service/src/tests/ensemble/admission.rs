@@ -335,6 +335,24 @@ fn queue_that_does_not_grow_keeps_working_in_the_reserve() {
 }
 
 #[test]
+fn runaway_with_hashed_paths_leaves_a_part_of_the_reserve() {
+    let mut ensemble = Ensemble::holding([1 << 20; 3]);
+    assert_eq!(ensemble.attempt(create_of("/queue", 0)), Ok(()));
+    let runaway = ensemble.connect(1, 1 << 21);
+    ensemble.send(1, runaway, create_of("/bad", 0));
+    for (first, second) in (0..20).flat_map(|second| (0..200).map(move |it| (it, second))) {
+        for (suffix, length) in [("", 0), ("/{}", 0), ("/{}/value", 200)] {
+            let path = format!("/bad/{first}{}", suffix.replace("{}", &second.to_string()));
+            ensemble.send(1, runaway, create_of(&path, length));
+        }
+    }
+    assert!(!ensemble.service(1).tree().contains("/bad/199/19/value"));
+    for path in ["/queue/item", "/locks", "/locks/new"] {
+        assert_eq!(ensemble.attempt(create_of(path, 100)), Ok(()), "{path}");
+    }
+}
+
+#[test]
 fn reconfiguration_needs_a_quorum_that_can_hold_the_data() {
     let mut ensemble = Ensemble::holding([100_000, 10_000, 100_000]);
     assert_eq!(ensemble.attempt(create_of("/a", 20_000)), Ok(()));
@@ -355,6 +373,17 @@ fn watches_get_less_memory_beside_more_data() {
     let resources = Resources::new(Some(1 << 30), None);
     let mebibytes = [0, 250, 320].map(|data| resources.watch_bytes(data << 20) >> 20);
     assert_eq!(mebibytes, [256, 134, 64]);
+}
+
+#[test]
+fn few_watches_fit_after_the_limit_has_fallen() {
+    let mut ensemble = Ensemble::holding([1 << 20; 3]);
+    let greedy = ensemble.connect(1, 1000);
+    let path = |number| format!("/{number:010000}");
+    (0..200).for_each(|number| ensemble.send(1, greedy, exists(&path(number), true)));
+    let watches = &ensemble.service(1).watches;
+    let fits = |path: &str| watches.has_memory_for(Id::from(0), &mut [path].into_iter(), 1000);
+    assert!(fits("/locks/lock-1") && !fits(&path(0)));
 }
 
 #[test]
