@@ -209,6 +209,18 @@ def test_fragmented_memory_stops_growth_until_a_cleanup(keepright):
         eventually(lambda: pipeline(host, large, window=1), "the server accepts data again")
 
 
+def test_deleteall_removes_a_deep_subtree(keepright):
+    servers = Ensemble(keepright, count=1)
+    with servers.running():
+        host, depth = servers.host(1), 2100
+        chain = (create("/d" * level, b"") for level in range(1, depth + 1))
+        assert pipeline(host, chain, window=100) == depth
+        run(keepright, "shell", host, "deleteall", "/d")
+        with connected(host) as client:
+            assert not client.exists("/d")
+            assert client.last_zxid & 0xFFFFFFFF < 4 * depth
+
+
 def test_config_check_explains_the_risk_of_a_raised_limit(keepright):
     servers = Ensemble(keepright, count=1, lines=[f"admission.memoryBytes={16 * MIB}"])
     with servers.running():

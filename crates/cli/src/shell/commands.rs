@@ -15,6 +15,7 @@ use keepright_wire::jute::{
 use keepright_wire::znode;
 use keepright_wire::znode::{Data, ErrorCode, Stat};
 use serde_json::{Map, Value, json};
+use std::collections::HashSet;
 
 /// The default limit on the size of a request (`jute.maxbuffer`), less some bytes for the path.
 const USUAL_MAX_DATA_BYTES: usize = 1_047_552;
@@ -334,11 +335,16 @@ impl Shell {
             }
             // The page ends before some descendants, so some of its znodes are not empty.
             let results = (self.session).call_all(page.iter().rev().map(requests::delete));
+            let mut parents_of_remaining = HashSet::new();
             for (target, result) in page.iter().rev().zip(results) {
                 match result {
                     Ok(_) | Err(NO_NODE) => deleted += 1,
                     Err(RequestError::Rejected(ErrorCode::NotEmpty)) => {
-                        pending.push(target.clone())
+                        // Only the deepest ones are next. A later page has their ancestors again.
+                        if !parents_of_remaining.contains(target.as_str()) {
+                            pending.push(target.clone());
+                        }
+                        parents_of_remaining.extend(target.rsplit_once('/').map(|it| it.0));
                     }
                     Err(error) => return Err(failure(&error, self.client_path(target))),
                 }
