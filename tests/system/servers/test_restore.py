@@ -172,3 +172,43 @@ def test_admitted_data_can_be_restored_on_its_own_volume(keepright):
 
 def test_empty_variables_count_as_unset(keepright, servers):
     run(keepright, "fsck", servers.home(1), env={"KEEPRIGHT_SERVER": "", "KEEPRIGHT_AUTH": ""})
+
+
+def test_an_extracted_backup_must_reach_its_manifest(keepright):
+    servers = Ensemble(keepright, count=1)
+    home = servers.home(1)
+    with servers.running(), connected(servers.hosts) as client:
+        for _ in range(50):
+            client.create("/kept/", bytes(1000), sequence=True, makepath=True)
+        run(keepright, "backup", home, "backup.tar.gz")
+    sh("mkdir cut && tar -xf backup.tar.gz -C cut && truncate --size=20000 cut/version-2/log.*")
+    for source in ["cut", "cut/version-2"]:
+        result = attempt(keepright, "restore", source, "--dry-run")
+        assert result.returncode == 1 and "is incomplete" in result.stdout
+
+    # The manifest must not hide the writes of a server that has used the extracted files.
+    sh(f"rm -r {home}/version-2 && tar -xf backup.tar.gz -C {home}")
+    with servers.running(), connected(servers.hosts) as client:
+        client.create("/later")
+    sh(f"tar -cf used.tar -C {home} keepright.backup keepright.lock version-2")
+    expected = restored_znodes(keepright, "backup.tar.gz") + 1
+    assert restored_znodes(keepright, home) == restored_znodes(keepright, "used.tar") == expected
+
+
+@pytest.mark.namespaces
+def test_a_restore_without_space_keeps_the_history(keepright):
+    large, small = Ensemble(keepright, count=1), Ensemble(keepright, count=1)
+    small.snap_count = "100"
+    with large.running(), connected(large.hosts) as client:
+        for _ in range(50):
+            client.create("/value", os.urandom(500_000), sequence=True)
+    home = Path(small.home(1))
+    os.makedirs(home)
+    sh(f"mount -t tmpfs -o size=24m volume {home}")
+    with small.running(), connected(small.hosts) as client:
+        for _ in range(500):
+            client.set("/", b"old")
+    before = sorted(home.glob("version-2/*"))
+    result = attempt(keepright, "restore", large.home(1), home, "--yes")
+    assert result.returncode == 1 and "enlarge the volume" in result.stdout
+    assert sorted(home.glob("version-2/*")) == before

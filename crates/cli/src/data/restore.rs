@@ -145,7 +145,7 @@ fn from_source(
             &target,
             start,
         )?
-    } else if source.is_dir() {
+    } else if source.is_dir() || source.ends_with("version-2") {
         Restoration::of_directory(source, &target, start)?
     } else {
         let mut file = File::open(source).map_err(|it| anyhow!("{}: {it}", source.display()))?;

@@ -132,6 +132,18 @@ pub enum BackupError {
         /// The nearest state that the files produce.
         found: Manifest,
     },
+    /// The files of an extracted backup end before the transaction in its manifest.
+    #[error(
+        "the backup is incomplete: its manifest records zxid {recorded:#x}, but its files end at {found:#x}. Extract it again, or pass --to {found:#x} to restore only that part",
+        recorded = .recorded.0,
+        found = .found.0
+    )]
+    Incomplete {
+        /// The last zxid that was backed up.
+        recorded: Zxid,
+        /// The last zxid of the files.
+        found: Zxid,
+    },
     /// Old data next to the target has accepted this epoch, which is not below the new one.
     #[error(
         "the old data here has been in epoch {known}: restore with --epoch {} on all servers",

@@ -8,7 +8,7 @@
 use super::new_ensemble::{self, Summary};
 use super::sources::{self, Unpacker};
 use super::switch::Switch;
-use super::{BackupError, Manifest, Scratch, file_error, load_archive};
+use super::{BackupError, Manifest, Scratch, file_error, load_archive, manifest};
 use crate::directory::layout::Layout;
 use crate::disk::Disk;
 use crate::disk::space::free_bytes;
@@ -16,6 +16,7 @@ use crate::metadata;
 use crate::recovery::{OnCorruption, examine};
 use crate::retention::{AllFiles, is_from_zookeeper};
 use crate::zookeeper::ZooKeeperCodec;
+use keepright_platform::fs::is_same_file;
 use keepright_service::ZooKeeper;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::{History, Storage};
@@ -104,13 +105,27 @@ impl Restoration {
         target: &Layout,
         start: RestorePoint,
     ) -> Result<Self, BackupError> {
-        let dirs = if keepright_platform::fs::is_same_file(source, &target.data_dir) {
-            Switch::old_dirs(target)
+        let mut dirs = if is_same_file(source, &target.data_dir) {
+            vec![target.snapshots()]
         } else {
             sources::data_dirs(source)
         };
+        let is_in = |dir: &Path, parent: &Path| {
+            let own = dir.parent().filter(|_| dir.ends_with("version-2"));
+            own.is_some_and(|it| is_same_file(&Path::new(".").join(it), parent))
+        };
+        // An interrupted restore may have moved the directories of the target.
+        let is_target = dirs.iter().any(|it| is_in(it, &target.data_dir));
+        if is_target {
+            dirs.retain(|it| !is_in(it, &target.data_dir) && !is_in(it, &target.log_dir));
+            dirs.extend(Switch::old_dirs(target));
+        }
+        dirs.retain(|it| it.is_dir());
         let mut fill = |it: &mut Unpacker<'_>| dirs.iter().try_for_each(|dir| it.directory(dir));
-        Self::of(&mut fill, source, target, start)
+        let mut restoration = Self::of(&mut fill, source, target, start)?;
+        // After an interruption, the same command needs that part of the history again.
+        restoration.switch.purges_history &= !(is_target && start.to.is_some());
+        Ok(restoration)
     }
 
     /// Reads the files that `fill` unpacks.
@@ -130,9 +145,23 @@ impl Restoration {
         let copy = Layout::new(scratch.path(), scratch.path());
         let mut unpacker = Unpacker::new(&copy, file, start.to.is_some())?;
         fill(&mut unpacker)?;
+        let is_original = unpacker.is_original();
         let skipped = unpacker.finish()?;
         sources::name_lone_snapshot(&copy, file)?;
+        let extracted = Manifest::read(&copy.snapshots())?.filter(|_| !is_original);
+        if extracted.is_some() {
+            Disk::default().remove(&copy.snapshots().join(manifest::NAME))?;
+        }
         let (storage, summary) = restored_state(&copy, file, start)?;
+        if let Some(Manifest { zxid: recorded, .. }) = extracted
+            && start.to.is_none()
+            && summary.last < recorded
+        {
+            let found = summary.last;
+            return Err(BackupError::Incomplete { recorded, found });
+        }
+        // The plan depends on the free space.
+        drop(scratch);
         Ok(Self {
             summary,
             skipped,

@@ -97,6 +97,7 @@ pub(super) struct Unpacker<'a> {
     source: &'a Path,
     /// Whether the files of earlier states are needed.
     keeps_history: bool,
+    is_archive: bool,
     skipped: Vec<PathBuf>,
     /// The entries of the kind [`Kind::Renamed`], with their original names.
     renamed: Vec<(PathBuf, String)>,
@@ -115,6 +116,7 @@ impl<'a> Unpacker<'a> {
             copy,
             source,
             keeps_history,
+            is_archive: false,
             skipped: Vec::new(),
             renamed: Vec::new(),
             seen: Vec::new(),
@@ -123,12 +125,20 @@ impl<'a> Unpacker<'a> {
 
     /// Unpacks a snapshot or a tar archive. Both may be compressed.
     pub(super) fn archive(&mut self, input: &mut dyn Read) -> Result<(), BackupError> {
+        self.is_archive = true;
         self.read_archive(input).map_err(|it| self.error(it))
     }
 
     /// Copies the files of a directory.
     pub(super) fn directory(&mut self, dir: &Path) -> Result<(), BackupError> {
         self.read_directory(dir).map_err(|it| self.error(it))
+    }
+
+    /// Returns whether the source has the form in which `keepright backup` writes it. In another
+    /// source, a server may have continued the history after the manifest was extracted.
+    pub(super) fn is_original(&self) -> bool {
+        let starts_with_manifest = self.seen.first().is_some_and(|it| it == manifest::NAME);
+        self.is_archive && starts_with_manifest && self.skipped.is_empty()
     }
 
     /// Checks that no data was skipped, and returns the entries that were.
@@ -150,7 +160,10 @@ impl<'a> Unpacker<'a> {
     }
 
     fn read_directory(&mut self, dir: &Path) -> io::Result<()> {
-        let paths = fs::read_dir(dir)?.map(|it| Ok(it?.path()));
+        // An extracted backup has its manifest beside this directory.
+        let manifest = dir.with_file_name(manifest::NAME);
+        let manifest = (dir.ends_with("version-2") && manifest.exists()).then_some(Ok(manifest));
+        let paths = fs::read_dir(dir)?.map(|it| Ok(it?.path())).chain(manifest);
         for path in paths.collect::<io::Result<Vec<_>>>()? {
             let name = PathBuf::from(file_name(&path));
             if !path.is_dir() && self.wants(&name) {
@@ -265,7 +278,7 @@ impl<'a> Unpacker<'a> {
     }
 }
 
-/// Returns the directories of `source` that have the files of a server.
+/// Returns the directories of `source` that may have the files of a server. Some may not exist.
 pub(super) fn data_dirs(source: &Path) -> Vec<PathBuf> {
     let inner = source.join("version-2");
     if inner.is_dir() {
@@ -273,7 +286,6 @@ pub(super) fn data_dirs(source: &Path) -> Vec<PathBuf> {
     }
     let children = source.read_dir().into_iter().flatten().flatten();
     let nested = children.map(|it| it.path().join("version-2"));
-    let nested = nested.filter(|it| it.is_dir());
     [source.to_owned()].into_iter().chain(nested).collect()
 }
 

@@ -21,9 +21,10 @@ use crate::disk::space::{dir_bytes, free_bytes};
 use crate::disk::{Disk, files};
 use crate::error::StorageError;
 use crate::recovery::OnCorruption;
-use crate::retention::purge;
+use crate::retention::{AllFiles, purge};
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{metadata, snapshots};
+use keepright_platform::fs::FileId;
 use keepright_service::ZooKeeper;
 use keepright_types::Epoch;
 use keepright_types::storage::{Purge, Retention};
@@ -138,7 +139,12 @@ impl Switch {
     /// Checks the space, writes the new snapshot to the directory `stage`, and returns its path.
     fn prepare(&self, stage: &Path, new: &Storage<ZooKeeper>) -> Result<PathBuf, BackupError> {
         let (target, disk) = (&self.target, &self.disk);
-        if self.purges_history {
+        if interrupted_number(target).is_some() {
+            self.clear_target()?;
+        }
+        let needed = needed_bytes(new);
+        // A restore that cannot succeed must not change the old data.
+        if self.purges_history && free_bytes(stage) + purgeable_bytes(target)? >= needed {
             let latest = Layout {
                 retain: 1,
                 purge: Purge::WithSnapshots,
@@ -147,10 +153,7 @@ impl Switch {
             };
             purge::free_space(&latest, &Outline, disk);
         }
-        if interrupted_number(target).is_some() {
-            self.clear_target()?;
-        }
-        let (needed, free) = (needed_bytes(new), free_bytes(stage));
+        let free = free_bytes(stage);
         if free < needed {
             let dir = target.data_dir.clone();
             return Err(BackupError::NoSpace { dir, needed, free });
@@ -179,6 +182,22 @@ impl Switch {
 fn interrupted_number(target: &Layout) -> Option<u32> {
     let text = fs::read_to_string(target.restore_marker()).ok()?;
     text.parse().ok()
+}
+
+/// Returns the bytes on the volume of the snapshots that the latest state does not need.
+fn purgeable_bytes(target: &Layout) -> Result<u64, StorageError> {
+    let AllFiles {
+        snapshots, logs, ..
+    } = AllFiles::list(target)?;
+    let Some(((newest, _), older)) = snapshots.split_last() else {
+        return Ok(0);
+    };
+    let needed = logs.iter().rposition(|it| it.0 <= *newest);
+    let volume = |dir| FileId::at(dir).ok().map(|it| it.volume);
+    let needed = needed.filter(|_| volume(&target.data_dir) == volume(&target.log_dir));
+    let files = older.iter().chain(&logs[..needed.unwrap_or(0)]);
+    let sizes = files.filter_map(|(_, path)| path.metadata().ok());
+    Ok(sizes.map(|it| it.len()).sum())
 }
 
 /// Returns an upper bound on the space for the new state.

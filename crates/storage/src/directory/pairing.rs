@@ -111,7 +111,7 @@ fn missing(data: &Path, logs: &Path, before: &str) -> (String, String) {
         return (problem, move_logs(data, logs));
     }
     let hint = format!(
-        "set dataLogDir (fsck: --log-dir) to the directory that has the logs and {LOG_METADATA}; or {}. If \
+        "set dataLogDir (for a tool, --log-dir) to the directory that has the logs and {LOG_METADATA}; or {}. If \
          the logs are lost, move {data_name} away so that this server resynchronizes from the leader",
         move_logs(Path::new(before), logs)
     );
