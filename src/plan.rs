@@ -50,7 +50,6 @@ impl<P: Payload> Zab<P> {
     ) -> Option<Plan> {
         let own_disk = state.own_disk(me);
         let own = self.voter_info(&state.storage.history, &state.storage.lineage);
-        let voters = own.voter_config().voters();
         let participants: ServerSet = promises
             .iter()
             .map(|it| it.disk.server)
@@ -84,7 +83,7 @@ impl<P: Payload> Zab<P> {
             let compatible =
                 || participants.difference(&diverged.iter().map(|it| it.server).collect());
             let has_awaited = awaited.is_none_or(|it| it.is_quorum(&compatible()));
-            let disks = DiskGroups::of(&disks, &voter_info.disks, &voters);
+            let disks = DiskGroups::of(&disks, &voter_info.disks, own.voter_config());
             if has_awaited && let Some(plan) = self.count_promises(source.server, voter_info, disks)
             {
                 return Some(plan);

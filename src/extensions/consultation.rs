@@ -136,7 +136,11 @@ impl<P: Payload> Zab<P> {
         // A peer with a more recent history may also have a more recent disk table.
         let disks = promises.filter(|it| it.newer.is_none()).map(|it| it.disk);
         let disks = Vec::from_iter(disks.chain([state.own_disk(me)]));
-        replaced_disks(&disks, state.storage.lineage.disks(), &voters)
+        replaced_disks(
+            &disks,
+            state.storage.lineage.disks(),
+            self.voter_config(state),
+        )
     }
 }
 

@@ -19,7 +19,7 @@
 
 use crate::config::Elections;
 use crate::handler::{BroadcastHandler, Handler, Leads, LearnerHandler};
-use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary};
+use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary, VoterConfig};
 use crate::message::{DiskReplaced, Message};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::plan::Plan;
@@ -41,17 +41,23 @@ pub(crate) struct Disk {
 
 /// Returns the servers among `disks` that discovery must not count, because `table` has another
 /// disk for them.
-pub(crate) fn replaced_disks(disks: &[Disk], table: &DiskTable, voters: &ServerSet) -> ServerSet {
+pub(crate) fn replaced_disks(
+    disks: &[Disk],
+    table: &DiskTable,
+    config: VoterConfig<'_>,
+) -> ServerSet {
+    let voters = config.voters();
     let history_of = |voter| Some(disks.iter().find(|disk| disk.server == voter)?.history);
     // An operator may have copied one data directory to all voters. A disk whose successor has
-    // counted cannot be among them, because it lacks a transaction that another voter has. A sole
-    // voter has no such witness.
-    let first = voters
-        .iter()
-        .next()
-        .filter(|_| voters.len() > 1)
-        .and_then(history_of);
-    if first.is_some() && voters.iter().all(|voter| history_of(voter) == first) {
+    // counted cannot be among them, because it lacks a transaction that another voter has. A voter
+    // that is a quorum alone has no such witness.
+    let first = voters.iter().next().and_then(history_of);
+    let has_witness = |voter| !config.is_quorum(&ServerSet::of(voter));
+    if first.is_some()
+        && voters
+            .iter()
+            .all(|it| history_of(it) == first && has_witness(it))
+    {
         return ServerSet::EMPTY;
     }
     // A disk that has never adopted an epoch is a successor. The rules for empty disks apply to it.

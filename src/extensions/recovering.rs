@@ -17,7 +17,7 @@
 use crate::actor::Zab;
 use crate::extensions::disk_identity::{Disk, replaced_disks};
 use crate::handler::{BroadcastHandler, Handler, LearnerHandler};
-use crate::history::{DiskState, DiskTable, Payload, VoterInfo};
+use crate::history::{DiskState, DiskTable, Payload, VoterConfig, VoterInfo};
 use crate::message::{AckEpoch, Message};
 use crate::mutant;
 use crate::state::{Report, State};
@@ -45,7 +45,7 @@ pub(crate) struct DiskGroups {
 
 impl DiskGroups {
     /// Groups `disks`. A disk that `table` shows as replaced is treated as wiped.
-    pub(crate) fn of(disks: &[Disk], table: &DiskTable, voters: &ServerSet) -> Self {
+    pub(crate) fn of(disks: &[Disk], table: &DiskTable, voters: VoterConfig<'_>) -> Self {
         let replaced = replaced_disks(disks, table, voters);
         let mut groups = Self::default();
         for disk in disks {

@@ -88,6 +88,24 @@ fn last_zxid(server: &TestServer) -> Zxid {
 }
 
 #[test]
+fn equal_histories_do_not_excuse_the_disk_of_a_voter_that_decides_alone() {
+    let disk = |server, id| Disk {
+        server: ServerId(server),
+        id: crate::DiskId::new(id),
+        state: DiskState::Intact,
+        history: report(DiskState::Intact, 1).summary(),
+    };
+    let recorded = [disk(1, 1 << 40), disk(2, 2 << 40)];
+    let table = recorded.iter().map(|it| (it.server, it.id)).collect();
+    for (weight, wiped) in [(1, set(&[])), (2, set(&[2]))] {
+        let members = Membership::weighted([vec![(ServerId(1), 1), (ServerId(2), weight)]]);
+        let disks = [recorded[0], disk(2, 3 << 40)];
+        let found = DiskGroups::of(&disks, &table, VoterConfig::single(&members));
+        assert_eq!(found.wiped, wiped);
+    }
+}
+
+#[test]
 fn servers_are_grouped_by_disk_state() {
     let disks = [
         (1, DiskState::Intact, 0),
@@ -101,7 +119,8 @@ fn servers_are_grouped_by_disk_state() {
         state,
         history: report(state, epoch).summary(),
     });
-    let found = DiskGroups::of(&disks, &DiskTable::default(), &set(&[1, 2, 3]));
+    let members = Membership::majority(set(&[1, 2, 3]));
+    let found = DiskGroups::of(&disks, &DiskTable::default(), VoterConfig::single(&members));
     let groups = (found.intact, found.bootstrapping, found.new, found.wiped);
     assert_eq!(groups, (set(&[1]), set(&[2]), set(&[3]), set(&[4])));
 }
