@@ -340,6 +340,15 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         found.repairs.push(Repair::Remove(layout.fetched()));
     }
     if found.storage.corruption.is_some() {
+        // A repair fills only the known gaps. Only the digests show the loss of a whole epoch that
+        // the lineage has forgotten.
+        let checked = check_digests(layout, codec, replay, &mut found);
+        if let Err(StorageError::DigestMismatch { mismatch, .. }) = &checked
+            && mismatch.may_lack_epoch
+        {
+            checked?;
+        }
+        found.end = None;
         if log.has_corrupt_end && bounds.durable == Zxid::ZERO {
             // Nothing shows how many transactions this server has acknowledged.
             found.storage.disk_state = DiskState::Wiped;
