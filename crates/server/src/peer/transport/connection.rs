@@ -99,6 +99,8 @@ pub(crate) struct Connection {
     pub(super) since_heartbeat: u32,
     /// The ticks since the last authentic packet, without those in which none was expected.
     pub(super) quiet: u32,
+    /// The ticks since the last packet in which another connection to the peer has received one.
+    bypassed: u32,
     /// The observation of the last tick.
     pub(super) activity: Activity,
     /// Whether no tick has observed a packet since this end's last heartbeat.
@@ -153,6 +155,7 @@ impl Connection {
             is_confirmed: false,
             age: 0,
             quiet: 0,
+            bypassed: 0,
             since_heartbeat: 0,
             activity: Activity::Resting,
             awaits_packet: false,
@@ -254,6 +257,18 @@ impl Connection {
     /// Returns whether no packet has arrived for so long that the path may have changed.
     pub(super) fn is_silent(&self) -> bool {
         self.quiet >= MIN_TIMEOUT_TICKS + 2 * ticks(self.rtt)
+    }
+
+    /// Counts a tick, and returns whether a transfer has waited too long on a connection that the
+    /// peer has probably closed. No other transfer to that peer can start meanwhile.
+    pub(super) fn blocks_transfers(&mut self, peer_has_sent: bool) -> bool {
+        self.bypassed = match self.activity {
+            Activity::Silent => self.bypassed.saturating_add(peer_has_sent.into()),
+            Activity::Resting => self.bypassed,
+            Activity::Received | Activity::Prompted => 0,
+        };
+        self.outgoing.has_transfer()
+            && self.bypassed >= 2 * (MIN_TIMEOUT_TICKS + 2 * ticks(self.rtt))
     }
 
     /// Returns whether the peer should have responded by now.

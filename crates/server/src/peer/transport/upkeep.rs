@@ -132,6 +132,7 @@ impl Transport {
             self.fail_link(id);
         }
         if let Some(link) = &self.peers[&id].link {
+            let has_sent = self.serving(id).any(|it| it.activity == Activity::Received);
             for it in self.connections.values_mut().filter(|it| it.serves(id)) {
                 let limit = SILENT_CONNECTION_TIMEOUTS * link.timeout();
                 if !link.is_receiving() {
@@ -139,7 +140,9 @@ impl Transport {
                     it.quiet = it.quiet.min(limit / 2);
                 }
                 let has_expired = it.expires.is_some_and(|age| age <= it.age);
-                if link.is_abandoned(self.settings.sync_limit) || it.quiet >= limit || has_expired {
+                // The timeout grows with outages, so a transfer does not wait for it.
+                let is_dead = it.blocks_transfers(has_sent) || it.quiet >= limit;
+                if link.is_abandoned(self.settings.sync_limit) || is_dead || has_expired {
                     it.close(now, &Close::Unused);
                 }
             }
