@@ -8,6 +8,8 @@ use super::{SAMPLE_INTERVAL, World, millis};
 use crate::promises::Promise;
 use crate::witness::Witness;
 use keepright_types::Zxid;
+use keepright_types::quorum::ServerSet;
+use keepright_zab::DiskState;
 use std::time::Duration;
 
 /// A learner that is behind its leader.
@@ -57,8 +59,7 @@ impl World<'_> {
                 continue;
             }
             lag.needs_snapshot |= self.needs_snapshot(index);
-            if has_quorum && self.is_healthy(index) && !self.network.is_cut(self.now, leader, index)
-            {
+            if has_quorum && self.is_healthy(index) && self.has_links_to_join(leader, index) {
                 self.advance_lag(leader, index, lag);
             } else if !lag.usable.is_zero() && self.now < lag.worked_at + self.setup.sync_limit() {
                 // After a longer outage, ZooKeeper also starts again.
@@ -66,6 +67,27 @@ impl World<'_> {
                 self.checks.lags.insert(index, lag);
             }
         }
+    }
+
+    /// Returns whether a learner reaches its leader. With the disk of another server, it must also
+    /// reach the voters through which it recovers, because it may merely have a wrong id.
+    fn has_links_to_join(&self, leader: usize, index: usize) -> bool {
+        let reaches = |other: usize| !self.network.is_cut(self.now, other, index);
+        let process = self.machines[leader].awake(self.now);
+        let (Some(process), Some(own)) = (process, self.machines[index].zab()) else {
+            return reaches(leader);
+        };
+        let theirs = process.state().zab();
+        let (table, own) = (theirs.storage().lineage.disks(), own.storage());
+        let keeps_disk = own.disk_state != DiskState::Wiped
+            && table.is_replaced(self.setup.ids[index], own.disk_id);
+        let voters = process.replica.zab().voter_config(theirs);
+        let reached = self.indices().filter(|it| *it != index && reaches(*it));
+        let reached = ServerSet::from_iter(reached.map(|it| self.setup.ids[it]));
+        let mut others = voters.voters();
+        others.remove(self.setup.ids[index]);
+        let can_recover = voters.is_quorum(&reached) || others.difference(&reached).is_empty();
+        reaches(leader) && (!keeps_disk || can_recover)
     }
 
     /// Counts a sample at which the link of a lagging learner works.

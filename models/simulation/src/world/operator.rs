@@ -469,10 +469,13 @@ impl World<'_> {
                 && it.disk.history.last_zxid() == self.oracle.last()
         });
 
+        // Only a member that responds within the second of the consultation can expose old copies.
+        let is_near = self.round_trip() <= millis(100);
         // The members do not dial a removed server, and its copy may list none of them.
         let is_member = members.contains_key(&self.setup.ids[index]);
         if !are_up_to_date
             || !is_member
+            || !is_near
             || !self.is_connected()
             || self.operator.change.is_some()
             || !self.may_lose_data(index)
