@@ -5,10 +5,11 @@
 //!
 //! Spec: `spec/server/tools.md`.
 
+use super::error::{BackupError, file_error};
 use super::new_ensemble::{self, Summary};
 use super::sources::{self, Unpacker};
 use super::switch::Switch;
-use super::{BackupError, Manifest, Scratch, file_error, load_archive, manifest};
+use super::{Manifest, Scratch, load_archive, manifest};
 use crate::directory::layout::Layout;
 use crate::disk::Disk;
 use crate::disk::space::free_bytes;

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/tools.md`.
 
-use super::{BackupError, file_error};
+use super::error::{BackupError, file_error};
 use crate::directory::layout::{Layout, file_name, is_locked};
 use crate::disk::Disk;
 use std::fs::{self, File};

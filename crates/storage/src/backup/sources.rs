@@ -6,7 +6,8 @@
 //! Spec: `spec/server/tools.md`.
 
 use super::completeness::Outline;
-use super::{BackupError, file_error, manifest, scratch};
+use super::error::{BackupError, file_error};
+use super::{manifest, scratch};
 use crate::directory::layout::{LOG_METADATA, Layout, METADATA, file_name, zxid_of};
 use crate::disk::files::{self, RETIRED};
 use crate::disk::space::free_bytes;

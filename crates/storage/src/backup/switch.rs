@@ -14,7 +14,8 @@
 //! Spec: `spec/server/tools.md`.
 
 use super::completeness::Outline;
-use super::{BackupError, file_error, new_ensemble};
+use super::error::{BackupError, file_error};
+use super::new_ensemble;
 use crate::directory::data_dir::{DataDir, aside_path};
 use crate::directory::layout::Layout;
 use crate::disk::space::{dir_bytes, free_bytes};
