@@ -339,14 +339,17 @@ fn runaway_with_hashed_paths_leaves_a_part_of_the_reserve() {
     let mut ensemble = Ensemble::holding([1 << 20; 3]);
     assert_eq!(ensemble.attempt(create_of("/queue", 0)), Ok(()));
     let runaway = ensemble.connect(1, 1 << 21);
-    ensemble.send(1, runaway, create_of("/bad", 0));
-    for (first, second) in (0..20).flat_map(|second| (0..200).map(move |it| (it, second))) {
-        for (suffix, length) in [("", 0), ("/{}", 0), ("/{}/value", 200)] {
-            let path = format!("/bad/{first}{}", suffix.replace("{}", &second.to_string()));
-            ensemble.send(1, runaway, create_of(&path, length));
-        }
+    let mut create = |path: &str, bytes| ensemble.send(1, runaway, create_of(path, bytes));
+    for (path, bytes) in [("/one", 500_000), ("/two", 500_000), ("/bad", 0)] {
+        create(path, bytes);
     }
-    assert!(!ensemble.service(1).tree().contains("/bad/199/19/value"));
+    (0..20).for_each(|first| create(&format!("/bad/{first}"), 0));
+    for (first, second) in (0..10).flat_map(|second| (0..20).map(move |it| (it, second))) {
+        create(&format!("/bad/{first}/{second}"), 0);
+        create(&format!("/bad/{first}/{second}/value"), 200);
+    }
+    let has = |path| ensemble.service(1).tree().contains(path);
+    assert!(has("/bad/0/0/value") && !has("/bad/19/9/value"));
     for path in ["/queue/item", "/locks", "/locks/new"] {
         assert_eq!(ensemble.attempt(create_of(path, 100)), Ok(()), "{path}");
     }
