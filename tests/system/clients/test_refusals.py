@@ -1,12 +1,12 @@
-"""Checks that a refusal fails one request of each client library, and nothing else.
+"""Checks that a rejection fails one request of each client library, and nothing else.
 
-A proxy refuses the requests, so that the test can compare error codes. `spec/service/refusals.md`
+A proxy rejects the requests, so that the test can compare error codes. `spec/service/refusals.md`
 has the results. The option `--all-refusals` tries all candidates, and `-s` shows the table.
 
 A driver gets the proxy's address in the variable HOSTS, and one path for each case as arguments.
 Such a *root* is `/LIBRARY/CODE/FORM/CALL`. For each root, the driver opens a session, acquires a
 lock or creates an ephemeral, and applies the call to `ROOT/refused`. It then prints
-`= ROOT error|unrelated|silent kept|lost`. The words say whether the caller has seen the refusal,
+`= ROOT error|unrelated|silent kept|lost`. The words say whether the caller has seen the rejection,
 another exception or nothing, and whether it still has its session, its locks and its leadership.
 """
 
@@ -28,10 +28,10 @@ HERE = Path(__file__).parent
 DRIVERS = HERE / "refusals"
 
 CANDIDATES = [-1, -2, -3, -5, -6, -7, -8, -100, -102, -114]
-# A refused multi always has the results of its operations. The form says whether its header has the
+# A rejected multi always has the results of its operations. The form says whether its header has the
 # error too. The form `rule` is that of the specification.
 OTHER_FORMS = ["never", "always"]
-# The proxy accepts a request after this many refusals, which exceeds each limit on retries.
+# The proxy accepts a request after this many rejections, which exceeds each limit on retries.
 MAX_REFUSALS = 6
 
 BASIC = "create set watch multi"
@@ -99,7 +99,7 @@ def measure(servers, library, roots):
 
     def verdict(root):
         outcome, session = reports[root]
-        assert proxy.attempts[root], f"the proxy has refused nothing for {root}"
+        assert proxy.attempts[root], f"the proxy has rejected nothing for {root}"
         if session == "lost":
             return "lost"
         if outcome == "silent" and proxy.attempts[root] > MAX_REFUSALS:
@@ -110,7 +110,7 @@ def measure(servers, library, roots):
 
 
 class RefusingProxy(Proxy):
-    """Refuses the writes and the new watches in each subtree `ROOT/refused`."""
+    """Rejects the writes and the new watches in each subtree `ROOT/refused`."""
 
     def __init__(self, port):
         self.attempts = collections.Counter()

@@ -43,7 +43,7 @@ def pytest_addoption(parser):
     )
     add("--memory-seconds", type=float, default=60, help="the duration of each test of memory")
     add("--memory-seed", type=int, help="the seed of its operations; default: random")
-    add("--all-refusals", action="store_true", help="compare the error codes for a refusal")
+    add("--all-refusals", action="store_true", help="compare the error codes for a rejection")
     add("--search-seconds", type=float, default=0.5, help="the time for each search in the book")
     add("--suite-filter", default="", help="select tests in kazoo's suite or classes in Apache's")
 
