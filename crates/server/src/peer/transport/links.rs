@@ -250,8 +250,11 @@ impl Link {
     /// That is also true after a silence of `sync_limit`. The connections would otherwise deliver
     /// requests that their clients have long since repeated elsewhere.
     pub(super) fn is_abandoned(&self, sync_limit: Duration) -> bool {
-        let is_stale = self.quiet >= ticks(sync_limit);
-        (self.failure).is_some_and(|it| self.has_ended || is_stale || it.age >= MAX_OUTAGE_TICKS)
+        self.failure.is_some_and(|it| {
+            // A failure raises `quiet` at once, so only its age shows the length of the silence.
+            let is_stale = self.quiet >= ticks(sync_limit) && it.age >= ticks(sync_limit);
+            self.has_ended || is_stale || it.age >= MAX_OUTAGE_TICKS
+        })
     }
 
     /// Ends the failure if the peer reports that it receives from `me`. Returns the length of the
