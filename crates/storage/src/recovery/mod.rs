@@ -231,6 +231,15 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     layout: &Layout,
     codec: &C,
 ) -> Result<Recovered<P>, StorageError> {
+    examine_with_gap(layout, codec, None)
+}
+
+/// Like [`examine`], but assumes that transactions are missing before `after_gap`.
+fn examine_with_gap<P: Payload, C: Codec<P>>(
+    layout: &Layout,
+    codec: &C,
+    after_gap: Option<Zxid>,
+) -> Result<Recovered<P>, StorageError> {
     let mut warnings = Vec::new();
     let copies = Copies::read(layout)?;
     let epochs = EpochFiles::read(layout)?;
@@ -267,6 +276,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         lineage: &metadata.lineage,
         bounds,
         snapshot: metadata.snapshot,
+        after_gap,
     };
     let (history, replay, log) = Sequence::read(codec, snapshot, reread, logs)?.finish();
     let loading = LoadStats {
@@ -339,15 +349,21 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
     if !uses_fetched && files::exists(&layout.fetched()) {
         found.repairs.push(Repair::Remove(layout.fetched()));
     }
-    if found.storage.corruption.is_some() {
-        // A repair fills only the known gaps. Only the digests show the loss of a whole epoch that
-        // the lineage has forgotten.
-        let checked = check_digests(layout, codec, replay, &mut found);
-        if let Err(StorageError::DigestMismatch { mismatch, .. }) = &checked
-            && mismatch.may_lack_epoch
-        {
-            checked?;
+    let checked = check_digests(layout, codec, replay, &mut found);
+    if let Err(StorageError::DigestMismatch { mismatch, .. }) = &checked
+        && mismatch.may_lack_epoch
+    {
+        // If the lineage has forgotten an epoch, only the digests show that the log before it is
+        // missing. The peers can fill that gap like any other.
+        let start = Zxid::new(mismatch.zxid.epoch(), 1);
+        let oldest = found.storage.lineage.records().first();
+        if after_gap.is_none() && oldest.is_some_and(|it| start.epoch() < it.epoch) {
+            drop(found);
+            return examine_with_gap(layout, codec, Some(start));
         }
+        return checked.map(|()| found);
+    }
+    if found.storage.corruption.is_some() {
         found.end = None;
         if log.has_corrupt_end && bounds.durable == Zxid::ZERO {
             // Nothing shows how many transactions this server has acknowledged.
@@ -359,7 +375,7 @@ pub(crate) fn examine<P: Payload, C: Codec<P>>(
         }
         return Ok(found);
     }
-    check_digests(layout, codec, replay, &mut found)?;
+    checked?;
     if base.is_none() && newest.unreadable.is_empty() {
         found.repairs.push(Repair::FirstSnapshot);
     }

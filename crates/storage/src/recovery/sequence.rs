@@ -38,6 +38,8 @@ pub(crate) struct Logs<'a> {
     pub(crate) bounds: Bounds,
     /// The zxid of the last snapshot that the previous process had in memory.
     pub(crate) snapshot: Zxid,
+    /// The start of an epoch before which, according to the digests, transactions are missing.
+    pub(crate) after_gap: Option<Zxid>,
 }
 
 /// The facts about the logs that are not part of the history.
@@ -321,6 +323,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
     fn is_next(&self, previous: Zxid, next: Zxid) -> bool {
         follows(previous, next, self.logs.lineage, self.logs.snapshots)
             && (!self.is_interrupted || self.predecessor(next) > self.last_read())
+            && self.logs.after_gap != Some(next)
     }
 
     /// Returns whether `zxid` can follow the empty tree. The first epochs may have had no transaction.

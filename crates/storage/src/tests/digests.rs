@@ -4,9 +4,10 @@ use crate::inspect::fsck;
 use crate::log::format::{Codec, HEADER, Mismatch, append_record};
 use crate::{Compression, DataDir, Layout, Purge, StorageError, ZooKeeperCodec};
 use keepright_service::ZooKeeper;
-use keepright_types::{Epoch, Zxid};
+use keepright_types::{Epoch, EpochId, Zxid};
 use keepright_wire::jute;
 use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_zab::{EpochRecord, Lineage};
 use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
@@ -91,6 +92,28 @@ fn digests_reveal_a_missing_log_in_the_middle() {
         other => panic!("{other:?}"),
     }
     assert_eq!(start(&dir, false).unwrap(), 6);
+}
+
+#[test]
+fn missing_log_of_a_forgotten_epoch_is_a_gap_that_peers_can_fill() {
+    let dir = directory(|_, digest| Some(digest));
+    start(&dir, true).unwrap();
+    crate::metadata::tests::edit(&layout(dir.path()), |it| {
+        (it.accepted, it.current) = (Epoch(4), Epoch(4));
+        it.lineage = Lineage::of(vec![EpochRecord {
+            epoch: Epoch(4),
+            id: EpochId::NONE,
+            after: Zxid::new(Epoch(3), 3),
+        }]);
+    });
+    fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
+    match start(&dir, true) {
+        Err(StorageError::Incomplete { gaps, .. }) => {
+            let gaps = Vec::from_iter(gaps.iter().map(|it| (it.after, it.through)));
+            assert_eq!(gaps, [(Zxid::new(Epoch(1), 3), Zxid::new(Epoch(3), 1))]);
+        }
+        other => panic!("{other:?}"),
+    }
 }
 
 #[test]
