@@ -18,6 +18,10 @@ const ROUND_TRIPS: u32 = 12;
 /// The least time that a lost packet costs ZooKeeper, which is the shortest timeout of Linux's TCP.
 const TCP_RETRANSMISSION: Duration = Duration::from_millis(200);
 
+/// The time for which a path that silently drops large packets can delay a request and its response.
+/// Nothing shows that limit before the first large message, which can come long after the fault.
+const BLACK_HOLE_DELAY: Duration = Duration::from_millis(1200);
+
 #[derive(Default)]
 pub struct Checks {
     pub has_ended: bool,
@@ -124,9 +128,11 @@ impl World<'_> {
         let is_ended = self.tenants.iter().any(|it| it.ended.contains(&session));
         let client = &self.users[number].client;
         // Retransmissions may then take more than a third of the timeout.
-        let is_too_short = self.network.is_degraded(self.now)
-            && self.network.loss_percent > 0
-            && client.timeout < 6 * self.round_trip() + 3 * TCP_RETRANSMISSION;
+        let is_lossy = self.network.is_degraded(self.now) && self.network.loss_percent > 0;
+        let has_black_hole = self.udp.payload_limits.iter().any(|it| self.now < it.1);
+        let delay =
+            (has_black_hole.then_some(BLACK_HOLE_DELAY)).or(is_lossy.then_some(TCP_RETRANSMISSION));
+        let is_too_short = delay.is_some_and(|it| client.timeout < 6 * self.round_trip() + 3 * it);
         // A sync that a counter rollover has interrupted waits for the next heartbeat.
         let leader = self.leader().and_then(|it| self.machines[it].zab());
         let rolls_over = leader.is_some_and(|it| it.storage.accepted_epoch > self.oracle.epoch());
