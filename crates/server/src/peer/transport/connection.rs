@@ -127,6 +127,10 @@ pub(crate) struct Connection {
     pub(super) rtt: Duration,
     pub(super) min_rtt: Duration,
     stall: Option<Stall>,
+    /// The number of stream frames that have been sent, and the ticks in which it has not changed
+    /// although the peer has not acknowledged all of them.
+    stream_frames: u64,
+    blocked: u32,
     /// Whether a stream may have new data.
     pub(crate) is_readable: bool,
     /// Whether there may be packets to send.
@@ -171,6 +175,8 @@ impl Connection {
             rtt: Duration::ZERO,
             min_rtt: Duration::ZERO,
             stall: None,
+            stream_frames: 0,
+            blocked: 0,
             is_readable: false,
             is_dirty: true,
             deadline: None,
@@ -212,6 +218,7 @@ impl Connection {
         }
         if !is_quiet {
             self.retransmit_overdue(now);
+            self.limit_backoff(now);
         }
         self.awaits_packet &= is_quiet;
         self.activity = match (is_quiet, self.awaits_packet) {
@@ -240,6 +247,33 @@ impl Connection {
         }
     }
 
+    /// Sends a probe if the peer's packets arrive, but this end has stopped sending its messages.
+    ///
+    /// Lost packets then fill the congestion window, and the retransmission timer has backed off.
+    /// That happens after an outage that was longer in this direction, or only in this direction.
+    fn limit_backoff(&mut self, now: Instant) {
+        if self.outgoing.bytes() == 0 {
+            self.blocked = 0;
+            return;
+        }
+        let sent = self.quic.stats().frame_tx.stream;
+        let is_blocked = std::mem::replace(&mut self.stream_frames, sent) == sent;
+        self.blocked = u32::from(is_blocked) * (self.blocked + 1);
+        if self.blocked >= MIN_TIMEOUT_TICKS + 2 * ticks(self.rtt) {
+            self.blocked = 0;
+            self.is_recovering = true;
+            self.send_probe(now);
+        }
+    }
+
+    /// Sends a packet although the congestion window may be full. quinn has no method for that, so
+    /// this fires its retransmission timer early. The congestion controller may then record a time
+    /// in the future, so the connection must be recovering, which replaces that controller.
+    fn send_probe(&mut self, now: Instant) {
+        self.quic.handle_timeout(now + MAX_RETRANSMISSION_DELAY);
+        self.is_dirty = true;
+    }
+
     /// Continues after an outage, now that packets arrive again.
     fn recover(&mut self, now: Instant, has_ack: bool) {
         self.is_recovering = !has_ack;
@@ -249,8 +283,8 @@ impl Connection {
             self.quic.path_changed(now);
         } else {
             // The lost packets may fill the congestion window, and the retransmission timer has
-            // backed off. quinn has no method that sends a probe, so this fires the timer early.
-            self.quic.handle_timeout(now + MAX_RETRANSMISSION_DELAY);
+            // backed off.
+            self.send_probe(now);
         }
     }
 
