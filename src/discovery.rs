@@ -41,6 +41,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let mut learner = self.become_learner(Follower {
             leader,
             epoch: None,
+            proposer: 0,
             promised: false,
             leader_summary: StateSummary::default(),
             serving: false,
@@ -114,7 +115,8 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
             return StepOutcome::Ignored(Ignored::LaterEpochAccepted);
         }
         self.set_timer(Timer::Peer(peer));
-        if self.follower().epoch == Some(epoch) {
+        let proposer = proposal.id.incarnation;
+        if self.follower().epoch == Some(epoch) && self.follower().proposer == proposer {
             // The leader repeats its proposal because it has not received our response.
             self.report_progress();
             return StepOutcome::Ignored(Ignored::Duplicate);
@@ -132,13 +134,14 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         }
         let checked_id = self.check_epoch_id(epoch, proposal.id, proposal.last_zxid);
         if checked_id.is_err() {
-            return self.decline_epoch(peer, epoch);
+            return self.decline_epoch(peer, &proposal);
         }
-        self.accept_epoch(epoch, proposal.summary())
+        self.accept_epoch(&proposal)
     }
 
     /// Step f.1.2: joins the proposed epoch, and promises it if it is above the accepted epoch.
-    fn accept_epoch(&mut self, epoch: Epoch, leader_summary: StateSummary) -> StepOutcome {
+    fn accept_epoch(&mut self, proposal: &NewEpoch) -> StepOutcome {
+        let epoch = proposal.epoch;
         // If the epoch equals the accepted epoch, this server has promised it before, possibly to
         // another leader. It joins without a promise, so that it is not counted twice.
         let promised = epoch > self.state.storage.accepted_epoch;
@@ -149,8 +152,9 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         }
         let follower = self.follower_mut();
         follower.epoch = Some(epoch);
+        follower.proposer = proposal.id.incarnation;
         follower.promised = promised;
-        follower.leader_summary = leader_summary;
+        follower.leader_summary = proposal.summary();
         if promised {
             self.storage_mut().accepted_epoch = epoch;
             self.save();
@@ -188,6 +192,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         let newer = is_ahead.then(|| self.missing_history(follower.leader_summary.last_zxid));
         let ack = AckEpoch {
             epoch,
+            proposer: follower.proposer,
             current_epoch: summary.current_epoch,
             last_zxid: summary.last_zxid,
             promise: follower.promised,
@@ -341,7 +346,7 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
     /// Afterwards it responds to each report with the next synchronization step.
     pub(crate) fn on_ack_epoch(mut self, peer: ServerId, ack: AckEpoch<P>) -> StepOutcome {
         let epoch = ack.epoch;
-        if self.leader().epoch() != Some(epoch) {
+        if self.leader().epoch() != Some(epoch) || ack.proposer != self.state.storage.incarnation {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         let report = Report::from(ack);

@@ -188,6 +188,9 @@ impl NewEpoch {
 pub struct AckEpoch<P: Payload> {
     /// The epoch that the leader proposed.
     pub epoch: Epoch,
+    /// The incarnation id in that proposal. A server that has lost its disk can propose the same
+    /// epoch again, and must not count the responses to its earlier proposal.
+    pub proposer: u64,
     /// The learner's current epoch.
     pub current_epoch: Epoch,
     /// The last zxid of the learner's history.

@@ -79,6 +79,8 @@ pub struct Follower {
     pub leader: ServerId,
     /// The leader's epoch, once this learner has accepted it.
     pub epoch: Option<Epoch>,
+    /// The [incarnation id](crate::Storage::incarnation) of the process that proposed that epoch.
+    pub proposer: u64,
     /// Whether this learner has promised that epoch to this leader.
     pub promised: bool,
     /// A lower bound for the leader's history: what it reported in NewEpoch or has sent since.

@@ -66,6 +66,7 @@ fn leader_retries_if_the_only_possible_promise_would_not_count() {
         server.step().lead();
         let declined = AckEpoch {
             epoch: Epoch(2),
+            proposer: 0,
             current_epoch: Epoch(1),
             last_zxid: at(1),
             promise: false,

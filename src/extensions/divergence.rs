@@ -15,7 +15,7 @@ use crate::config::Elections;
 use crate::handler::{LeaderHandler, LearnerHandler};
 use crate::history::lineage::{HistoryId, Reason};
 use crate::history::{Divergence, Lineage, Payload, StateSummary};
-use crate::message::{Message, NewEpoch, Rejection};
+use crate::message::{AckEpoch, Message, NewEpoch, Rejection};
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::{Diverged, Role, Stage, State};
 use crate::status::{PeerRole, Status};
@@ -236,12 +236,13 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
     ///
     /// This is no divergence yet, because several leaders may propose the same number. If this
     /// leader does start the epoch, it responds with NewLeader, which the learner then rejects.
-    pub(crate) fn decline_epoch(&mut self, leader: ServerId, epoch: Epoch) -> StepOutcome {
+    pub(crate) fn decline_epoch(&mut self, leader: ServerId, proposal: &NewEpoch) -> StepOutcome {
         if self.state.pending.is_empty() {
-            self.send(
-                leader,
-                Message::AckEpoch(self.report_without_promise(epoch)),
-            );
+            let report = AckEpoch {
+                proposer: proposal.id.incarnation,
+                ..self.report_without_promise(proposal.epoch)
+            };
+            self.send(leader, Message::AckEpoch(report));
         }
         StepOutcome::Ignored(Ignored::StaleEpoch)
     }

@@ -253,6 +253,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         let last_zxid = self.state.durable.last_zxid;
         AckEpoch {
             epoch,
+            proposer: self.follower().proposer,
             current_epoch: epoch,
             last_zxid,
             promise: false,

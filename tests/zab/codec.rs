@@ -214,6 +214,7 @@ impl Forger<'_> {
             }),
             3 => Message::AckEpoch(keepright_zab::AckEpoch {
                 epoch: self.epoch(),
+                proposer: 0,
                 lineage: self.lineage(),
                 disk_state: self.disk_state(),
                 incarnation: self.random.below(1 << 20) as u64,

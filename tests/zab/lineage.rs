@@ -291,6 +291,7 @@ fn promise(begun_by: u64, voters: &[u64], number: u8) -> Message<Writes> {
     };
     Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(2),
+        proposer: 0,
         current_epoch: Epoch(1),
         last_zxid: z(1, 1),
         promise: true,
@@ -310,6 +311,7 @@ fn promise(begun_by: u64, voters: &[u64], number: u8) -> Message<Writes> {
 fn empty_promise(epoch: Epoch, disk_state: DiskState, incarnation: u64) -> Message<Writes> {
     Message::AckEpoch(keepright_zab::AckEpoch {
         epoch,
+        proposer: 0,
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         promise: true,

@@ -287,6 +287,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         };
         let non_member_report = Message::AckEpoch(keepright_zab::AckEpoch {
             epoch: Epoch(2),
+            proposer: 0,
             lineage: Lineage::default(),
             disk_state: DiskState::Intact,
             incarnation: 0,
@@ -299,6 +300,7 @@ fn history_of_a_non_member_is_adopted_only_with_its_promise() {
         cluster.deliver_from(3, 2, non_member_report);
         let of_voter = Message::AckEpoch(keepright_zab::AckEpoch {
             epoch: Epoch(2),
+            proposer: 0,
             lineage: Lineage::default(),
             disk_state: DiskState::Intact,
             incarnation: 0,

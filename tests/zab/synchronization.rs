@@ -489,6 +489,7 @@ fn deliver_from(cluster: &mut Cluster, from: u64, message: Message<Writes>) -> E
 fn ack_epoch(epoch: u32, promise: bool) -> Message<Writes> {
     Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(epoch),
+        proposer: 0,
         lineage: Lineage::default(),
         disk_state: DiskState::Intact,
         incarnation: 0,

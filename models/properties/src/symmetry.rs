@@ -81,6 +81,7 @@ impl<P: Payload> Rename for State<P> {
             Role::Following(Follower {
                 leader,
                 epoch: _,
+                proposer: _,
                 promised: _,
                 leader_summary: _,
                 serving: _,

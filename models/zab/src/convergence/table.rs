@@ -249,6 +249,7 @@ impl Mode {
             Some(leader) if leader != server.id => Role::Following(Follower {
                 leader,
                 epoch: self.is_serving.then_some(EPOCH),
+                proposer: 0,
                 promised: self.is_serving,
                 leader_summary: StateSummary::default(),
                 serving: self.is_serving,

@@ -255,6 +255,7 @@ fn zab_messages() -> Vec<Message<ZooKeeper>> {
         }),
         Message::AckEpoch(keepright_zab::AckEpoch {
             epoch: EPOCH,
+            proposer: 7,
             current_epoch: EPOCH,
             last_zxid: ZXID,
             promise: true,

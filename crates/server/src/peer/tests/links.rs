@@ -225,6 +225,7 @@ fn one_correct_address_in_one_direction_is_enough() {
 fn actor_learns_its_links_when_all_voters_are_up_or_had_time_to_connect() {
     let role = Role::Following(Follower {
         leader: ServerId(2),
+        proposer: 0,
         epoch: None,
         promised: false,
         leader_summary: StateSummary::default(),

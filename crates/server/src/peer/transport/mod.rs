@@ -47,7 +47,7 @@ pub use upkeep::Resolved;
 
 /// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
 /// heartbeats and frames. The heartbeats then determine the version of the messages.
-pub const PROTOCOL: &[u8] = b"keepright/23";
+pub const PROTOCOL: &[u8] = b"keepright/24";
 /// The limit on the datagrams of one system call.
 const MAX_BATCH_BYTES: usize = 65_000;
 
