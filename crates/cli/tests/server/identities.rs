@@ -26,7 +26,17 @@ fn replaced_machine_does_not_count_as_its_successor() {
         ensemble.restart(2, "");
         ensemble.all_serve();
 
+        // The old voters must not stop while the change of the members still needs them.
         let servers = &mut ensemble.servers;
+        for server in servers.iter_mut() {
+            eventually("the new members", || {
+                let reply = server.client().ask(&get("/zookeeper/config"));
+                matches!(reply.result, Ok(jute::Response::Data(data, _))
+                    if String::from_utf8_lossy(&data).contains(&format!("server.{id}=")))
+            });
+        }
+        // This write follows the transaction that activates them.
+        write(&mut servers[0], "/after");
         servers[1].stop();
         // The restart ensures that server 1 no longer follows the stopped server.
         servers[0].restart(nix::sys::signal::Signal::SIGTERM);
