@@ -63,9 +63,6 @@ pub enum Timer {
     LeaderTransfer,
     /// Fires when a leader with proposals has committed nothing for [`Config::commit_timeout`].
     Commit,
-    /// Fires [`probe_delay`](crate::FlowControl::probe_delay) after the last broadcast message of a
-    /// burst.
-    Probe,
     /// Fires every [`fetch_tick`](crate::FlowControl::fetch_tick) while a learner has a gap.
     Fetch,
 }

@@ -110,9 +110,6 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             }
             after = proposal.batch.last_zxid();
         }
-        if !followers.is_empty() {
-            self.schedule_probe();
-        }
     }
 
     /// Repeats discovery with the same learners, because the epoch has no zxids left. This needs no
@@ -194,7 +191,6 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             mutant!(self.hooks, committed = first_commit(self.broadcast()));
             self.send_commit(peer, committed);
         }
-        self.schedule_probe();
     }
 
     /// Steps l.2.2 and l.3.2: commits everything that is durable on a quorum, and notifies the
@@ -241,9 +237,6 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
             } else {
                 self.send_commit(peer, self.state.committed);
             }
-        }
-        if !learners.is_empty() {
-            self.schedule_probe();
         }
     }
 

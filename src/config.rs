@@ -252,9 +252,6 @@ pub struct FlowControl {
     /// The time for which a learner may lack transactions without acknowledging any. After this
     /// time it counts as stalled.
     pub stall_timeout: Duration,
-    /// The time after its last broadcast message at which a server repeats its status. The loss of
-    /// a message is normally revealed by the next one, but the last one of a burst has none.
-    pub probe_delay: Duration,
     /// The interval at which a learner checks a gap. A gap that closes sooner is not requested.
     pub fetch_tick: Duration,
     /// The longest time for which a learner waits for a response before it requests again, in
@@ -275,7 +272,6 @@ impl Default for FlowControl {
     fn default() -> Self {
         Self {
             stall_timeout: Duration::from_secs(1),
-            probe_delay: Duration::from_millis(50),
             fetch_tick: Duration::from_millis(5),
             max_fetch_ticks: 200,
             repeat_bytes: 128 << 10,

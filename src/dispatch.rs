@@ -117,7 +117,6 @@ impl<P: Payload> Zab<P> {
                 Some(leader) => leader.on_commit_timeout(),
                 None => StepOutcome::Ignored(Ignored::Obsolete),
             },
-            Timer::Probe => step.on_probe_timeout(),
             Timer::Fetch => step.on_fetch_timeout(),
         };
         step.run_election(outcome)
@@ -184,7 +183,6 @@ impl<P: Payload> Step<'_, '_, P> {
         self.release_unsaved();
         if let Some(mut learner) = self.as_learner() {
             learner.report_progress();
-            learner.schedule_probe();
         } else if let Some(leader) = self.as_broadcaster() {
             // The leader's own acknowledgement may have become durable.
             return leader.advance_commit();

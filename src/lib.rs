@@ -218,6 +218,6 @@ pub use state::{
 };
 pub use status::{
     DiskHealth, Election, Facts, Fitness, LeaderProcess, LeaderTransfer, PeerRole, Placement, Rank,
-    RoundTrips, Status, TransferReason,
+    RoundTrip, RoundTrips, Status, TransferReason,
 };
 pub use step::Step;

@@ -129,7 +129,6 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 catch_up_target: progress.catch_up_target,
                 backlog: progress.backlog,
                 may_return: progress.may_return,
-                has_advanced: true,
                 ..Progress::default()
             };
         });
@@ -181,13 +180,6 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 progress.is_stalled = progress.idle > flow.stall_timeout;
             });
         }
-    }
-
-    /// Returns whether a learner has acknowledged anything new since the previous call.
-    pub(crate) fn take_advance(&mut self, peer: ServerId) -> bool {
-        let has_advanced = self.state.progress(peer).has_advanced;
-        self.update_progress(peer, |progress| progress.has_advanced = false);
-        has_advanced
     }
 
     pub(crate) fn update_progress(&mut self, peer: ServerId, update: impl FnOnce(&mut Progress)) {

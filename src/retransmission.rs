@@ -1,7 +1,8 @@
 //! Retransmission, which replaces the paper's reliable channels.
 //!
 //! A server keeps no queue of unacknowledged messages. On each heartbeat it derives from its state
-//! what its peers may lack, and sends that again. Receivers recognize duplicates.
+//! what its peers may lack, and sends that again. Receivers recognize duplicates. This repairs any
+//! loss, but slowly, so a server's transport also repeats lost packets.
 //!
 //! With [`FlowControl`](crate::FlowControl), the leader repeats transactions only to a learner that
 //! makes no [`progress`](crate::progress), and it responds to a learner's [`Fetch`].
@@ -9,7 +10,7 @@
 //! Spec: `spec/protocol/broadcast.md`. Departs from ZooKeeper: D13 in `spec/deviations.toml`.
 
 use crate::actor::Timer;
-use crate::handler::{BroadcastHandler, Handler, LeaderHandler, LearnerHandler};
+use crate::handler::{BroadcastHandler, LeaderHandler, LearnerHandler};
 use crate::history::{Batch, Payload};
 use crate::message::{Fetch, Message, Msg, Proposal, SyncStep};
 use crate::mutant;
@@ -58,32 +59,10 @@ impl<P: Payload> Step<'_, '_, P> {
         StepOutcome::Handled
     }
 
-    /// Repeats the last Ack or the commit point after a burst of messages, without waiting for the
-    /// next heartbeat.
-    pub(crate) fn on_probe_timeout(&mut self) -> StepOutcome {
-        if let Some(mut leader) = self.as_broadcaster() {
-            leader.probe_learners();
-        } else if let Some(mut learner) = self.as_learner()
-            && learner.follower().epoch == Some(learner.state.storage.current_epoch)
-        {
-            learner.report_progress();
-        }
-        StepOutcome::Handled
-    }
-
     /// Records the peers to which the runtime is still sending earlier data.
     pub(crate) fn on_congested(&mut self, peers: ServerSet) -> StepOutcome {
         self.state.to_mut().congested = peers;
         StepOutcome::Handled
-    }
-}
-
-impl<P: Payload, R> Handler<'_, '_, '_, P, R> {
-    /// Starts or restarts the timer that reveals the loss of the broadcast message just sent.
-    pub(crate) fn schedule_probe(&mut self) {
-        if self.zab.config.flow_control.is_some() {
-            self.set_timer(Timer::Probe);
-        }
     }
 }
 
@@ -164,20 +143,6 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         progress.is_stalled
             || progress.may_return
             || in_flight.is_some_and(|(it, flow)| it.bytes > flow.repeat_bytes)
-    }
-
-    /// Sends each streaming learner enough to notice that it has missed a message.
-    fn probe_learners(&mut self) {
-        for peer in self.state.streaming().iter() {
-            // One transaction is enough to reveal a gap. Probes are frequent, so whole windows
-            // could fill a narrow link with duplicates.
-            let is_in_transit = self.take_advance(peer) || self.state.congested.contains(peer);
-            let is_behind = self.broadcast().acked[&peer] < self.last_for(peer);
-            if !is_in_transit && is_behind && !self.state.progress(peer).may_return {
-                self.announce_last_proposal(peer);
-            }
-            self.repeat_commit(peer);
-        }
     }
 
     /// Sends a learner the last proposal if the commit point cannot reveal its gap. A quorum may

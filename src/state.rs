@@ -164,8 +164,6 @@ pub struct Progress {
     pub sync_target: Option<Zxid>,
     /// For a recovering voter that has not caught up, the commit point at its first Ack.
     pub catch_up_target: Option<Zxid>,
-    /// Whether the learner has acknowledged anything new since the last probe.
-    pub has_advanced: bool,
     /// The time for which the learner has lacked transactions without acknowledging any, counted
     /// in heartbeats.
     pub idle: Duration,

@@ -77,6 +77,8 @@ pub struct Placement {
     pub priority: u16,
     /// The round trip to its nearest quorum, if all its round trips are known.
     pub round_trip: Option<Duration>,
+    /// The share of the round trips that fail on its links to its most reliable quorum, in percent.
+    pub loss_percent: u8,
     /// The servers in its [`RoundTrips`].
     pub reached: ServerSet,
 }
@@ -86,14 +88,37 @@ impl Default for Placement {
         Self {
             priority: crate::Config::DEFAULT_PRIORITY,
             round_trip: None,
+            loss_percent: 0,
             reached: ServerSet::EMPTY,
         }
     }
 }
 
-/// The round trip from a server to itself, which is zero, and to each linked peer. It excludes
-/// delays that are due to load, and is `None` while the runtime has no reliable measurement.
-pub type RoundTrips = VecMap<ServerId, Option<Duration>>;
+/// The runtime's measurement of one link.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RoundTrip {
+    /// The time of a round trip that succeeds. It excludes delays that are due to load, and is
+    /// `None` while the runtime has no reliable measurement.
+    pub time: Option<Duration>,
+    /// The share of the round trips in which a packet is lost, in percent.
+    pub loss_percent: u8,
+}
+
+impl RoundTrip {
+    /// Describes a link that loses nothing.
+    pub const fn lossless(time: Duration) -> Self {
+        Self {
+            time: Some(time),
+            loss_percent: 0,
+        }
+    }
+
+    /// The highest loss of a reliable link.
+    pub const RELIABLE_PERCENT: u8 = 10;
+}
+
+/// The round trip from a server to itself, which is zero, and to each linked peer.
+pub type RoundTrips = VecMap<ServerId, RoundTrip>;
 
 /// The role that a server reports in its [`Status`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -264,4 +289,7 @@ pub enum TransferReason {
     /// The successor's file has the member list that a quorum requests, and the leader's does not.
     #[error("its configuration has the new member list")]
     Members,
+    /// The leader's links to a quorum lose many packets, and those of the successor do not.
+    #[error("the leader's links lose packets")]
+    Loss,
 }

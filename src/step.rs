@@ -84,7 +84,6 @@ impl<'a, 's, P: Payload> Step<'a, 's, P> {
             Timer::Penalty => self.with_backoff(config.penalty),
             Timer::LeaderTransfer => self.leader_transfer_wait(),
             Timer::Commit => config.commit_timeout,
-            Timer::Probe => flow().probe_delay,
             Timer::Fetch => flow().fetch_tick,
         };
         // The runtime picks a duration from the range. An empty range leaves it no choice.

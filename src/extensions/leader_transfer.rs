@@ -20,11 +20,12 @@ use crate::history::Payload;
 use crate::outcome::{ElectionReason, Ignored, StepOutcome};
 use crate::state::State;
 use crate::status::{
-    DiskHealth, Facts, Fitness, LeaderTransfer, Placement, RoundTrips, Status, TransferReason,
+    DiskHealth, Facts, Fitness, LeaderTransfer, Placement, RoundTrip, RoundTrips, Status,
+    TransferReason,
 };
 use crate::step::Step;
 use TransferReason::{
-    Behind, Distance, Members, Priority, Requested, SlowDisk, StalledDisk, Stopping,
+    Behind, Distance, Loss, Members, Priority, Requested, SlowDisk, StalledDisk, Stopping,
 };
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -34,6 +35,9 @@ use std::time::Duration;
 /// A round trip is much longer than another if it exceeds twice that one by this margin. The zones
 /// of one region differ by less.
 const DISTANCE_MARGIN: Duration = Duration::from_millis(10);
+/// The loss from which a leader hands over to a server with reliable links. The gap between the two
+/// limits keeps a leader whose links are about as bad as all others.
+const LOSSY_PERCENT: u8 = 25;
 /// The number of moves after which the wait stops growing.
 const MAX_DOUBLINGS: u8 = 8;
 /// The additional wait for a slow disk, in units of the disk timeout. It is twice the time for
@@ -46,9 +50,21 @@ const TOLERATED_DISK_TIMEOUTS: u32 = 60;
 const MAX_LAG: Duration = Duration::from_secs(1);
 
 impl Facts {
-    /// Returns the reason why this server would be a better leader than `other`. The disk takes
-    /// precedence over the priority, and the priority over the distance to a quorum.
+    /// Returns the reason why this server would be a better leader than `other`. Packet loss takes
+    /// precedence over the disk, the disk over the priority, and that over the distance to a quorum.
     pub fn advantage_over(&self, other: &Self) -> Option<TransferReason> {
+        let loss = self.placement.loss_percent;
+        if loss <= RoundTrip::RELIABLE_PERCENT && other.placement.loss_percent >= LOSSY_PERCENT {
+            return Some(Loss);
+        }
+        if loss
+            > other
+                .placement
+                .loss_percent
+                .max(RoundTrip::RELIABLE_PERCENT)
+        {
+            return None;
+        }
         let is_healthy = self.disk_health == DiskHealth::Healthy;
         if is_healthy != (other.disk_health == DiskHealth::Healthy) {
             return is_healthy.then_some(SlowDisk);
@@ -62,20 +78,29 @@ impl Facts {
 }
 
 impl<P: Payload> Zab<P> {
-    /// Returns the priority of a server and its distance to a quorum.
+    /// Returns the priority of a server and the quality of its links to a quorum.
     pub(crate) fn placement(&self, state: &State<P>) -> Placement {
         let all = &state.election.round_trips;
-        let has_quorum = |limit: &Duration| {
-            let near = all.iter().filter(|(_, time)| **time <= Some(*limit));
-            let near: ServerSet = near.map(|(id, _)| *id).collect();
-            self.voter_config(state).is_quorum(&near)
-        };
-        let times: Option<Vec<Duration>> = all.values().copied().collect();
+        let is_measured = all.values().all(|it| it.time.is_some());
+        let time = self.best_quorum(state, |it| it.time).flatten();
+        let loss = self.best_quorum(state, |it| it.loss_percent);
         Placement {
             priority: self.config.priority,
-            round_trip: times.and_then(|it| it.into_iter().filter(has_quorum).min()),
+            round_trip: time.filter(|_| is_measured),
+            loss_percent: loss.unwrap_or_default(),
             reached: all.keys().copied().collect(),
         }
+    }
+
+    /// Returns the lowest `cost` that the links to some quorum do not exceed.
+    fn best_quorum<T: Ord>(&self, state: &State<P>, cost: fn(&RoundTrip) -> T) -> Option<T> {
+        let all = &state.election.round_trips;
+        let has_quorum = |limit: &T| {
+            let good = all.iter().filter(|(_, it)| cost(it) <= *limit);
+            let good: ServerSet = good.map(|(id, _)| *id).collect();
+            self.voter_config(state).is_quorum(&good)
+        };
+        all.values().map(cost).filter(has_quorum).min()
     }
 }
 
@@ -299,7 +324,7 @@ impl<P: Payload> Step<'_, '_, P> {
             && stranded.is_empty()
             && state.transferring.difference(&state.learners()).is_empty()
             && self.voter_config().next.is_none();
-        let is_due = matches!(reason, SlowDisk | Members) || !state.election.is_pinned;
+        let is_due = matches!(reason, Loss | SlowDisk | Members) || !state.election.is_pinned;
         (is_harmless && is_due).then_some(reason)
     }
 

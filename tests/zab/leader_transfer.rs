@@ -3,7 +3,7 @@
 
 use crate::cluster::{Cluster, config, s};
 use crate::seeds::{Random, with_seeds};
-use keepright_zab::{Config, DiskHealth, Facts, Msg, RoundTrips};
+use keepright_zab::{Config, DiskHealth, Facts, Msg, RoundTrip, RoundTrips};
 use std::time::Duration;
 
 const WAIT_MS: u64 = 1000;
@@ -28,7 +28,7 @@ fn ensemble(priorities: &[u16]) -> Cluster {
 fn place(cluster: &mut Cluster, positions: &[u64]) {
     let servers = || (1..).map(s).zip(positions);
     for (id, own) in servers() {
-        let time = |other: u64| Some(Duration::from_millis(own.abs_diff(other)));
+        let time = |other: u64| RoundTrip::lossless(Duration::from_millis(own.abs_diff(other)));
         let all = servers().map(|(peer, other)| (peer, time(*other)));
         cluster.input(id, Msg::RoundTrips(all.collect()));
     }
@@ -57,7 +57,10 @@ fn advantage_is_a_strict_order() {
                 };
                 facts.placement.priority = priority;
                 facts.placement.round_trip = millis.map(Duration::from_millis);
-                all.push(facts);
+                for loss in [0, 10, 15, 20, 25, 60] {
+                    facts.placement.loss_percent = loss;
+                    all.push(facts.clone());
+                }
             }
         }
     }
@@ -153,12 +156,44 @@ fn preferred_server_must_have_caught_up() {
     assert_eq!(leaders(&mut cluster, MOVE_MS), [3, 1]);
 }
 
+/// Reports the loss on each link, which is the higher one of its two servers.
+fn lose(cluster: &mut Cluster, percent: [u8; 3]) {
+    let servers = || (1..).map(s).zip(percent);
+    for (id, own) in servers() {
+        let measure = |peer, other: u8| RoundTrip {
+            time: Some(Duration::ZERO),
+            loss_percent: if peer == id { 0 } else { own.max(other) },
+        };
+        let all = servers().map(|(peer, other)| (peer, measure(peer, other)));
+        cluster.input(id, Msg::RoundTrips(all.collect()));
+    }
+}
+
+#[test]
+fn loss_takes_precedence_over_the_priority() {
+    let mut cluster = ensemble(&[1, 1, 1]);
+    cluster.priorities.insert(s(1), 2);
+    lose(&mut cluster, [40, 0, 0]);
+    assert_eq!(leaders(&mut cluster, MOVE_MS), [3]);
+    lose(&mut cluster, [5, 0, 0]);
+    assert_eq!(leaders(&mut cluster, MOVE_MS), [3, 1]);
+    lose(&mut cluster, [40, 0, 0]);
+    assert_eq!(leaders(&mut cluster, 3 * MOVE_MS), [1, 3]);
+}
+
+#[test]
+fn leader_stays_if_all_links_lose_packets() {
+    let mut cluster = ensemble(&[1, 1, 1]);
+    lose(&mut cluster, [15, 15, 60]);
+    assert_eq!(leaders(&mut cluster, MOVE_MS), [3]);
+}
+
 #[test]
 fn preferred_server_must_reach_all_learners() {
     let mut cluster = ensemble(&[1, 1, 1]);
     cluster.priorities.insert(s(1), 2);
     place(&mut cluster, &[0, 0, 0]);
-    let partial = RoundTrips::from([(s(1), None), (s(3), None)]);
+    let partial = RoundTrips::from([1, 3].map(|id| (s(id), RoundTrip::default())));
     cluster.input(s(1), Msg::RoundTrips(partial));
     assert_eq!(leaders(&mut cluster, MOVE_MS), [3]);
     place(&mut cluster, &[0, 0, 0]);

@@ -33,7 +33,6 @@ fn enable_flow_control(config: &mut Config) {
     (config.learner_log_bytes, config.retain_bytes) = (3, 3);
     config.flow_control = Some(keepright_zab::FlowControl {
         stall_timeout: Duration::from_millis(300),
-        probe_delay: Duration::from_millis(50),
         fetch_tick: Duration::from_millis(50),
         max_fetch_ticks: 10,
         repeat_bytes: 1,

@@ -58,7 +58,6 @@ fn rename(timer: Timer, names: &dyn Fn(ServerId) -> ServerId) -> Timer {
         | Timer::Penalty
         | Timer::LeaderTransfer
         | Timer::Commit
-        | Timer::Probe
         | Timer::Fetch => timer,
     }
 }

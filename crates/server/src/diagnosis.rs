@@ -559,6 +559,10 @@ fn explain_rejection(problem: &Problem) -> Option<(&'static str, &'static str)> 
             "stop this server if it was removed; to add it, list it in their zoo.cfg and restart \
              them one at a time",
         ),
+        Problem::Lossy(_) => (
+            "the network loses most packets between them and this server",
+            "check the network card and the switch of this server, or move the server",
+        ),
         Problem::Handshake(_) => (
             "their credentials or versions do not match those of this server",
             "compare the ensemble keys, the certificates and the versions of the servers",

@@ -13,7 +13,6 @@ pub mod nesting;
 pub mod persistent;
 pub mod quorum;
 pub mod rng;
-pub mod rtt;
 pub mod shard;
 pub mod small;
 pub mod spelling;

@@ -71,6 +71,7 @@ pub fn needs_servers(kind: FaultKind) -> bool {
             | GrowingResponses
             | WrongId
             | WrongLogDirectory
+            | LossyLinks
     )
 }
 

@@ -4,6 +4,7 @@ use crate::sites::{Path, Sites};
 use keepright_service::PeerMsg;
 use keepright_types::rng::Rng;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 /// The additional one-way delay on a congested link.
@@ -41,6 +42,31 @@ pub struct Envelope {
     pub message: PeerMsg,
 }
 
+/// A period in which the links of one machine lose datagrams.
+#[derive(Clone, Debug, Default)]
+pub struct Lossy {
+    pub period: Range<Duration>,
+    /// The lost shares of the datagrams that the machine sends and receives, in percent.
+    pub outgoing: u64,
+    pub incoming: u64,
+}
+
+impl Lossy {
+    /// The time that a server needs to measure a loss, or its end.
+    const MEASUREMENT: Duration = Duration::from_secs(4);
+
+    /// Returns whether the loss lasts, or has ended so recently that the peers still avoid the links.
+    pub fn has_effect(&self, now: Duration) -> bool {
+        !self.period.is_empty() && now < self.period.end + Self::MEASUREMENT
+    }
+
+    /// Returns whether the loss has begun or ended too recently to be measured.
+    pub fn is_changing(&self, now: Duration) -> bool {
+        let has_settled = (self.period.start + Self::MEASUREMENT..self.period.end).contains(&now);
+        self.has_effect(now) && !has_settled
+    }
+}
+
 pub struct Network {
     pub rng: Rng,
     pub sites: Sites,
@@ -52,6 +78,7 @@ pub struct Network {
     pub cut_until: Vec<Vec<Duration>>,
     /// For each machine, the time until which its links are congested.
     pub narrow_until: Vec<Duration>,
+    pub lossy: Vec<Lossy>,
     pub degraded_until: Duration,
     /// The share of lost messages in a degraded network, and also that of duplicated ones.
     pub loss_percent: u64,
@@ -70,6 +97,7 @@ impl Network {
             busy_until: vec![vec![Duration::ZERO; machines]; machines],
             cut_until: vec![vec![Duration::ZERO; machines]; machines],
             narrow_until: vec![Duration::ZERO; machines],
+            lossy: vec![Lossy::default(); machines],
             degraded_until: Duration::ZERO,
             loss_percent: 0,
             jitter_ms: 0,
@@ -156,6 +184,14 @@ impl Network {
     /// Returns whether all links lose or delay so many messages that no progress is promised.
     pub fn is_unusable(&self, now: Duration) -> bool {
         now < self.degraded_until && (self.loss_percent > 3 || self.jitter_ms > 50)
+    }
+
+    /// Decides whether the [lossy](Lossy) links of either machine drop a datagram.
+    pub fn drops(&mut self, now: Duration, from: usize, to: usize) -> bool {
+        let [sender, recipient] = [from, to].map(|it| &self.lossy[it]);
+        let shares = [(sender, sender.outgoing), (recipient, recipient.incoming)];
+        (shares.into_iter())
+            .any(|(it, share)| it.period.contains(&now) && self.rng.below(100) < share)
     }
 
     /// Returns whether at least one direction between two machines fails.

@@ -80,6 +80,7 @@ impl Witness {
             StepOutcome::StartedElection(ElectionReason::LeaderTransfer(
                 _,
                 TransferReason::Distance
+                | TransferReason::Loss
                 | TransferReason::Members
                 | TransferReason::Priority
                 | TransferReason::Requested,

@@ -122,6 +122,9 @@ impl LinkLayer {
             transport.own.voters = Some(zab.voter_config(state).voters());
             self.holds_repetitions = zab.config.peer_timeout >= MIN_PEER_TIMEOUT;
         }
+        if has_ticked {
+            transport.avoid_lossy_links(|it| zab.voter_config(state).is_quorum(it));
+        }
     }
 
     /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no

@@ -227,7 +227,7 @@ impl Network {
         self.sockets.lock().clear();
     }
 
-    /// Sends datagrams. If that fails, they are lost, as in any network.
+    /// Sends a datagram. If that fails, it is lost, as in any network.
     pub fn send(self: &Arc<Self>, datagrams: Datagrams<'_>) {
         // The keepalive thread cannot start the task that reads a new socket.
         if matches!(datagrams.socket, Socket::Dialed(..))
@@ -242,20 +242,17 @@ impl Network {
         let Some((udp, _)) = sockets.get(&datagrams.socket) else {
             return;
         };
-        let batch_bytes = datagrams.segment_size * udp.max_segments();
-        for contents in datagrams.bytes.chunks(batch_bytes) {
-            let transmit = Transmit {
-                destination: datagrams.remote,
-                ecn: None,
-                contents,
-                segment_size: Some(datagrams.segment_size),
-                src_ip: datagrams.local_ip,
-            };
-            // The first attempt may only report the ICMP error of an earlier datagram.
-            let send = || udp.send(&transmit);
-            if let Err(error) = send().or_else(|_| send()) {
-                tracing::debug!(to = %datagrams.remote, %error, "failed to send datagram");
-            }
+        let transmit = Transmit {
+            destination: datagrams.remote,
+            ecn: None,
+            contents: datagrams.bytes,
+            segment_size: None,
+            src_ip: datagrams.local_ip,
+        };
+        // The first attempt may only report the ICMP error of an earlier datagram.
+        let send = || udp.send(&transmit);
+        if let Err(error) = send().or_else(|_| send()) {
+            tracing::debug!(to = %datagrams.remote, %error, "failed to send datagram");
         }
     }
 

@@ -100,6 +100,9 @@ pub enum Problem {
     /// The program of this server is too old for this version.
     #[error("server {0} does not support ensemble version {1}; upgrade keepright on that server")]
     UnsupportedVersion(ServerId, EnsembleVersion),
+    /// This share of the round trips fails, in percent, and other links are reliable.
+    #[error("packet loss ({0}% of the round trips fail); check the network of both servers")]
+    Lossy(u8),
 }
 
 impl Problem {
@@ -115,6 +118,7 @@ impl Problem {
             Self::WrongEnsemble(..) => "wrong_ensemble",
             Self::Duplicate(_) => "duplicate_id",
             Self::UnsupportedVersion(..) => "unsupported_version",
+            Self::Lossy(_) => "packet_loss",
         }
     }
 }

@@ -60,19 +60,10 @@ impl Udp {
         Some(SockRef::from(&self.io).local_addr().ok()?.as_socket()?.ip())
     }
 
-    /// Returns the number of datagrams that one call of [`Self::send`] can take.
-    pub fn max_segments(&self) -> usize {
-        if self.omits_destination {
-            1
-        } else {
-            self.state.max_gso_segments()
-        }
-    }
-
-    /// Sends datagrams.
+    /// Sends a datagram.
     ///
     /// # Errors
-    /// Fails if the kernel rejects them, or reports the ICMP error of an earlier datagram instead.
+    /// Fails if the kernel rejects it, or reports the ICMP error of an earlier datagram instead.
     pub fn send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         if self.omits_destination {
             return SockRef::from(&self.io).send(transmit.contents).map(drop);

@@ -14,7 +14,7 @@ use keepright_types::version::Build;
 use keepright_wire::znode::SessionId;
 use keepright_zab::Timer::{
     Candidate, Commit, Discovery, Establish, Fetch, Finalize, Heartbeat, LeaderTransfer, Peer,
-    Penalty, Probe,
+    Penalty,
 };
 use keepright_zab::{DiskHealth, Storage};
 use serde::{Deserialize, Serialize};
@@ -204,7 +204,6 @@ impl Input {
                 Timer::Jobs => format!("server {server} continues its paused jobs"),
                 Timer::Sweep => format!("server {server} looks for unused znodes"),
                 Timer::Accept => format!("server {server} acknowledges forwarded writes"),
-                Timer::Zab(Probe) => format!("server {server} repeats its status after a burst"),
                 Timer::Zab(Fetch) => format!("server {server} checks for missing transactions"),
                 Timer::Zab(Heartbeat) => format!("server {server} repeats its status"),
                 Timer::Zab(Finalize) => format!("server {server} has waited for better votes"),

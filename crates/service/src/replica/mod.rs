@@ -21,7 +21,7 @@ use crate::replica::lag::Lag;
 use crate::replica::lease::Leases;
 use crate::replica::read_index::ReadIndexes;
 use crate::replica::renewal::Renewals;
-use crate::replica::resend::{Resend, Unaccepted};
+use crate::replica::resend::Resend;
 use crate::replication::{self, Replication};
 use crate::requests::view::View;
 use crate::stats::{Mode, Stats};
@@ -73,8 +73,6 @@ pub struct State {
 /// The timing of forwarded writes and of their acknowledgements.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Forwarding {
-    /// The latest reading of the monotonic clock.
-    now: Duration,
     /// On a learner, the schedule of retransmissions.
     resend: Resend,
     /// On the leader, the latest acknowledgement for each origin. It waits for [`Timer::Accept`].
@@ -273,7 +271,6 @@ impl Replica {
     pub fn handle(&self, id: Id, state: &mut State, src: Id, msg: Msg, o: &mut Out<Self>) {
         if let Msg::Clock(time) = msg {
             // A clock reading causes no other work, and paused jobs wait for their timer.
-            state.forwarding.now = Duration::from_millis(time.elapsed_ms.max(0).unsigned_abs());
             return state.service.on_clock(time);
         }
         let mut step = ActorStep::new(self, id, state, o);
@@ -576,8 +573,7 @@ impl<'a> ActorStep<'a> {
             message => {
                 let is_accepted = matches!(message, PeerMsg::Accepted { .. });
                 self.service.on_peer(&mut self.env, from, message);
-                let Forwarding { now, resend, .. } = self.forwarding;
-                if is_accepted && resend.on_ack(*now, Unaccepted::of(self.service)) {
+                if is_accepted && self.forwarding.resend.continues(self.service) {
                     self.retransmit();
                 }
             }
@@ -600,7 +596,7 @@ impl<'a> ActorStep<'a> {
     /// Retransmits forwarded writes if the leader has accepted none since the timer was
     /// set.
     fn on_retransmit_timeout(&mut self) {
-        if self.forwarding.resend.on_due(Unaccepted::of(self.service)) {
+        if self.forwarding.resend.on_due(self.service) {
             self.retransmit();
         } else {
             self.env.out.push(Effect::SetRetransmitTimer);
@@ -694,10 +690,8 @@ impl<'a> ActorStep<'a> {
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
                 Effect::Warn(warning) => out.send(self.replication.id, Msg::Warning(warning)),
                 Effect::SetRetransmitTimer => {
-                    let wait = forwarding
-                        .resend
-                        .on_set(forwarding.now, Unaccepted::of(self.service));
-                    out.set_timer(Timer::Retransmit, wait..wait);
+                    forwarding.resend.on_set(self.service);
+                    out.set_timer(Timer::Retransmit, resend::TIMEOUT..resend::TIMEOUT);
                 }
             }
         }
@@ -705,17 +699,12 @@ impl<'a> ActorStep<'a> {
 }
 
 impl Forwarding {
-    /// Holds an acknowledgement until [`Timer::Accept`], because a later one replaces
-    /// it. Sends a duplicate immediately, because it signals that a write is missing.
+    /// Holds an acknowledgement until [`Timer::Accept`], because a later one replaces it.
     fn acknowledge(&mut self, origin: ServerId, message: PeerMsg, out: &mut Out<Replica>) {
         if self.accepted.is_empty() {
             out.set_timer(Timer::Accept, Duration::ZERO..Duration::ZERO);
         }
-        if self.accepted.get(&origin) == Some(&message) {
-            out.send(origin.into(), Msg::Peer(message));
-        } else {
-            self.accepted.insert(origin, message);
-        }
+        self.accepted.insert(origin, message);
     }
 }
 

@@ -119,10 +119,12 @@ pub enum FaultKind {
     WrongDirectory,
     /// A server restarts with a `dataLogDir` that lacks its logs, until the operator corrects it.
     WrongLogDirectory,
+    /// The links of one server lose most packets, in one direction or in both.
+    LossyLinks,
 }
 
 /// All kinds of faults but the [`CLIENT_KINDS`]. The order determines which faults a seed selects.
-pub const KINDS: [FaultKind; 48] = [
+pub const KINDS: [FaultKind; 49] = [
     FaultKind::DegradedNetwork,
     FaultKind::Links,
     FaultKind::Isolation,
@@ -171,6 +173,7 @@ pub const KINDS: [FaultKind; 48] = [
     FaultKind::WrongId,
     FaultKind::WrongDirectory,
     FaultKind::WrongLogDirectory,
+    FaultKind::LossyLinks,
 ];
 
 /// The faults of the clients' machines and networks.

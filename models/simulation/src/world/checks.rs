@@ -202,6 +202,11 @@ impl World<'_> {
         self.on_checked(Promise::Sessions, "no connected session expires");
         self.on_checked(Promise::OneEnsemble, "all leaders");
         self.on_checked(Promise::Durability, "all flushes and crashes");
+        for index in self.indices() {
+            if self.network.lossy[index].is_changing(self.now) {
+                self.on_failure(index);
+            }
+        }
         self.update_quorums();
         self.update_round_trip();
         self.check_leadership();
@@ -285,6 +290,7 @@ impl World<'_> {
         self.machines[index].is_responsive(self.now)
             && !self.network.is_unusable(self.now)
             && self.network.narrow_until[index] <= self.now
+            && !self.network.lossy[index].has_effect(self.now)
             && self.can_complete_history(index)
     }
 

@@ -10,7 +10,7 @@ use keepright_engine::explore::display::svg::Mark;
 use keepright_service::{Input, PeerMsg, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_zab::{Contact, Difference, Message, Payload};
+use keepright_zab::{Contact, Difference, Message, Payload, RoundTrip};
 use stateright::actor::Id;
 use std::time::Duration;
 
@@ -307,8 +307,10 @@ impl World<'_> {
         let peers = process
             .links
             .keys()
-            .map(|it| (id(it), Some(round_trip(it))));
-        let round_trips = peers.chain([(id(&index), Some(Duration::ZERO))]).collect();
+            .map(|it| (id(it), RoundTrip::lossless(round_trip(it))));
+        let round_trips = peers
+            .chain([(id(&index), RoundTrip::lossless(Duration::ZERO))])
+            .collect();
         let reports = [
             (are_known && zab.links() != Some(links.clone())).then_some(Input::Links(links)),
             (zab.congested != congested).then_some(Input::Congested(congested)),

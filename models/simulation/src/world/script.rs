@@ -280,6 +280,15 @@ impl Script {
         self.world.network.mbit_to[index(sid)] = Some(mbit);
     }
 
+    /// Drops `percent` of the datagrams from and to a server.
+    pub fn lose(&mut self, sid: u8, percent: u64) {
+        self.world.network.lossy[index(sid)] = crate::network::Lossy {
+            period: self.world.now..NEVER,
+            outgoing: percent,
+            incoming: percent,
+        };
+    }
+
     /// Drops the datagrams from and to a server whose payload exceeds `bytes`.
     pub fn limit_payload(&mut self, sid: u8, bytes: usize) {
         self.world.udp.payload_limits[index(sid)] = (bytes, NEVER);

@@ -97,9 +97,10 @@ impl World<'_> {
             let machine = &self.machines[self.index_of(id)?];
             (self.now < machine.paused_until).then_some(machine.paused_until)
         };
-        let congested = self
-            .indices()
-            .filter(|it| self.now < self.network.narrow_until[*it]);
+        let congested = self.indices().filter(|it| {
+            self.now < self.network.narrow_until[*it]
+                || self.network.lossy[*it].has_effect(self.now)
+        });
         let congested: ServerSet = congested.map(|it| self.setup.ids[it]).collect();
         let interval = Interval {
             length: SAMPLE_INTERVAL,

@@ -46,6 +46,37 @@ impl Ensemble {
 }
 
 #[test]
+fn leader_with_lossy_links_is_replaced_and_returns_as_a_follower() {
+    for (percent, limit_ms) in [(25, 20_000), (50, 20_000), (75, 4_000), (90, 4_000)] {
+        let mut ensemble = Ensemble::new(USUAL, percent);
+        ensemble.assert_all_serve_within(5_000);
+        let old = ensemble.leader();
+        ensemble.lose(old, percent);
+        ensemble.within(limit_ms, |it| {
+            let leads = |sid| it.state(sid).serving() && it.state(sid).zab().is_leading();
+            it.sids().any(|sid| sid != old && leads(sid))
+        });
+        let epoch = ensemble.epoch();
+        ensemble.run_ms(20_000);
+        ensemble.lose(old, 0);
+        ensemble.assert_all_serve_within(5_000);
+        assert_eq!(ensemble.epoch(), epoch, "with a loss of {percent}%");
+    }
+}
+
+#[test]
+fn leader_stays_if_all_links_lose_equally() {
+    for percent in [5, 15, 30] {
+        let mut ensemble = Ensemble::new(USUAL, percent);
+        ensemble.assert_all_serve_within(5_000);
+        let epoch = ensemble.epoch();
+        ensemble.degrade(percent, 0);
+        ensemble.run_ms(40_000);
+        assert_eq!(ensemble.epoch(), epoch, "with a loss of {percent}%");
+    }
+}
+
+#[test]
 fn large_writes_pass_a_path_with_a_small_mtu() {
     for payload in [1200, 1232, 1252, 1392] {
         let mut ensemble = Ensemble::new(USUAL, 1);
@@ -283,7 +314,7 @@ fn distant_leader_moves_although_it_pauses_repeatedly() {
         ensemble.run_ms(3000 + 13 * round);
         for sid in [1, 2] {
             let round_trip = ensemble.links(sid).transport().round_trips()[&ServerId(3)];
-            assert_eq!(round_trip, Some(Duration::from_millis(400)));
+            assert_eq!(round_trip.time, Some(Duration::from_millis(400)));
         }
     }
     assert_ne!(ensemble.leader(), 3);

@@ -21,16 +21,15 @@ impl Timers {
             Timer::Candidate => 3,
             Timer::LeaderTransfer => 4,
             Timer::Commit => 5,
-            Timer::Probe => 6,
-            Timer::Fetch => 7,
-            Timer::Discovery => 8,
-            Timer::Penalty => 9,
+            Timer::Fetch => 6,
+            Timer::Discovery => 7,
+            Timer::Penalty => 8,
             Timer::Peer(ServerId(id)) => {
                 assert!(
                     id <= u64::from(LAST_ID),
                     "a model has at most {LAST_ID} servers"
                 );
-                10 + id as usize
+                9 + id as usize
             }
         }
     }

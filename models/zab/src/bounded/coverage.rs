@@ -104,7 +104,7 @@ impl Input {
             Timeout(Timer::Discovery | Timer::Penalty | Timer::LeaderTransfer | Timer::Commit) => {
                 Self::HealthTimeout
             }
-            Timeout(Timer::Heartbeat | Timer::Probe | Timer::Fetch) => Self::Heartbeat,
+            Timeout(Timer::Heartbeat | Timer::Fetch) => Self::Heartbeat,
             Timeout(Timer::Finalize) => Self::Finalize,
             Timeout(Timer::Establish) => Self::Establish,
             Timeout(Timer::Peer(_) | Timer::Candidate) => Self::PeerTimeout,

@@ -195,7 +195,6 @@ impl Environment {
                 } else {
                     2 * durations::HEARTBEAT
                 },
-                probe_delay: durations::HEARTBEAT,
                 fetch_tick: durations::HEARTBEAT,
                 max_fetch_ticks: 1,
                 repeat_bytes: 1,

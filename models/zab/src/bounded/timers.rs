@@ -18,7 +18,7 @@ use std::time::Duration;
 /// Returns the duration of a timer, without backoff.
 pub fn duration(timer: Timer) -> Duration {
     match timer {
-        Timer::Heartbeat | Timer::Probe | Timer::Fetch => HEARTBEAT,
+        Timer::Heartbeat | Timer::Fetch => HEARTBEAT,
         Timer::Finalize => FINALIZE,
         Timer::Establish => ESTABLISH,
         Timer::Peer(_) | Timer::Commit => PEER,

@@ -296,7 +296,7 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
         (Action::Finalize(_), _) => Input::Timeout(Timer::Finalize),
         (Action::Expire { timer, .. }, _) => Input::Timeout(timer),
         (Action::Delay(_), _) => {
-            let timers = [Timer::Probe, Timer::Heartbeat, Timer::Fetch];
+            let timers = [Timer::Heartbeat, Timer::Fetch];
             return timers.into_iter().map(Input::Timeout).collect();
         }
         // The timers of flow control fire at least as often as the heartbeat.

@@ -14,8 +14,8 @@ use keepright_properties::{CrashOutcome, Envelope, Process, Writes, corruption, 
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use keepright_zab::{
-    Contact, DiskHealth, DiskState, Msg, Out, Snapshot, Startup, State, StepOutcome, Storage,
-    Timer, Zab,
+    Contact, DiskHealth, DiskState, Msg, Out, RoundTrip, Snapshot, Startup, State, StepOutcome,
+    Storage, Timer, Zab,
 };
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -222,8 +222,12 @@ impl Input {
                 });
                 let time =
                     |peer| Duration::from_millis(if distant.contains(peer) { 50 } else { 1 });
-                let times = links.iter().map(|peer| (peer, Some(time(peer))));
-                let times = times.chain([(id, Some(Duration::ZERO))]).collect();
+                let times = links
+                    .iter()
+                    .map(|peer| (peer, RoundTrip::lossless(time(peer))));
+                let times = times
+                    .chain([(id, RoundTrip::lossless(Duration::ZERO))])
+                    .collect();
                 let reports = [Msg::Links(links.clone()), Msg::RoundTrips(times)];
                 return contacts.chain(reports).map(Local).collect();
             }

@@ -616,7 +616,6 @@ impl<'a> RoundRunner<'a> {
             Timer::Candidate,
             Timer::Penalty,
             Timer::LeaderTransfer,
-            Timer::Probe,
             Timer::Fetch,
         ];
         let peer_timers = (1..=model.size()).map(|id| Timer::Peer(ServerId(u64::from(id))));

@@ -426,6 +426,7 @@ fn status(role: PeerRole) -> Status {
         placement: keepright_zab::Placement {
             priority: 5,
             round_trip: Some(std::time::Duration::from_millis(3)),
+            loss_percent: 15,
             reached: ids([1, 2]),
         },
     };
@@ -473,6 +474,7 @@ fn envelopes() -> [String; 2] {
         },
         version: EnsembleVersion(2),
         pace: crate::peer::transport::links::Pace::Slow,
+        loss_percent: 20,
         shutdown: Some(crate::peer::status::Shutdown::Started),
     };
     assert_eq!(Heartbeat::decode(&heartbeat.encode()).unwrap(), heartbeat);

@@ -89,6 +89,32 @@ fn messages_arrive_in_order_despite_loss() {
 }
 
 #[test]
+fn message_arrives_although_its_connection_is_replaced() {
+    let mut net = Net::empty().connect();
+    net.drops = |from, to| (from, to) == (1, 2);
+    net.host(1).send(ServerId(2), &ack(1));
+    net.run(20);
+    net.drops = |_, _| false;
+    let now = net.now;
+    net.transport(1).close_primary(now, ServerId(2));
+    net.run(200);
+    assert_eq!((net.messages(2), net.lost(1)), (vec![ack(1)], ids([])));
+}
+
+#[test]
+fn message_follows_soon_after_a_long_outage_in_one_direction() {
+    let mut net = Net::empty().connect();
+    net.drops = |from, _| from == 1;
+    net.host(1).send(ServerId(2), &proposal(1, 200_000));
+    net.run(7000);
+    net.drops = |_, _| false;
+    net.run(1000);
+    net.host(1).send(ServerId(2), &ack(1));
+    net.run(100);
+    assert!(net.messages(2).contains(&ack(1)));
+}
+
+#[test]
 fn transaction_in_transit_is_sent_once_and_congestion_lasts_until_it_is_acknowledged() {
     let mut net = Net::empty().connect();
     let [one, two] = [1, 2].map(|counter| proposal(counter, CONGESTED_BYTES / 2));

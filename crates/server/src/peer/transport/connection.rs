@@ -4,6 +4,7 @@
 
 use super::congestion::MAX_UNACKNOWLEDGED_PACKETS;
 use super::links::{Activity, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
+use super::loss::Packets;
 use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
 use crate::peer::encoding::{Decoder, Received};
 use crate::peer::status::{Path, Problem};
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use std::{net::SocketAddr, sync::Arc};
 
 /// The largest UDP payload that path MTU discovery tries on loopback, where large packets save
-/// most of the cost per byte. Two of them fit in one system call.
+/// most of the cost per byte.
 pub(super) const MAX_LOOPBACK_PAYLOAD_BYTES: u16 = 32_000;
 
 /// The maximum size of a link heartbeat, which must fit in one packet on every path.
@@ -114,11 +115,17 @@ pub(crate) struct Connection {
     /// outdated.
     pub(super) expires: Option<u32>,
     pub(crate) outgoing: Outgoing,
+    /// The frames that were unacknowledged when the connection was closed.
+    stranded: Vec<u8>,
     incoming: Vec<(StreamId, Decoder)>,
     /// The number of received frames at the last tick.
     frames: u64,
     /// The number of those frames that were acknowledgements.
     acks: u64,
+    /// The counts of packets at the last tick that had new datagrams.
+    packets: Packets,
+    /// The loss that the heartbeats report, which covers all connections with the peer.
+    pub(super) loss_percent: u8,
     /// Whether the connection has had an outage, and no acknowledgement since.
     is_recovering: bool,
     /// Whether a datagram has arrived since the last tick.
@@ -167,9 +174,12 @@ impl Connection {
             active_at: None,
             expires: None,
             outgoing: Outgoing::default(),
+            stranded: Vec::new(),
             incoming: Vec::new(),
             frames: 0,
             acks: 0,
+            packets: Packets::default(),
+            loss_percent: 0,
             is_recovering: false,
             has_datagrams: false,
             rtt: Duration::ZERO,
@@ -193,13 +203,19 @@ impl Connection {
         self.is_admitted && self.peer == Some(peer)
     }
 
-    /// Advances time by one tick.
-    pub(super) fn tick(&mut self, now: Instant) {
+    /// Advances time by one tick. Returns the packets that no earlier tick has returned.
+    pub(super) fn tick(&mut self, now: Instant) -> Packets {
+        let before = self.packets;
         // Count frames, because quinn's count of datagrams includes forged and replayed ones.
         let mut frames = self.frames;
         let mut acks = self.acks;
         if std::mem::take(&mut self.has_datagrams) {
-            let received = self.quic.stats().frame_rx;
+            let stats = self.quic.stats();
+            self.packets = Packets {
+                sent: stats.path.sent_packets,
+                lost: stats.path.lost_packets,
+            };
+            let received = stats.frame_rx;
             frames = received.acks + received.stream + received.datagram + received.ping;
             acks = received.acks;
             if self.quic.min_rtt() != UNMEASURED_RTT {
@@ -230,6 +246,10 @@ impl Connection {
         self.age = self.age.saturating_add(1);
         self.since_heartbeat = self.since_heartbeat.saturating_add(1);
         self.outgoing.tick();
+        Packets {
+            sent: self.packets.sent.saturating_sub(before.sent),
+            lost: self.packets.lost.saturating_sub(before.lost),
+        }
     }
 
     /// Repeats lost packets sooner while the connection has little to send.
@@ -366,6 +386,7 @@ impl Connection {
     pub(super) fn send_heartbeat(&mut self, own: &Heartbeat) {
         let mut own = own.clone();
         (own.to, own.is_admitted) = (self.peer, self.is_admitted);
+        own.loss_percent = self.loss_percent;
         if !self.quic.is_handshaking() && !self.quic.is_closed() {
             self.since_heartbeat = 0;
             self.awaits_packet = true;
@@ -386,8 +407,16 @@ impl Connection {
         }
     }
 
-    /// Closes the connection, and drops the messages that are in transit.
+    /// Returns the frames that another connection must repeat if it replaces this one.
+    pub(super) fn hand_over(&mut self) -> Vec<u8> {
+        let mut frames = std::mem::take(&mut self.stranded);
+        frames.extend(self.outgoing.unacknowledged_frames());
+        frames
+    }
+
+    /// Closes the connection, and drops any backlog.
     pub(super) fn close(&mut self, now: Instant, reason: &Close) {
+        self.stranded = self.hand_over();
         let reason = postcard::to_stdvec(reason).unwrap_or_default();
         self.quic.close(now, 0u8.into(), reason.into());
         (self.outgoing, self.incoming, self.age) = Default::default();
@@ -444,7 +473,7 @@ impl Socket {
             remote: transmit.destination,
             local_ip: transmit.src_ip,
             bytes: &buffer[..transmit.size],
-            segment_size: transmit.segment_size.unwrap_or(transmit.size),
+            segment_size: transmit.size,
         }
     }
 }

@@ -12,16 +12,19 @@
 //! effect. The link goes down only if all other peers from which the learner receives agree. One
 //! slow server or one bad path then cannot cause an election.
 //!
+//! A link that [loses](super::loss) most round trips also goes down, if the ensemble can do without it.
+//!
 //! If a leader returns soon after its link went down, the timeouts were too short, and they grow.
 //!
 //! Spec: `spec/server/server.md`. Differs from ZooKeeper: D97 in `spec/deviations.toml`.
 
 use super::distance::Distance;
+use super::loss::Loss;
 use crate::peer::status::Shutdown;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_zab::EnsembleId;
+use keepright_zab::{EnsembleId, RoundTrip};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -76,6 +79,8 @@ pub(crate) struct Heartbeat {
     /// The ensemble version that the sender has applied.
     pub(crate) version: EnsembleVersion,
     pub(crate) pace: Pace,
+    /// The share of the sender's packets to the recipient that are lost, in percent.
+    pub(crate) loss_percent: u8,
     /// The stage of the sender's shutdown. It is appended only if there is one, so a later version
     /// that appends more must also write `None`.
     #[serde(skip)]
@@ -144,6 +149,9 @@ pub(super) struct Link {
     /// The round-trip time in ticks.
     rtt: u32,
     pub(super) distance: Distance,
+    pub(super) loss: Loss,
+    /// Whether this server keeps the link down because of its loss.
+    pub(super) is_avoided: bool,
     /// The ticks since the peer's last heartbeat, and since its last packet of any kind.
     silent: u32,
     quiet: u32,
@@ -198,11 +206,24 @@ impl Link {
         !self.has_ended && !self.has_failed() && self.omissions < MAX_OMISSIONS + self.rtt
     }
 
+    /// Returns whether this server can use the link, if it has a connection.
+    pub(super) fn is_usable(&self) -> bool {
+        self.is_mutual() && !self.is_avoided
+    }
+
+    pub(super) fn round_trip(&self) -> RoundTrip {
+        RoundTrip {
+            time: self.distance.round_trip(),
+            loss_percent: self.loss.percent(),
+        }
+    }
+
     /// Returns whether there is any sign that the link is failing, or that it is returning.
     pub(super) fn is_in_doubt(&self) -> bool {
         match self.failure {
             Some(_) => self.is_receiving(),
-            None => self.has_ended || self.omissions > 0,
+            // The fast pace provides enough packets to measure a loss.
+            None => self.has_ended || self.omissions > 0 || !self.loss.is_reliable(),
         }
     }
 
@@ -304,6 +325,8 @@ impl Link {
             failure.age = failure.age.saturating_add(1);
         }
         self.rtt = ticks(rtt);
+        let has_received = activity >= Activity::Received;
+        self.loss.tick(has_received, self.latest.loss_percent);
         if now.is_multiple_of(PAUSE_DECAY_TICKS) {
             self.pause /= 2;
         }

@@ -9,7 +9,7 @@
 //! A link that goes down keeps its connections for a while, so it returns with the first packets
 //! after a short outage.
 //!
-//! Messages are lost when a connection ends or a queue is full, and they are reordered between
+//! Messages are lost when a link fails or a queue is full, and they are reordered between
 //! streams. The actor expects both. This module does no I/O: datagrams and the time go in, and
 //! messages and datagrams come out.
 //!
@@ -21,6 +21,7 @@ mod connection;
 mod distance;
 mod evidence;
 pub(crate) mod links;
+mod loss;
 pub(crate) mod outgoing;
 mod pace;
 mod repetitions;
@@ -34,7 +35,7 @@ use connection::{Close, Connection, MAX_LOOPBACK_PAYLOAD_BYTES};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_zab::RoundTrips;
+use keepright_zab::{RoundTrip, RoundTrips};
 pub use links::HEARTBEAT_INTERVAL;
 use links::{Heartbeat, Link, Pace};
 use quinn_proto::{ConnectionHandle as Handle, DatagramEvent, Endpoint, EndpointConfig};
@@ -48,8 +49,6 @@ pub use upkeep::Resolved;
 /// The ALPN identifier on which two servers agree in their handshake. It identifies the format of
 /// heartbeats and frames. The heartbeats then determine the version of the messages.
 pub const PROTOCOL: &[u8] = b"keepright/24";
-/// The limit on the datagrams of one system call.
-const MAX_BATCH_BYTES: usize = 65_000;
 
 /// The settings of a transport.
 #[derive(Clone, Copy, Debug)]
@@ -93,7 +92,7 @@ impl Socket {
     }
 }
 
-/// One or more datagrams between the same two sockets, in either direction.
+/// A datagram, in either direction. The kernel may join received ones between the same two sockets.
 #[derive(Clone, Copy, Debug)]
 pub struct Datagrams<'a> {
     /// The local socket.
@@ -275,8 +274,8 @@ impl Transport {
             self.process_events(now, handle);
         }
         for (handle, it) in self.connections.iter_mut().filter(|(_, it)| it.is_dirty) {
-            let batch = MAX_BATCH_BYTES / usize::from(it.quic.current_mtu());
-            while let Some(transmit) = it.quic.poll_transmit(now, batch, &mut self.buffer) {
+            // Some networks silently drop a batch that is left to the kernel to split.
+            while let Some(transmit) = it.quic.poll_transmit(now, 1, &mut self.buffer) {
                 emit(it.socket.datagrams(&transmit, &self.buffer));
                 self.buffer.clear();
             }
@@ -320,9 +319,20 @@ impl Transport {
 
     /// Returns the round trip to this server and to each peer whose link works.
     pub fn round_trips(&self) -> RoundTrips {
-        let measure = |id| (id, self.link(id).and_then(|it| it.distance.round_trip()));
-        let own = (self.settings.id, Some(Duration::ZERO));
-        self.up.iter().map(measure).chain([own]).collect()
+        let measure = |id| Some((id, self.link(id)?.round_trip()));
+        let own = (self.settings.id, RoundTrip::lossless(Duration::ZERO));
+        self.up.iter().filter_map(measure).chain([own]).collect()
+    }
+
+    /// Takes the links that lose most round trips down, as long as this server and the peers with
+    /// reliable links are a quorum. If all links are bad, none of them goes down.
+    pub(crate) fn avoid_lossy_links(&mut self, is_quorum: impl Fn(&ServerSet) -> bool) {
+        let is_reliable = |id: &ServerId| self.link(*id).is_some_and(|it| it.loss.is_reliable());
+        let reliable = self.up.iter().filter(is_reliable).chain([self.settings.id]);
+        let has_alternative = is_quorum(&reliable.collect());
+        for link in self.peers.values_mut().filter_map(|it| it.link.as_mut()) {
+            link.is_avoided = has_alternative && link.loss.is_unusable();
+        }
     }
 
     /// Announces a stage of this server's shutdown. The peers respond with new heartbeats.
@@ -399,6 +409,13 @@ impl Transport {
     /// Returns the connection for new messages to `peer`.
     pub(crate) fn primary(&mut self, peer: ServerId) -> Option<&mut Connection> {
         self.connections.get_mut(&self.peers.get(&peer)?.primary?)
+    }
+
+    /// Closes the connection for new messages to `peer`, as if it had expired.
+    #[cfg(test)]
+    pub(crate) fn close_primary(&mut self, now: Instant, peer: ServerId) {
+        self.primary(peer).unwrap().close(now, &Close::Unused);
+        self.update_link(peer);
     }
 
     /// Iterates over the admitted connections with `peer`.

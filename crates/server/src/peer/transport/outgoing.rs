@@ -166,6 +166,25 @@ impl Outgoing {
         }
     }
 
+    /// Returns the frames of the unacknowledged messages, unless they are a backlog.
+    pub(super) fn unacknowledged_frames(&self) -> Vec<u8> {
+        let queues = [&self.log, &self.control].into_iter();
+        let mut frames = Vec::new();
+        for queue in queues.filter(|it| it.bytes <= CONGESTED_BYTES) {
+            let chunks = queue.unacknowledged.iter().map(|it| &it.bytes);
+            chunks.for_each(|chunk| frames.extend_from_slice(chunk));
+            frames.extend_from_slice(&queue.open);
+        }
+        frames
+    }
+
+    /// Queues the unacknowledged frames of the connection that this one replaces.
+    pub(super) fn take_over(&mut self, frames: &[u8]) {
+        self.log.open.extend_from_slice(frames);
+        self.log.bytes += frames.len();
+        self.repetitions.has_messages |= !frames.is_empty();
+    }
+
     /// Returns whether a transfer is being encoded or is not yet acknowledged.
     pub(crate) fn has_transfer(&self) -> bool {
         self.source.is_some() || self.transfer.bytes > 0

@@ -12,9 +12,6 @@ use std::sync::Arc;
 
 /// The commits per tick from which they lengthen round trips.
 const FREQUENT_COMMITS: u32 = 4;
-/// The ticks after a new Commit or Ack in which its repetitions do not wait. They reveal a loss or
-/// the end of the peer's process.
-const RECENT_TICKS: u32 = 2;
 
 /// The waiting messages of one connection.
 #[derive(Default)]
@@ -37,8 +34,6 @@ pub(crate) struct Repetitions {
 #[derive(Default)]
 struct Status {
     frame: Vec<u8>,
-    /// The ticks since the frame has changed.
-    age: u32,
     is_waiting: bool,
 }
 
@@ -46,9 +41,6 @@ impl Repetitions {
     /// Advances time by one tick.
     pub(super) fn tick(&mut self) {
         self.previous_commits = std::mem::take(&mut self.commits);
-        for status in &mut self.statuses {
-            status.age = status.age.saturating_add(1);
-        }
     }
 
     /// Records a message and its frame. Returns `false` if it is a repetition that waits here
@@ -69,12 +61,12 @@ impl Repetitions {
             _ => None,
         };
         if let Some(status) = status {
-            if status.frame != frame {
+            let is_new = status.frame != frame;
+            if is_new {
                 frame.clone_into(&mut status.frame);
-                status.age = 0;
                 self.commits += u32::from(matches!(message, PeerMsg::Zab(Message::Commit(_))));
             }
-            status.is_waiting = may_hold && status.age > RECENT_TICKS;
+            status.is_waiting = may_hold && !is_new;
             if status.is_waiting {
                 return false;
             }

@@ -89,7 +89,14 @@ impl Transport {
         if self.own.tick.is_multiple_of(LOG_TICKS) {
             self.logged.clear();
         }
-        self.connections.values_mut().for_each(|it| it.tick(now));
+        for it in self.connections.values_mut() {
+            let packets = it.tick(now);
+            let peer = it.peer.filter(|_| it.is_admitted);
+            if let Some(link) = peer.and_then(|id| self.peers.get_mut(&id)?.link.as_mut()) {
+                link.loss.count(packets);
+                it.loss_percent = link.loss.outgoing();
+            }
+        }
         // This includes closed connections. If they accumulated, they would block all handshakes.
         for handle in self.handles(|it| !it.is_admitted && it.age >= ATTEMPT_TICKS) {
             if !self.connection(handle).quic.is_closed() {
@@ -150,9 +157,13 @@ impl Transport {
         self.update_link(id);
         let is_up = self.up.contains(id);
         let peer = self.peers.entry(id).or_default();
-        if peer.link.as_ref().is_some_and(Link::is_receiving) {
+        let link = peer.link.as_ref().filter(|it| it.is_receiving());
+        // The peer takes its end of an avoided link down when the heartbeats omit it.
+        if link.is_some_and(|it| !it.is_avoided) {
             self.own.receives_from.insert(id);
         }
+        let lossy = link.filter(|it| !is_up && it.loss.is_unusable());
+        let lossy = lossy.map(|it| Problem::Lossy(it.loss.percent()));
         peer.backoff = peer.backoff.saturating_sub(1);
         peer.problem_age = peer.problem_age.saturating_add(1);
         peer.problem
@@ -160,6 +171,9 @@ impl Transport {
         let is_duplicate = matches!(peer.problem, Some(Problem::Duplicate(_)));
         peer.duplicated = u32::from(is_duplicate) * peer.duplicated.saturating_add(1);
         peer.down = u32::from(!is_up) * peer.down.saturating_add(1);
+        if let Some(problem) = lossy {
+            self.report(Some(id), None, problem);
+        }
         self.dial_if_due(now, id);
     }
 
@@ -199,8 +213,19 @@ impl Transport {
             let is_shared = it.is_dialed() == dials;
             (is_live, it.expires.is_none(), is_shared, u32::MAX - it.age)
         });
-        peer.primary = best.map(|(handle, _)| *handle);
-        let is_up = peer.primary.is_some() && peer.link.as_ref().is_some_and(Link::is_mutual);
+        let best = best.map(|(handle, _)| *handle);
+        let previous = std::mem::replace(&mut peer.primary, best);
+        let is_up = best.is_some() && peer.link.as_ref().is_some_and(Link::is_usable);
+        // The actor notices only the loss of a link. It would repeat these messages much later.
+        if previous != best
+            && is_up
+            && self.up.contains(id)
+            && let Some(old) = previous.and_then(|it| self.connections.get_mut(&it))
+            && let frames = old.hand_over()
+            && let Some(new) = best.and_then(|it| self.connections.get_mut(&it))
+        {
+            new.outgoing.take_over(&frames);
+        }
         if is_up && !self.up.contains(id) {
             self.up.insert(id);
             peer.problem = None;

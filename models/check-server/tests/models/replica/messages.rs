@@ -5,7 +5,6 @@ use super::random::{Random, some_servers};
 use keepright_server_models::service::Output;
 use keepright_server_models::service::replica::{Actor, NOW, run};
 use keepright_server_models::service::script::Op;
-use keepright_service::clock::Time;
 use keepright_service::replica::read_index::{RoundId, RoundStep};
 use keepright_service::replica::{State, Timer};
 use keepright_service::{ClientInput, Input, PeerMsg, Replica, ZooKeeper};
@@ -172,8 +171,9 @@ fn check_proposal(
     Ok(())
 }
 
-/// Checks the retransmission timer against RFC 6298. A retransmitted write yields no sample.
-pub fn check_round_trips(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
+/// Checks that a follower repeats a forwarded write only at a timeout, and only until the leader has
+/// acknowledged it.
+pub fn check_retransmissions(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
     let (stream, next, _) = first
         .service()
         .forwarded_in_flight()
@@ -184,46 +184,28 @@ pub fn check_round_trips(random: &mut Random, (actor, first): (&Actor, &State)) 
         .next()
         .ok_or("no client exists")?;
     let mut state = Some(first.clone());
-    let mut elapsed_ms = 0;
-    let mut send = |input| {
-        let mut outputs = run(&actor.replica, &mut state, input).into_iter();
-        outputs.find_map(|output| match output {
-            Output::SetTimer(Timer::Retransmit, range) => Some(range.start.as_secs_f64() * 1e3),
-            _ => None,
-        })
+    let mut forwards = |input| {
+        let outputs = run(&actor.replica, &mut state, input);
+        let is_forward = |it: &&Output| matches!(it, Output::Peer(_, PeerMsg::Forward(_)));
+        outputs.iter().filter(is_forward).count()
     };
-    // The clock stood still while the client connected, so all earlier samples were zero.
-    let mut mean = 0.0_f64;
-    let mut deviation = 0.0_f64;
-    for (xid, through) in (1..12).zip(next..) {
+    let accepted = |through| Input::Peer(LEADER, PeerMsg::Accepted { stream, through });
+    let timeout = || Input::Timeout(Timer::Retransmit);
+    for (xid, number) in (1..12).zip(next..) {
         let request = Op::Set("/a", -1).request(0);
-        let mut input = Input::Client(
-            usize::from(client.id) as u64,
-            ClientInput::Request { xid, request },
-        );
-        let losses = random.mostly(0, 3, &[1, 2, 8]);
-        let delay_ms = random.pick(&[0, 3, 40, 700]);
-        for loss in 0..=losses {
-            let expected =
-                ((mean + 4.0 * deviation).max(50.0) * f64::from(1 << loss.min(6))).min(1e3);
-            let found = send(std::mem::replace(
-                &mut input,
-                Input::Timeout(Timer::Retransmit),
-            ));
-            let is_close = found.is_some_and(|found| (found - expected).abs() < 0.01);
+        let request = ClientInput::Request { xid, request };
+        let sent = forwards(Input::Client(usize::from(client.id) as u64, request));
+        same!(sent, 1, "the messages for a new write");
+        for _ in 0..random.mostly(0, 3, &[1, 2, 8]) {
             same!(
-                is_close,
-                true,
-                "whether a timeout of {found:?} ms is {expected} ms"
+                forwards(accepted(number - 1)),
+                0,
+                "the response to an old Accepted"
             );
+            same!(forwards(timeout()), 1, "the messages at a timeout");
         }
-        elapsed_ms += delay_ms;
-        send(Input::Clock(Time { elapsed_ms, ..NOW }));
-        send(Input::Peer(LEADER, PeerMsg::Accepted { stream, through }));
-        if losses == 0 {
-            deviation += ((delay_ms as f64 - mean).abs() - deviation) / 4.0;
-            mean += (delay_ms as f64 - mean) / 8.0;
-        }
+        same!(forwards(accepted(number)), 0, "the response to Accepted");
+        same!(forwards(timeout()), 0, "the messages after Accepted");
     }
     Ok(())
 }

@@ -97,7 +97,7 @@ fn reordered_acks() {
 #[test]
 fn retransmission_timeout() {
     let follower = server(FOLLOWER);
-    sample(100, |it| messages::check_round_trips(it, follower));
+    sample(100, |it| messages::check_retransmissions(it, follower));
 }
 
 #[test]

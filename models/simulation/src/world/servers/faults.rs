@@ -1,6 +1,7 @@
 //! The faults that need real files, a real transport or a client port.
 
 use super::MAX_UNREAD_BYTES;
+use crate::network::Lossy;
 use crate::promises::client::persistent_create;
 use crate::promises::faults::FaultKind;
 use crate::world::procedures::Action;
@@ -71,6 +72,20 @@ impl World<'_> {
                 format!(
                     "the paths of {:?} carry only {bytes} bytes for {lasts:?}",
                     &self.setup.ids[affected]
+                )
+            }
+            FaultKind::LossyLinks => {
+                let share = 80 + rng.below(16);
+                let (outgoing, incoming) = rng.pick(&[(share, 0), (0, share), (share - 20, share)]);
+                self.network.lossy[index] = Lossy {
+                    period: self.now..until,
+                    outgoing,
+                    incoming,
+                };
+                self.on_failure(index);
+                format!(
+                    "server {id} loses {outgoing}% of its outgoing and {incoming}% of its incoming \
+                     packets for {lasts:?}"
                 )
             }
             FaultKind::NatRebinding => {

@@ -60,6 +60,7 @@ impl World<'_> {
         let network = &mut self.network;
         if self.now < network.cut_until[from][to]
             || bytes.len() > limits.fold(ETHERNET_PAYLOAD_BYTES, usize::min)
+            || network.drops(self.now, from, to)
         {
             return;
         }
