@@ -572,8 +572,9 @@ impl<'a> ActorStep<'a> {
             PeerMsg::SilenceReport(report) => self.on_silence_report(from, report),
             message => {
                 let is_accepted = matches!(message, PeerMsg::Accepted { .. });
+                let before = resend::first_missing(self.service);
                 self.service.on_peer(&mut self.env, from, message);
-                if is_accepted && self.forwarding.resend.continues(self.service) {
+                if is_accepted && self.forwarding.resend.on_ack(before, self.service) {
                     self.retransmit();
                 }
             }

@@ -1,8 +1,8 @@
 //! Decides when a server retransmits its clients' forwarded writes to the leader.
 //!
 //! The transport repeats lost packets, so a write is rarely missing. It is retransmitted if the
-//! leader has acknowledged nothing for [`TIMEOUT`]. The model checker covers every schedule, because
-//! its timers may fire at any time.
+//! leader reports a gap, or has acknowledged nothing for [`TIMEOUT`]. The model checker covers every
+//! schedule, because its timers may fire at any time.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -14,14 +14,14 @@ use std::time::Duration;
 pub const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The stream and the sequence number of a forwarded write.
-type Position = (StreamId, u64);
+pub type Position = (StreamId, u64);
 
 /// The retransmission state for forwarded writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Resend {
-    /// The first unacknowledged write at the last retransmission or start of the timer.
+    /// The first unacknowledged write when the timer was last set.
     awaited: Option<Position>,
-    /// The end of the writes that were in flight at the last timeout, and thus count as lost.
+    /// The end of the writes that were in flight when a loss was noticed, and thus count as lost.
     lost_before: Option<Position>,
 }
 
@@ -38,22 +38,36 @@ impl Resend {
         if first.is_some() && first != self.awaited {
             return false;
         }
-        let in_flight = first.and(service.forwarded_in_flight());
-        self.lost_before = in_flight.map(|(stream, _, end)| (stream, end));
+        self.on_loss(service);
         true
     }
 
-    /// Returns whether an acknowledgement calls for the next retransmission. Each one has a limited
-    /// size, so the rest of the lost writes must not wait for further timeouts.
-    pub fn continues(&self, service: &Service) -> bool {
-        let first = first_missing(service).filter(|it| Some(*it) != self.awaited);
-        let lost = first.zip(self.lost_before);
-        lost.is_some_and(|((stream, first), (lost, end))| stream == lost && first < end)
+    /// Handles an acknowledgement, and returns whether to retransmit. `before` is the result of
+    /// [`first_missing`] before the service has received it.
+    pub fn on_ack(&mut self, before: Option<Position>, service: &Service) -> bool {
+        let Some((stream, first)) = first_missing(service) else {
+            return false;
+        };
+        let is_lost = (self.lost_before).is_some_and(|(lost, end)| stream == lost && first < end);
+        if before != Some((stream, first)) {
+            // A retransmission has a limited size, and the rest must not wait for a timeout.
+            return is_lost;
+        }
+        // The leader has received a write out of order. Further such reports concern the same gap.
+        if !is_lost {
+            self.on_loss(service);
+        }
+        !is_lost
+    }
+
+    fn on_loss(&mut self, service: &Service) {
+        let in_flight = first_missing(service).and(service.forwarded_in_flight());
+        self.lost_before = in_flight.map(|(stream, _, end)| (stream, end));
     }
 }
 
 /// Returns the first write that has been sent, but not acknowledged.
-fn first_missing(service: &Service) -> Option<Position> {
+pub fn first_missing(service: &Service) -> Option<Position> {
     let (stream, first, end) = service.forwarded_in_flight()?;
     (first < end).then_some((stream, first))
 }

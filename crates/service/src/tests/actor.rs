@@ -356,7 +356,7 @@ fn step(replica: &Replica, state: &mut Option<State>, input: Input) -> (Vec<Peer
 }
 
 #[test]
-fn only_the_last_and_duplicate_acknowledgements_of_a_batch_are_sent() {
+fn only_the_last_acknowledgement_of_a_batch_is_sent() {
     let second = Duration::from_secs(1);
     let replica = replica(second, second);
     let mut state = None;
@@ -386,8 +386,7 @@ fn only_the_last_and_duplicate_acknowledgements_of_a_batch_are_sent() {
         sent.extend(messages);
     }
     sent.extend(step(&replica, &mut state, Input::Timeout(Timer::Accept)).0);
-    let accepted = |through| PeerMsg::Accepted { stream, through };
-    assert_eq!(sent, [2, 3].map(accepted));
+    assert_eq!(sent, [PeerMsg::Accepted { stream, through: 3 }]);
 }
 
 #[test]

@@ -171,8 +171,8 @@ fn check_proposal(
     Ok(())
 }
 
-/// Checks that a follower repeats a forwarded write only at a timeout, and only until the leader has
-/// acknowledged it.
+/// Checks that a follower repeats a forwarded write at each timeout and once for a gap, and only until
+/// the leader has acknowledged it.
 pub fn check_retransmissions(random: &mut Random, (actor, first): (&Actor, &State)) -> Outcome {
     let (stream, next, _) = first
         .service()
@@ -196,12 +196,9 @@ pub fn check_retransmissions(random: &mut Random, (actor, first): (&Actor, &Stat
         let request = ClientInput::Request { xid, request };
         let sent = forwards(Input::Client(usize::from(client.id) as u64, request));
         same!(sent, 1, "the messages for a new write");
-        for _ in 0..random.mostly(0, 3, &[1, 2, 8]) {
-            same!(
-                forwards(accepted(number - 1)),
-                0,
-                "the response to an old Accepted"
-            );
+        for losses in 0..random.mostly(0, 3, &[1, 2, 8]) {
+            let repeated = forwards(accepted(number - 1));
+            same!(repeated, usize::from(losses == 0), "the response to a gap");
             same!(forwards(timeout()), 1, "the messages at a timeout");
         }
         same!(forwards(accepted(number)), 0, "the response to Accepted");
