@@ -21,6 +21,7 @@ use crate::handler::BroadcastHandler;
 use crate::history::{History, Payload, Snapshot, retained};
 use crate::outcome::{Ignored, StepOutcome};
 use crate::state::{Progress, Role, State};
+use crate::status::PeerRole;
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
@@ -208,6 +209,7 @@ impl<P: Payload> Step<'_, '_, P> {
         let latest = history.newest_first(snapshot.zxid);
         let retain = retained::<P>(latest, config.retain, config.retain_bytes);
         let keep_after = self.oldest_needed(&snapshot);
+        let keep_after = keep_after.min(self.oldest_for_transfers(&snapshot));
 
         let history = &mut self.storage_mut().history;
         history.compact(snapshot, retain, keep_after);
@@ -220,6 +222,25 @@ impl<P: Payload> Step<'_, '_, P> {
         }
         self.save();
         StepOutcome::Handled
+    }
+
+    /// Returns the zxid after which the log must be kept for a peer that receives a snapshot.
+    ///
+    /// That transfer continues if its sender steps down. This server may then lead, and needs the
+    /// transactions that follow the transfer. They are useless if they exceed a new snapshot.
+    fn oldest_for_transfers(&self, snapshot: &Snapshot<P::Snapshot>) -> Zxid {
+        let history = &self.state.storage.history;
+        let is_awaited = self.state.statuses().any(|(_, it)| {
+            matches!(it.role, PeerRole::Following(_))
+                && !it.is_serving
+                && it.facts.history.last_zxid < history.start()
+        });
+        let is_useful = |after: &Zxid| {
+            let limit = P::snapshot_weight(&snapshot.state);
+            is_awaited && fits(history, *after, snapshot.zxid, limit)
+        };
+        let mut starts = [history.start(), history.snapshot().zxid].into_iter();
+        starts.find(is_useful).unwrap_or(snapshot.zxid)
     }
 
     /// Returns the zxid after which the log must be kept for learners when `snapshot` is stored.

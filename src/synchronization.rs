@@ -111,7 +111,15 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         mutant!(self.hooks, is_prefix = leader_has_zxid(history, last));
         let mut last_zxid = initial.max(if is_prefix { last } else { Zxid::ZERO });
 
-        let step = history.difference(last, initial);
+        // A snapshot can be old. With the committed log, it stays useful to a later leader, which
+        // may have compacted more.
+        let needs_snapshot = last < history.start();
+        let end = if needs_snapshot {
+            initial.max(self.state.committed)
+        } else {
+            initial
+        };
+        let step = history.difference(last, end);
         mutant!(self.hooks, step = sync_step(self.state, last, initial));
         // A learner repeats its report while a long step is in transit. Another copy would only
         // delay it.
@@ -121,7 +129,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
                 Difference::Diff { .. } => {}
                 // Transactions after the initial history are sent later, as proposals.
                 Difference::Trunc { to, .. } => *to = initial.min(*to),
-                Difference::Snap { snapshot, .. } => last_zxid = initial.max(snapshot.zxid),
+                Difference::Snap { snapshot, .. } => last_zxid = end.max(snapshot.zxid),
             }
             let sync = SyncStep {
                 epoch,

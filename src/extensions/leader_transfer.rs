@@ -322,7 +322,8 @@ impl<P: Payload> Step<'_, '_, P> {
             && ready.contains(peer)
             && self.is_quorum(&ready)
             && stranded.is_empty()
-            && state.transferring.difference(&state.learners()).is_empty()
+            // A transfer over a lossy link may never end.
+            && (reason == Loss || state.transferring.difference(&state.learners()).is_empty())
             && self.voter_config().next.is_none();
         let is_due = matches!(reason, Loss | SlowDisk | Members) || !state.election.is_pinned;
         (is_harmless && is_due).then_some(reason)

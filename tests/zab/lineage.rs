@@ -378,7 +378,10 @@ fn rejected_server_is_readmitted_when_its_history_changes() {
 fn duplicate_promise_still_counts_but_a_new_incarnation_does_not() {
     let mut cluster = leader(3, 3, new_disk(3), &[(1, Epoch(0))]);
     let mut counts = |incarnation| {
-        let promise = empty_promise(Epoch(1), DiskState::New, incarnation);
+        let mut promise = empty_promise(Epoch(1), DiskState::New, incarnation);
+        if let Message::AckEpoch(ack) = &mut promise {
+            ack.proposer = new_disk(3).incarnation;
+        }
         let effects = cluster.deliver_from(1, 3, promise);
         effects
             .sent

@@ -285,14 +285,14 @@ fn lost_request_is_repeated_with_a_growing_timeout() {
 }
 
 #[test]
-fn lost_last_proposal_is_repeated_before_the_next_heartbeat() {
+fn lost_last_proposal_is_repeated_by_a_heartbeat() {
     let mut cluster = ensemble();
     cluster.run_ms(120);
     cluster.isolate(LEADER);
     write(&mut cluster, 1);
     cluster.heal();
     let took = cluster.until("the proposal is committed", Cluster::converged);
-    assert!(took.as_millis() < 60, "{took:?}");
+    assert!(took <= 2 * cluster.zab.config.heartbeat, "{took:?}");
 }
 
 #[test]

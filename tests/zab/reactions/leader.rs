@@ -108,7 +108,7 @@ fn ack_epoch(
 ) -> Message<Writes> {
     Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(epoch),
-        proposer: 0,
+        proposer: 7,
         current_epoch: Epoch(1),
         last_zxid: last,
         promise,
@@ -143,7 +143,7 @@ fn diverged_message() -> Message<Writes> {
 fn wiped_report(incarnation: u64) -> Message<Writes> {
     Message::AckEpoch(keepright_zab::AckEpoch {
         epoch: Epoch(5),
-        proposer: 0,
+        proposer: 7,
         current_epoch: Epoch(0),
         last_zxid: Zxid::ZERO,
         promise: true,

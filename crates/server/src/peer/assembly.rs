@@ -1,6 +1,6 @@
 //! Assembles incoming transfers, and keeps their chunks so that an interrupted one can resume.
 //!
-//! A transfer ends early if its link fails or its sender stops leading. The receiver keeps what it
+//! A transfer ends early if its connection or its sender fails. The receiver keeps what it
 //! has verified, and announces the ids of those chunks to all peers. The actor then requests the
 //! data again, possibly from another server, which sends only the id of each chunk that is kept.
 //!
@@ -9,8 +9,10 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::continuation::{self, Awaited, Base, Kept, Presence, Trial};
 use super::encoding::{self, ChunkId, Frame, Inventory, Item, Logged, TransferId};
 use keepright_service::PeerMsg;
+use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::znode::{BuildError, ReceivedZnode, SessionId, Tree, TreeBuilder};
 use std::collections::BTreeMap;
@@ -18,6 +20,14 @@ use std::time::{Duration, Instant};
 
 /// The time after the last frame of any transfer for which chunks are kept.
 const KEEP_TIME: Duration = Duration::from_secs(60);
+/// The limits on the time for which a new leader waits for the silent sender of a snapshot. Between
+/// them, it waits for as long as the transfer has taken so far.
+const MIN_PATIENCE: Duration = Duration::from_millis(250);
+const MAX_PATIENCE: Duration = Duration::from_secs(5);
+/// The time after which a new leader may repeat a [`Trial`], because the links may have changed.
+const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which the peers are reminded that a snapshot is arriving.
+pub(super) const REMINDER_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of ended transfers whose chunks are kept.
 const MAX_ENDED: usize = 3;
 
@@ -48,14 +58,31 @@ pub struct Assembly {
     /// Whether a frame of a transfer has arrived since the last tick, and the last such tick.
     has_activity: bool,
     active_at: Option<Instant>,
+    /// The last complete SNAP, until the actor's history reaches its snapshot.
+    kept: Option<Kept>,
+    /// The state of the snapshot in the last announcement, and the time of that announcement.
+    awaited: Option<Awaited>,
+    announced_at: Option<Instant>,
+    trial: Option<Trial>,
+    /// The transfers whose senders must still be asked to stop.
+    cancelled: Vec<(ServerId, TransferId)>,
 }
 
 struct Running {
     id: TransferId,
     outline: PeerMsg,
     tree: TreeBuilder,
+    /// The tree of the SNAP that this transfer continues.
+    base: Option<Tree>,
     entries: Vec<Logged>,
     chunks: BTreeMap<ChunkId, Chunk>,
+    /// Whether a frame has arrived since the last tick, and the first and the last such tick.
+    has_activity: bool,
+    active: Option<(Instant, Instant)>,
+    /// The bytes that have arrived since the first tick or the last trial.
+    bytes: usize,
+    /// The end of the last trial, and its sender.
+    tried: Option<(Instant, ServerId)>,
 }
 
 struct Ended {
@@ -88,9 +115,31 @@ impl Assembly {
     /// Processes a frame from `peer`. Completing a large tree may take seconds.
     pub fn on_frame(&mut self, peer: ServerId, frame: Frame) -> Outcome {
         let running_id = self.running.get(&peer).map(|it| it.id);
+        let has_other_sender =
+            matches!(self.awaited, Some(Awaited::Arriving { sender, .. }) if sender != peer);
+        if let Some(trial) = self.trial.as_mut().filter(|it| it.sender == peer) {
+            match &frame {
+                Frame::Chunk(id, _, Some(bytes)) if *id == trial.id => trial.bytes += bytes.len(),
+                Frame::End(id) if *id == trial.id => trial.is_complete = true,
+                _ => {}
+            }
+        }
         match frame {
             Frame::Message(message) => return Outcome::Message(message),
-            Frame::Begin(id, outline, last_zxid) => self.begin(peer, id, outline, last_zxid),
+            Frame::Begin(id, outline, _)
+                if has_other_sender && continuation::is_snapshot(&outline) =>
+            {
+                self.end_trial();
+                self.trial = Some(Trial::new(peer, id));
+            }
+            Frame::Begin(id, outline, last_zxid) => {
+                if continuation::is_snapshot(&outline) {
+                    tracing::info!(%peer, "receiving a snapshot");
+                }
+                self.kept = None;
+                self.begin(peer, id, outline, last_zxid);
+            }
+            Frame::Continue(id, outline, base) => return self.resume(peer, id, outline, &base),
             Frame::Chunk(id, chunk, bytes) if running_id == Some(id) => {
                 self.has_activity = true;
                 if let Err(failure) = self.add(peer, chunk, bytes.as_deref()) {
@@ -112,27 +161,116 @@ impl Assembly {
     ///
     /// A complete transfer is kept until the server serves, because the actor ignores a message
     /// whose epoch has ended meanwhile.
-    pub(super) fn tick(&mut self, now: Instant, is_serving: bool) -> Option<Inventory> {
+    pub(super) fn tick(
+        &mut self,
+        now: Instant,
+        is_serving: bool,
+        presence: impl Fn(ServerId) -> Presence,
+    ) -> Option<Inventory> {
         if std::mem::take(&mut self.has_activity) {
             self.active_at = Some(now);
         }
         let is_unused = self.active_at.take_if(|at| now > *at + KEEP_TIME).is_some();
         if is_unused {
             self.has_dropped |= !std::mem::take(&mut self.running).is_empty();
+            self.kept = None;
         }
+        self.review_trial(now);
+        let is_due = self.update_awaited(now, presence);
         self.drop_ended(|it| is_unused || is_serving && it.is_complete);
         let chunks = std::mem::take(&mut self.unannounced);
         if std::mem::take(&mut self.has_dropped) {
             return Some(self.inventory());
         }
-        (!chunks.is_empty()).then(|| Inventory {
+        (is_due || !chunks.is_empty()).then(|| Inventory {
             chunks,
+            awaited: self.awaited.clone(),
             ..Inventory::default()
         })
     }
 
+    /// Ends a trial that has a result. If it was faster, its sender may start a real transfer.
+    fn review_trial(&mut self, now: Instant) {
+        let Some(trial) = &mut self.trial else {
+            return;
+        };
+        let mut running = self.running.values_mut();
+        if let Some(earlier) = running.find(|it| continuation::is_snapshot(&it.outline)) {
+            let began = earlier.active.map_or(now, |(first, _)| first);
+            let elapsed = now - earlier.tried.map_or(began, |(at, _)| at);
+            let rate = earlier.bytes as f64 / elapsed.max(MIN_PATIENCE).as_secs_f64();
+            match trial.is_faster(now, rate) {
+                None => return,
+                Some(false) => (earlier.tried, earlier.bytes) = (Some((now, trial.sender)), 0),
+                Some(true) => self.cancel_snapshots_except(&ServerSet::EMPTY),
+            }
+        }
+        self.end_trial();
+    }
+
+    fn end_trial(&mut self) {
+        let trial = self.trial.take();
+        self.cancelled.extend(trial.map(|it| (it.sender, it.id)));
+    }
+
+    /// Determines the state of the snapshot, and returns whether it must be announced.
+    fn update_awaited(&mut self, now: Instant, presence: impl Fn(ServerId) -> Presence) -> bool {
+        let mut next = (self.kept.as_ref()).map(|it| Awaited::Complete(it.base.clone()));
+        for (peer, it) in &mut self.running {
+            let (first, last) = it.active.get_or_insert((now, now));
+            if std::mem::take(&mut it.has_activity) {
+                *last = now;
+            }
+            let patience = (*last - *first).clamp(MIN_PATIENCE, MAX_PATIENCE);
+            if now < *last + patience
+                && presence(*peer) != Presence::Gone
+                && continuation::is_snapshot(&it.outline)
+            {
+                let recent = it.tried.filter(|(at, _)| now < *at + TRIAL_INTERVAL);
+                next = Some(Awaited::Arriving {
+                    sender: *peer,
+                    id: it.id,
+                    slower: recent.map(|(_, sender)| sender),
+                    is_silent: presence(*peer) == Presence::Silent,
+                });
+            }
+        }
+        let needs_reminder = matches!(next, Some(Awaited::Arriving { .. }))
+            && self
+                .announced_at
+                .is_none_or(|at| now >= at + REMINDER_INTERVAL);
+        let is_due = needs_reminder || self.awaited != next;
+        if is_due {
+            (self.awaited, self.announced_at) = (next, Some(now));
+        }
+        is_due
+    }
+
+    /// Drops the kept SNAP if a history that ends at `last` cannot use it.
+    pub(super) fn on_history(&mut self, last: Zxid) {
+        self.kept.take_if(|it| it.base.snapshot <= last);
+    }
+
+    /// Ends the transfers of snapshots from all servers other than `wanted`, and keeps their chunks.
+    pub(super) fn cancel_snapshots_except(&mut self, wanted: &ServerSet) {
+        let running = self.running.iter();
+        let unwanted = running.filter(|(peer, it)| {
+            !wanted.contains(**peer) && continuation::is_snapshot(&it.outline)
+        });
+        for (peer, id) in Vec::from_iter(unwanted.map(|(peer, it)| (*peer, it.id))) {
+            self.interrupt(peer);
+            self.cancelled.push((peer, id));
+        }
+    }
+
+    /// Returns a cancelled transfer whose sender has not been asked to stop.
+    pub(super) fn take_cancelled(&mut self) -> Option<(ServerId, TransferId)> {
+        self.cancelled.pop()
+    }
+
     /// Frees the memory of the transfers that have ended.
     pub(crate) fn release(&mut self) {
+        self.kept = None;
         self.drop_ended(|_| true);
     }
 
@@ -144,20 +282,42 @@ impl Assembly {
             is_complete: true,
             chunks: all.flat_map(BTreeMap::keys).copied().collect(),
             failed: None,
+            awaited: self.awaited.clone(),
         }
     }
 
     fn begin(&mut self, peer: ServerId, id: TransferId, outline: PeerMsg, last_zxid: Zxid) {
         self.has_activity = true;
         self.interrupt(peer);
+        if continuation::is_snapshot(&outline) {
+            self.cancel_snapshots_except(&ServerSet::EMPTY);
+        }
         let running = Running {
             id,
             outline,
             tree: TreeBuilder::new(last_zxid),
+            base: None,
             entries: Vec::new(),
             chunks: BTreeMap::new(),
+            has_activity: true,
+            active: None,
+            bytes: 0,
+            tried: None,
         };
         self.running.insert(peer, running);
+    }
+
+    /// Begins a transfer that continues the kept SNAP.
+    fn resume(&mut self, peer: ServerId, id: TransferId, outline: PeerMsg, base: &Base) -> Outcome {
+        self.begin(peer, id, outline, Zxid::ZERO);
+        let kept = self.kept.as_ref().filter(|it| it.base == *base);
+        let Some((running, kept)) = self.running.get_mut(&peer).zip(kept) else {
+            return self.fail(peer, id, Failure::Missing);
+        };
+        tracing::info!(%peer, after = %base.end, "continuing the snapshot of an earlier leader");
+        running.base = Some(kept.tree.clone());
+        running.entries.clone_from(&kept.entries);
+        Outcome::Incomplete
     }
 
     /// Ends the transfer from `peer`, and keeps its chunks.
@@ -201,6 +361,8 @@ impl Assembly {
             self.interrupt(other);
         }
         let running = self.running.get_mut(&peer).ok_or(Failure::Malformed)?;
+        running.has_activity = true;
+        running.bytes += bytes.map_or(0, <[u8]>::len);
         let chunk = match bytes {
             Some(bytes) => {
                 self.unannounced.push(id);
@@ -248,8 +410,9 @@ impl Assembly {
         let running = self.running.remove(&peer)?;
         self.has_activity = true;
         self.drop_ended(|_| true);
-        let tree = running.tree.finish().ok();
+        let tree = running.base.or_else(|| running.tree.finish().ok());
         let message = encoding::with_content(running.outline, tree.clone(), running.entries);
+        self.kept = message.as_ref().and_then(Kept::of);
         match message {
             Some(_) => self.keep(tree, running.chunks, true),
             None => self.has_dropped = true,

@@ -10,6 +10,7 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+use super::continuation::{Awaited, Base};
 use bytes::Bytes;
 use keepright_service::{PeerMsg, ZooKeeper};
 use keepright_types::{ServerId, Zxid};
@@ -58,6 +59,8 @@ pub enum Frame<M = PeerMsg> {
     End(TransferId),
     /// The chunks that the sender of this frame has received from any peer.
     Inventory(Inventory),
+    /// Starts a transfer that has only the transactions after a SNAP that the receiver has kept.
+    Continue(TransferId, M, Base),
 }
 
 /// A list of the chunks that a server need not receive again.
@@ -66,8 +69,9 @@ pub struct Inventory {
     /// Whether the list replaces all earlier ones, instead of extending them.
     pub(super) is_complete: bool,
     pub(super) chunks: Vec<ChunkId>,
-    /// A transfer that has omitted a chunk which its receiver no longer has.
+    /// A transfer that its receiver cannot complete or no longer needs.
     pub(super) failed: Option<TransferId>,
+    pub(super) awaited: Option<Awaited>,
 }
 
 /// A part of a snapshot, or a transaction. The sender uses references.
@@ -239,6 +243,8 @@ pub struct Encoding {
     pub(crate) peer: ServerId,
     /// A clone of the message, which shares its data with the original.
     pub(crate) message: PeerMsg,
+    /// The recipient's SNAP, if it replaces the tree of the message.
+    pub(crate) base: Option<Base>,
     /// The chunks that the recipient has.
     pub(crate) inventory: Arc<Mutex<BTreeSet<ChunkId>>>,
     /// The channel to the stream.
@@ -281,7 +287,11 @@ impl Encoding {
         let Some(outline) = outline(&self.message) else {
             return Ok(false);
         };
-        send(Frame::Begin(self.id, &outline, last_zxid))?;
+        send(match self.base.clone() {
+            Some(base) => Frame::Continue(self.id, &outline, base),
+            None => Frame::Begin(self.id, &outline, last_zxid),
+        })?;
+        let state = state.filter(|_| self.base.is_none());
         let sessions = state.into_iter().flat_map(|tree| tree.sessions().iter());
         let znodes = state.into_iter().flat_map(|tree| tree.znodes_to_send());
         let mut items = sessions
@@ -359,7 +369,9 @@ impl Decoder {
             rest = next;
             let frame: Option<Frame> = postcard::from_bytes(frame).ok();
             match &frame {
-                Some(Frame::Begin(_, outline, _)) => self.current = Some(outline.clone()),
+                Some(Frame::Begin(_, outline, _) | Frame::Continue(_, outline, _)) => {
+                    self.current = Some(outline.clone());
+                }
                 Some(Frame::End(_)) => self.previous = self.current.take(),
                 _ => {}
             }

@@ -6,7 +6,8 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::peer::assembly::{Assembly, Outcome};
+use crate::peer::assembly::{Assembly, Outcome, REMINDER_INTERVAL};
+use crate::peer::continuation::{self, Awaited};
 use crate::peer::encoding::{
     self, ChunkId, Encoder, Encoding, Frame, Inventory, Received, TransferId,
 };
@@ -18,7 +19,7 @@ use keepright_service::{PeerMsg, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::Build;
-use keepright_zab::{Contact, State, Zab};
+use keepright_zab::{Contact, History, State, Zab};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
@@ -58,6 +59,8 @@ pub struct LinkLayer {
     is_serving: bool,
     /// The chunks that each peer has announced.
     inventories: BTreeMap<ServerId, Arc<Mutex<BTreeSet<ChunkId>>>>,
+    /// The snapshot that each peer has reported, with the time of that report once it is known.
+    awaited: BTreeMap<ServerId, (Awaited, Option<Instant>)>,
     /// The id of the last transfer that this server has started.
     last_transfer: TransferId,
     /// The time at which a part of a long message last arrived from each peer.
@@ -87,6 +90,7 @@ impl LinkLayer {
             informed: ServerSet::EMPTY,
             is_serving: false,
             inventories: BTreeMap::new(),
+            awaited: BTreeMap::new(),
             progress: BTreeMap::new(),
             undecodable: 0,
             to_encode: Vec::new(),
@@ -124,12 +128,20 @@ impl LinkLayer {
         }
         if has_ticked {
             transport.avoid_lossy_links(|it| zab.voter_config(state).is_quorum(it));
+            self.assembly
+                .on_history(state.storage().history.last_zxid());
+            if self.is_serving || state.is_leading() {
+                let leader = state.following().into_iter().collect();
+                self.assembly.cancel_snapshots_except(&leader);
+            }
         }
     }
 
     /// Queues a message from the actor until [`Self::transmit`]. Drops it if the peer has no
     /// connection, if the queue is full, or if it is a transaction that is already in transit.
-    pub fn send(&mut self, to: ServerId, message: &PeerMsg) {
+    ///
+    /// The actor's `history` lets a SNAP [continue](continuation) one that the peer has received.
+    pub fn send(&mut self, to: ServerId, message: &PeerMsg, history: &History<ZooKeeper>) {
         let mut transport = self.transport.lock();
         let older = transport
             .older_version(to)
@@ -137,7 +149,21 @@ impl LinkLayer {
         let message = older.as_ref().unwrap_or(message);
         let has_transfer = || transport.serving(to).any(|it| it.outgoing.has_transfer());
         let is_long = encoding::is_long(message);
-        if is_long && has_transfer() {
+        let awaited = self.awaited.get(&to).map(|(it, _)| it);
+        let awaited = awaited.filter(|_| continuation::is_snapshot(message));
+        let must_wait = match awaited {
+            // The peer cannot know that this server has lost the connection of its own transfer.
+            Some(Awaited::Arriving { sender, id, .. }) if *sender == transport.own.from => {
+                transport
+                    .serving(to)
+                    .any(|it| it.outgoing.transfer_id == *id)
+            }
+            Some(Awaited::Arriving {
+                slower, is_silent, ..
+            }) => *is_silent || *slower == Some(transport.own.from),
+            Some(Awaited::Complete(_)) | None => false,
+        };
+        if is_long && (has_transfer() || must_wait) {
             return; // The actor repeats the message if it is still needed.
         }
         if !is_long {
@@ -149,10 +175,18 @@ impl LinkLayer {
                 let (frames, source) = tokio::sync::mpsc::channel(self.max_encoded_chunks);
                 self.last_transfer = self.last_transfer.wrapping_add(1);
                 outgoing.start_transfer(self.last_transfer, message, source);
+                let (rest, base) = match awaited {
+                    Some(Awaited::Complete(base)) => {
+                        let rest = base.rest_of(message, history);
+                        rest.map(|it| (it, base.clone())).unzip()
+                    }
+                    Some(Awaited::Arriving { .. }) | None => (None, None),
+                };
                 self.to_encode.push(Encoding {
                     id: self.last_transfer,
                     peer: to,
-                    message: message.clone(),
+                    message: rest.unwrap_or_else(|| message.clone()),
+                    base,
                     inventory: Arc::clone(self.inventories.entry(to).or_default()),
                     frames,
                     corruption: Arc::clone(&self.corruption),
@@ -220,18 +254,25 @@ impl LinkLayer {
                 Outcome::Message(message) => return Some((peer, versions::to_latest(message))),
                 Outcome::Incomplete => {}
                 Outcome::Invalid => self.undecodable += 1,
-                Outcome::MissingChunk(id) => {
-                    let mut inventory = self.assembly.inventory();
-                    inventory.failed = Some(id);
-                    self.transport()
-                        .send_inventory(&ServerSet::of(peer), inventory);
-                }
+                Outcome::MissingChunk(id) => self.stop_sender(peer, id),
             }
         }
         None
     }
 
+    /// Asks `peer` to abandon a transfer.
+    fn stop_sender(&mut self, peer: ServerId, id: TransferId) {
+        let mut inventory = self.assembly.inventory();
+        inventory.failed = Some(id);
+        self.transport()
+            .send_inventory(&ServerSet::of(peer), inventory);
+    }
+
     fn on_inventory(&mut self, peer: ServerId, inventory: Inventory) {
+        match inventory.awaited {
+            Some(awaited) => self.awaited.insert(peer, (awaited, None)),
+            None => self.awaited.remove(&peer),
+        };
         let mut known = self.inventories.entry(peer).or_default().lock();
         if inventory.is_complete {
             known.clear();
@@ -249,11 +290,20 @@ impl LinkLayer {
         let tick = transport.own.tick;
         drop(transport);
         let new = links.difference(&self.informed);
-        if std::mem::replace(&mut self.announced_at, tick) != tick
-            && let Some(change) = self.assembly.tick(now, self.is_serving)
-        {
-            self.transport()
-                .send_inventory(&links.difference(&new), change);
+        if std::mem::replace(&mut self.announced_at, tick) != tick {
+            let presence = |peer| self.transport.lock().presence(peer);
+            if let Some(change) = self.assembly.tick(now, self.is_serving, presence) {
+                self.transport()
+                    .send_inventory(&links.difference(&new), change);
+            }
+            while let Some((peer, id)) = self.assembly.take_cancelled() {
+                self.stop_sender(peer, id);
+            }
+            // The report that ends a wait may be lost.
+            self.awaited.retain(|_, (it, at)| {
+                let is_recent = now < *at.get_or_insert(now) + 4 * REMINDER_INTERVAL;
+                is_recent || matches!(it, Awaited::Complete(_))
+            });
         }
         if !new.is_empty() {
             self.transport()
@@ -294,11 +344,17 @@ impl LinkLayer {
         self.take_message().map(|(id, it)| Event::Message(id, it))
     }
 
-    /// Returns the peers with which a long message is making progress, in either direction.
+    /// Returns the peers with which a long message is making progress, in either direction, and
+    /// those that report that a snapshot is arriving.
     pub fn transferring(&self, now: Instant) -> ServerSet {
         let recent = (self.progress.iter()).filter(|(_, at)| now < **at + TRANSFER_WINDOW);
         let sending = (self.transport()).peers_where(|_, it| it.outgoing.is_advancing());
-        sending.union(&recent.map(|(peer, _)| *peer).collect())
+        let awaited = self.awaited.iter();
+        let served = awaited.filter(|(_, (it, _))| matches!(it, Awaited::Arriving { .. }));
+        let others = recent
+            .map(|(peer, _)| *peer)
+            .chain(served.map(|(peer, _)| *peer));
+        sending.union(&others.collect())
     }
 
     /// Emits all datagrams that are due. Call it after each loop iteration and at

@@ -17,6 +17,7 @@
 //! Spec: `spec/server/server.md`.
 
 pub mod assembly;
+pub mod continuation;
 pub mod encoding;
 pub mod identity;
 pub mod link_layer;

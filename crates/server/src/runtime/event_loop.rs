@@ -578,7 +578,9 @@ impl<S: Io> EventLoop<S> {
             return;
         };
         self.io.on_peer_message_sent(peer, message);
-        self.link_layer.send(peer, message);
+        let state = self.state.as_ref().expect(HAS_STATE);
+        let history = &state.zab().storage().history;
+        self.link_layer.send(peer, message, history);
     }
 
     /// Returns the servers whose addresses must not change now, because they work.

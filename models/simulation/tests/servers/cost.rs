@@ -105,6 +105,25 @@ fn lost_datagrams_cost_one_delayed_acknowledgement_and_drop_no_follower() {
     }
 }
 
+/// The messages of a write need about seven datagrams, and QUIC acknowledges some of them separately.
+#[test]
+fn isolated_write_is_not_repeated() {
+    let mut ensemble = Ensemble::serving(USUAL, 1);
+    ensemble.connect(ensemble.learners()[0]);
+    ensemble.run_ms(5000);
+    let [idle, busy] = [false, true].map(|writes| {
+        let before = ensemble.datagrams();
+        for _ in 0..20 {
+            if writes {
+                ensemble.write(100);
+            }
+            ensemble.run_ms(500);
+        }
+        ensemble.datagrams() - before
+    });
+    assert!(busy - idle <= 20 * 16, "{busy} and {idle}");
+}
+
 /// The server that resumes finds the attempts that its peers have abandoned meanwhile.
 #[test]
 fn abandoned_connection_attempts_cause_few_datagrams() {

@@ -2,6 +2,7 @@
 
 use super::{Ensemble, USUAL};
 use keepright_simulation::Settings;
+use keepright_simulation::promises::client::persistent_create;
 
 /// A server that has missed a few transactions needs a snapshot.
 const SHORT_LOG: Settings = Settings {
@@ -61,8 +62,49 @@ fn snapshot_resumes_under_another_leader() {
     assert!(!ensemble.serves(follower));
     let leader = ensemble.leader();
     ensemble.kill(leader);
+    // No ICMP error shows that the process has ended, so the new leader first waits for 5 s.
+    ensemble.within(11_000, |it| it.serves(follower));
+    assert_one_snapshot(&mut ensemble, follower);
+}
+
+#[test]
+fn snapshot_is_finished_by_a_deposed_leader_although_every_znode_changes() {
+    let (mut ensemble, follower) = with_empty_follower(Settings {
+        servers: 5,
+        ..SHORT_LOG
+    });
+    for _ in 0..2 {
+        ensemble.run_ms(2500);
+        let (leader, epoch) = (ensemble.leader(), ensemble.epoch());
+        ensemble.connect(leader);
+        for number in 0..TREE_MEGABYTES {
+            // This changes the stat of the parent, but adds almost no data.
+            let path = format!("/{number}/{}", ensemble.xid);
+            ensemble.request(persistent_create(path, 0));
+            ensemble.run_ms(10);
+        }
+        ensemble.pause_ms(leader, 1500);
+        ensemble.run_ms(1600);
+        assert!(ensemble.epoch() > epoch && !ensemble.serves(follower));
+    }
     ensemble.within(6000, |it| it.serves(follower));
     assert_one_snapshot(&mut ensemble, follower);
+    ensemble.disconnect();
+    ensemble.audit();
+}
+
+#[test]
+fn new_leader_with_a_better_link_does_not_wait_for_the_old_one() {
+    let (mut ensemble, follower) = with_empty_follower(Settings {
+        servers: 5,
+        ..SHORT_LOG
+    });
+    ensemble.set_bandwidth(follower, 1000);
+    let leader = ensemble.leader();
+    ensemble.lose(leader, 25);
+    // The old leader would need minutes.
+    ensemble.within(25_000, |it| it.serves(follower));
+    assert_ne!(ensemble.leader(), leader);
 }
 
 #[test]

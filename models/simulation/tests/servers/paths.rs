@@ -65,6 +65,24 @@ fn leader_with_lossy_links_is_replaced_and_returns_as_a_follower() {
 }
 
 #[test]
+fn preferred_server_leads_only_while_its_links_are_reliable() {
+    let settings = Settings {
+        adjust: |zab, service| zab.priority += u16::from(service.sid == ServerId(1)),
+        ..USUAL
+    };
+    let mut ensemble = Ensemble::serving(settings, 1);
+    ensemble.kill(1);
+    ensemble.run_ms(3000);
+    let epoch = ensemble.epoch();
+    ensemble.lose(1, 25);
+    ensemble.start(1);
+    ensemble.run_ms(40_000);
+    assert_eq!(ensemble.epoch(), epoch);
+    ensemble.lose(1, 0);
+    ensemble.within(20_000, |it| it.leaders() == [1]);
+}
+
+#[test]
 fn leader_stays_if_all_links_lose_equally() {
     for percent in [5, 15, 30] {
         let mut ensemble = Ensemble::new(USUAL, percent);

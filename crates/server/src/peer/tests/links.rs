@@ -79,7 +79,7 @@ fn link_returns_after_an_outage_without_a_new_connection() {
     for (outage_ms, is_delivered) in [(4000, true), (12_000, false)] {
         let mut net = Net::empty().connect();
         net.drops = |from, to| from == 2 || to == 2;
-        net.host(1).send(ServerId(2), &ack(1));
+        net.send(1, ServerId(2), &ack(1));
         net.run(outage_ms);
         assert_eq!(net.lost(1), ids([2]));
         net.drops = |_, _| false;
@@ -101,7 +101,7 @@ fn unacknowledged_message_reveals_the_end_of_a_process_to_all_peers() {
     for host in [2, 3] {
         net.transport(host).next_tick = later;
     }
-    net.host(3).send(ServerId(1), &ack(1));
+    net.send(3, ServerId(1), &ack(1));
     net.run(150);
     assert_eq!([net.lost(2), net.lost(3)], [ids([1]), ids([1])]);
 }

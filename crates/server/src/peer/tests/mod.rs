@@ -223,6 +223,10 @@ impl Net {
         self.hosts.get_mut(&host).unwrap()
     }
 
+    fn send(&mut self, host: u8, to: ServerId, message: &PeerMsg) {
+        self.host(host).send(to, message, &Default::default());
+    }
+
     fn transport(&self, host: u8) -> MutexGuard<'_, Transport> {
         self.hosts[&host].transport()
     }

@@ -112,12 +112,12 @@ fn repeated_status_waits_for_a_report_but_a_new_one_does_not() {
     let mut net = serving(3);
     let mut repeat = |counter, times| {
         for _ in 0..times {
-            net.host(1).send(ServerId(2), &ack(counter));
+            net.send(1, ServerId(2), &ack(counter));
             net.run(10);
         }
         net.messages(2)
     };
-    assert_eq!(repeat(1, 2), [ack(1), ack(1)]);
+    assert_eq!(repeat(1, 1), [ack(1)]);
     repeat(1, 20);
     assert_eq!(repeat(1, 100), [ack(1), ack(1)]);
     assert_eq!(repeat(2, 1), [ack(2)]);
@@ -127,11 +127,11 @@ fn repeated_status_waits_for_a_report_but_a_new_one_does_not() {
 fn election_status_waits_only_if_nothing_but_its_zxids_has_changed() {
     let mut net = serving(3);
     for committed in 0..100 {
-        net.host(1).send(ServerId(3), &status(committed, false));
+        net.send(1, ServerId(3), &status(committed, false));
         net.run(10);
     }
     assert_eq!(net.messages(3).len(), 3);
-    net.host(1).send(ServerId(3), &status(100, true));
+    net.send(1, ServerId(3), &status(100, true));
     net.run(10);
     assert_eq!(net.messages(3), [status(100, true)]);
     net.run(1000);

@@ -3,8 +3,9 @@
 use super::*;
 use crate::peer::encoding::{Decoder, Frame, LARGE_FRAME_BYTES, Received, encode};
 use crate::peer::transport::outgoing::{CONGESTED_BYTES, MAX_QUEUED_BYTES, WINDOW_BYTES};
+use keepright_service::ZooKeeper;
 use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
-use keepright_zab::{Difference, Entry, Lineage, Snapshot};
+use keepright_zab::{Difference, Entry, History, Lineage, Snapshot};
 use std::sync::Arc;
 
 const PEER: ServerId = ServerId(2);
@@ -68,7 +69,7 @@ fn transfer(net: &mut Net, message: &PeerMsg) {
 
 fn transfer_from(net: &mut Net, host: u8, message: &PeerMsg) {
     net.host(host).max_encoded_chunks = 1000;
-    net.host(host).send(PEER, message);
+    net.send(host, PEER, message);
     for job in net.host(host).take_encodings() {
         job.run(|| ());
     }
@@ -80,7 +81,7 @@ fn messages_arrive_in_order_despite_loss() {
     let messages = [proposal(1, 5000), ack(1), proposal(2, 0), ack(2)];
     net.drops = |from, _| from == 1;
     for message in &messages {
-        net.host(1).send(PEER, message);
+        net.send(1, PEER, message);
         net.run(5);
         net.drops = |_, _| false;
     }
@@ -92,7 +93,7 @@ fn messages_arrive_in_order_despite_loss() {
 fn message_arrives_although_its_connection_is_replaced() {
     let mut net = Net::empty().connect();
     net.drops = |from, to| (from, to) == (1, 2);
-    net.host(1).send(ServerId(2), &ack(1));
+    net.send(1, ServerId(2), &ack(1));
     net.run(20);
     net.drops = |_, _| false;
     let now = net.now;
@@ -105,11 +106,11 @@ fn message_arrives_although_its_connection_is_replaced() {
 fn message_follows_soon_after_a_long_outage_in_one_direction() {
     let mut net = Net::empty().connect();
     net.drops = |from, _| from == 1;
-    net.host(1).send(ServerId(2), &proposal(1, 200_000));
+    net.send(1, ServerId(2), &proposal(1, 200_000));
     net.run(7000);
     net.drops = |_, _| false;
     net.run(1000);
-    net.host(1).send(ServerId(2), &ack(1));
+    net.send(1, ServerId(2), &ack(1));
     net.run(100);
     assert!(net.messages(2).contains(&ack(1)));
 }
@@ -120,14 +121,14 @@ fn transaction_in_transit_is_sent_once_and_congestion_lasts_until_it_is_acknowle
     let [one, two] = [1, 2].map(|counter| proposal(counter, CONGESTED_BYTES / 2));
     net.drops = |from, _| from == 2;
     for (message, congested) in [(&one, ids([])), (&one, ids([])), (&two, ids([2]))] {
-        net.host(1).send(PEER, message);
+        net.send(1, PEER, message);
         net.run(20);
         assert_eq!(net.host(1).congested(), congested);
     }
     net.drops = |_, _| false;
     net.run(200);
     assert_eq!(net.transport(1).buffered_bytes(PEER), 0);
-    net.host(1).send(PEER, &one);
+    net.send(1, PEER, &one);
     net.run(100);
     assert_eq!(net.messages(2), [one.clone(), two, one]);
 }
@@ -136,7 +137,7 @@ fn transaction_in_transit_is_sent_once_and_congestion_lasts_until_it_is_acknowle
 fn full_queue_drops_transactions_but_lets_other_messages_pass() {
     let mut net = Net::empty().connect();
     for message in [proposal(1, MAX_QUEUED_BYTES), proposal(2, 0), ack(1)] {
-        net.host(1).send(PEER, &message);
+        net.send(1, PEER, &message);
     }
     net.run(10);
     assert_eq!(net.messages(2), [ack(1)]);
@@ -151,7 +152,7 @@ fn snapshot_is_overtaken_by_other_messages_and_a_repetition_is_not_progress() {
         transfer(&mut net, &message);
         transfer(&mut net, &message);
         net.run(10);
-        net.host(1).send(PEER, &proposal(99, 0));
+        net.send(1, PEER, &proposal(99, 0));
         net.run(10);
         assert_eq!(net.host(1).congested(), ids([2]));
         assert_eq!(
@@ -179,9 +180,76 @@ fn after_interrupted_transfer() -> Net {
     net.in_transit.clear();
     net.run(200);
     assert!(net.messages(2).is_empty());
-    net.run(200);
-    net.messages(3);
+    for _ in 0..10 {
+        net.run(100);
+        net.messages(3);
+    }
     net
+}
+
+/// Returns the SNAP of a leader of `epoch`, and its history. The snapshot has 100 znodes of 50 kB and
+/// `rewrites` later changes of them. The id of the first epoch has this `incarnation`.
+fn rewritten(epoch: u32, rewrites: u32, incarnation: u64) -> (PeerMsg, History<ZooKeeper>) {
+    let mut history = History::default();
+    let mut state = Tree::default();
+    for counter in 1..=100 + rewrites {
+        let Entry { zxid, txn } = entry(counter, if counter <= 100 { 50_000 } else { 9 });
+        state.apply(zxid, &txn);
+        history.append(zxid, txn);
+    }
+    let zxid = state.last_zxid();
+    history.compact(Snapshot { zxid, state }, 500, zxid);
+    let first = keepright_zab::EpochRecord {
+        epoch: zxid.epoch(),
+        id: keepright_types::EpochId {
+            leader: ServerId(1),
+            incarnation,
+        },
+        after: Zxid::ZERO,
+    };
+    let message = PeerMsg::Zab(Message::Sync(keepright_zab::SyncStep {
+        epoch: Epoch(epoch),
+        step: history.whole(),
+        lineage: Lineage::of(vec![first]),
+    }));
+    (message, history)
+}
+
+#[test]
+fn new_leader_continues_the_snapshot_of_the_old_one_only_if_it_has_the_same_history() {
+    for (incarnation, snapshot_counter) in [(7, 100), (8, 105)] {
+        let mut net = Net::empty().connect();
+        let (old, _) = rewritten(1, 0, 7);
+        let (new, history) = rewritten(2, 5, incarnation);
+        transfer(&mut net, &old);
+        net.partners = ids([]);
+        let mut arrived = Vec::new();
+        for step in 0..400 {
+            net.run(5);
+            arrived.extend(net.messages(2));
+            net.messages(3);
+            if step == 200 {
+                net.host(3).max_encoded_chunks = 1000;
+                net.host(3).send(PEER, &new, &history);
+                let jobs = net.host(3).take_encodings();
+                jobs.into_iter().for_each(|job| job.run(|| ()));
+            }
+        }
+        assert!(arrived[0] == old);
+        let PeerMsg::Zab(Message::Sync(sync)) = &arrived[1] else {
+            panic!("the second message is no Sync");
+        };
+        let adopted = History::default().apply(&sync.step, Zxid::ZERO).unwrap();
+        assert_eq!(
+            (sync.epoch, adopted.last_zxid()),
+            (Epoch(2), history.last_zxid())
+        );
+        assert_eq!(adopted.snapshot().zxid.counter(), snapshot_counter);
+        assert_eq!(
+            adopted.snapshot().state.last_zxid().counter(),
+            snapshot_counter
+        );
+    }
 }
 
 #[test]
@@ -222,11 +290,11 @@ fn stream_takes_one_window_of_a_transfer_at_a_time() {
 }
 
 #[test]
-fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
+fn encoding_waits_for_the_stream_and_ends_when_the_receiver_cancels_it() {
     let mut net = Net::empty().connect();
     // The window and these chunks together are smaller than the snapshot.
     net.host(1).max_encoded_chunks = 2;
-    net.host(1).send(PEER, &snapshot(200));
+    net.send(1, PEER, &snapshot(200));
     let job = net.host(1).take_encodings().remove(0);
     let thread = std::thread::spawn(|| job.run(|| ()));
     while net.transport(1).buffered_bytes(PEER) < WINDOW_BYTES as usize {
@@ -235,10 +303,14 @@ fn encoding_waits_for_the_stream_and_ends_when_the_peer_is_no_partner() {
         std::thread::yield_now();
     }
     assert!(!thread.is_finished());
-    net.partners = ids([]);
-    net.run(10);
-    thread.join().unwrap();
-    net.partners = ids([2]);
+    while !thread.is_finished() {
+        net.run(5);
+        net.messages(1);
+        net.messages(2);
+        net.host(2).assembly.cancel_snapshots_except(&ids([]));
+    }
+    net.run(200);
+    net.messages(2);
     transfer(&mut net, &snapshot(1));
     net.run(200);
     assert!(net.messages(2) == [snapshot(1)]);
@@ -250,9 +322,9 @@ fn status_neither_waits_for_a_backlog_nor_is_abandoned_with_it() {
         let mut net = Net::empty().connect();
         net.partners = partners;
         transfer(&mut net, &snapshot(20));
-        net.host(1).send(PEER, &status(1, false));
-        net.host(1).send(PEER, &proposal(1, 500_000));
-        net.host(1).send(PEER, &status(2, false));
+        net.send(1, PEER, &status(1, false));
+        net.send(1, PEER, &proposal(1, 500_000));
+        net.send(1, PEER, &status(2, false));
         net.run(10);
         assert!(net.messages(2) == [status(1, false), status(2, false)]);
     }
@@ -319,7 +391,7 @@ fn large_message_is_decoded_late_and_keeps_its_place() {
 
     let mut net = Net::empty().connect();
     for message in &sent {
-        net.host(1).send(PEER, message);
+        net.send(1, PEER, message);
     }
     net.run(2000);
     assert!(net.messages(2) == sent);
@@ -338,7 +410,7 @@ fn batch_is_omitted_only_if_all_of_its_transactions_are_in_transit() {
     };
     let mut net = Net::empty().connect();
     for range in [(2, 3), (4, 5), (7, 8), (3, 4), (5, 7), (1, 2), (8, 9)] {
-        net.host(1).send(PEER, &batch(range));
+        net.send(1, PEER, &batch(range));
     }
     net.run(20);
     assert_eq!(

@@ -5,11 +5,13 @@
 use super::congestion::MAX_UNACKNOWLEDGED_PACKETS;
 use super::links::{Activity, Heartbeat, MIN_TIMEOUT_TICKS, Pace, ticks};
 use super::loss::Packets;
-use super::{Datagrams, Socket, outgoing::Outgoing, outgoing::WINDOW_BYTES};
+use super::{
+    Datagrams, Socket, outgoing::Outgoing, outgoing::Unacknowledged, outgoing::WINDOW_BYTES,
+};
 use crate::peer::encoding::{Decoder, Received};
 use crate::peer::status::{Path, Problem};
 use keepright_types::ServerId;
-use quinn_proto::{AckFrequencyConfig, MtuDiscoveryConfig, TransportConfig};
+use quinn_proto::{AckFrequencyConfig, FrameStats, MtuDiscoveryConfig, TransportConfig};
 use quinn_proto::{Connection as Quic, ConnectionEvent, Dir, ReadError, StreamId, Transmit};
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
@@ -116,7 +118,7 @@ pub(crate) struct Connection {
     pub(super) expires: Option<u32>,
     pub(crate) outgoing: Outgoing,
     /// The frames that were unacknowledged when the connection was closed.
-    stranded: Vec<u8>,
+    stranded: Option<Unacknowledged>,
     incoming: Vec<(StreamId, Decoder)>,
     /// The number of received frames at the last tick.
     frames: u64,
@@ -174,7 +176,7 @@ impl Connection {
             active_at: None,
             expires: None,
             outgoing: Outgoing::default(),
-            stranded: Vec::new(),
+            stranded: None,
             incoming: Vec::new(),
             frames: 0,
             acks: 0,
@@ -216,7 +218,7 @@ impl Connection {
                 lost: stats.path.lost_packets,
             };
             let received = stats.frame_rx;
-            frames = received.acks + received.stream + received.datagram + received.ping;
+            frames = count(&received);
             acks = received.acks;
             if self.quic.min_rtt() != UNMEASURED_RTT {
                 self.rtt = self.quic.rtt();
@@ -310,7 +312,10 @@ impl Connection {
 
     /// Returns whether no packet has arrived for so long that the path may have changed.
     pub(super) fn is_silent(&self) -> bool {
-        self.quiet >= MIN_TIMEOUT_TICKS + 2 * ticks(self.rtt)
+        // A peer that resumes can complete a new handshake before the next tick.
+        let has_resumed =
+            || self.has_datagrams && count(&self.quic.stats().frame_rx) != self.frames;
+        self.quiet >= MIN_TIMEOUT_TICKS + 2 * ticks(self.rtt) && !has_resumed()
     }
 
     /// Counts a tick, and returns whether a transfer has waited too long on a connection that the
@@ -408,15 +413,13 @@ impl Connection {
     }
 
     /// Returns the frames that another connection must repeat if it replaces this one.
-    pub(super) fn hand_over(&mut self) -> Vec<u8> {
-        let mut frames = std::mem::take(&mut self.stranded);
-        frames.extend(self.outgoing.unacknowledged_frames());
-        frames
+    pub(super) fn hand_over(&mut self) -> Unacknowledged {
+        (self.stranded.take()).unwrap_or_else(|| self.outgoing.unacknowledged())
     }
 
     /// Closes the connection, and drops any backlog.
     pub(super) fn close(&mut self, now: Instant, reason: &Close) {
-        self.stranded = self.hand_over();
+        self.stranded = Some(self.hand_over());
         let reason = postcard::to_stdvec(reason).unwrap_or_default();
         self.quic.close(now, 0u8.into(), reason.into());
         (self.outgoing, self.incoming, self.age) = Default::default();
@@ -463,6 +466,11 @@ impl Connection {
             lost_packets: stats.lost_packets,
         }
     }
+}
+
+/// Counts the frames that show that the other end is running.
+fn count(frames: &FrameStats) -> u64 {
+    frames.acks + frames.stream + frames.datagram + frames.ping
 }
 
 impl Socket {

@@ -18,7 +18,7 @@ const STEP_PERCENT: u32 = 5;
 /// The loss from which a link is too bad to use, and the loss at which it is usable again. QUIC
 /// needs seconds for many messages if half of the packets in each direction are lost.
 const UNUSABLE_PERCENT: u8 = 70;
-const USABLE_PERCENT: u8 = 50;
+const USABLE_PERCENT: u8 = 30;
 
 /// Counts of the packets that this server has sent.
 #[derive(Clone, Copy, Debug, Default)]

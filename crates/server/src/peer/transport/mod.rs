@@ -28,6 +28,7 @@ mod repetitions;
 pub(crate) mod schedule;
 mod upkeep;
 
+use crate::peer::continuation::Presence;
 use crate::peer::encoding::{self, Frame, Inventory, TransferId};
 use crate::peer::identity::Identity;
 use crate::peer::status::{Availability, PeerStatus, Problem, Shutdown};
@@ -398,6 +399,15 @@ impl Transport {
         for it in all.filter(|it| it.serves(peer) && it.outgoing.transfer_id == id) {
             it.outgoing.abandon_transfer(&mut it.quic);
             it.is_dirty = true;
+        }
+    }
+
+    /// Returns whether `peer` still sends packets.
+    pub(crate) fn presence(&self, peer: ServerId) -> Presence {
+        match self.link(peer).filter(|it| !it.has_ended) {
+            Some(link) if link.is_receiving() => Presence::Responding,
+            Some(_) => Presence::Silent,
+            None => Presence::Gone,
         }
     }
 

@@ -11,6 +11,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::repetitions::Repetitions;
+use crate::peer::continuation;
 use crate::peer::encoding::{self, TransferId};
 use bytes::Bytes;
 use keepright_service::PeerMsg;
@@ -34,6 +35,9 @@ pub(crate) const WINDOW_BYTES: u32 = 8 << 20;
 /// The size at which a chunk ends. A chunk counts toward its queue until all of it has arrived.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// The frames of the control stream and of the log stream that may not have arrived.
+pub(super) type Unacknowledged = [Vec<u8>; 2];
+
 /// The data that a connection has to send.
 #[derive(Default)]
 pub(crate) struct Outgoing {
@@ -45,9 +49,9 @@ pub(crate) struct Outgoing {
     source: Option<Receiver<Bytes>>,
     /// The encoded outline of the latest transfer, and whether the one before had the same outline.
     latest: (Option<Vec<u8>>, bool),
-    pub(super) transfer_id: TransferId,
-    /// Whether the latest transfer is part of a repair.
-    is_repair: bool,
+    pub(crate) transfer_id: TransferId,
+    /// Whether the latest transfer stays useful if the roles change, as a repair or a SNAP does.
+    outlasts_roles: bool,
 }
 
 /// The unacknowledged data of one stream.
@@ -148,7 +152,7 @@ impl Outgoing {
         let outline = encoding::outline(message).and_then(|it| encoding::encode(&it).ok());
         let is_repeated = outline == self.latest.0;
         (self.source, self.latest) = (Some(source), (outline, is_repeated));
-        self.is_repair = is_repair(message);
+        self.outlasts_roles = is_repair(message) || continuation::is_snapshot(message);
     }
 
     /// Ends the current transfer. Its receiver keeps what has arrived.
@@ -166,23 +170,23 @@ impl Outgoing {
         }
     }
 
-    /// Returns the frames of the unacknowledged messages, unless they are a backlog.
-    pub(super) fn unacknowledged_frames(&self) -> Vec<u8> {
-        let queues = [&self.log, &self.control].into_iter();
-        let mut frames = Vec::new();
-        for queue in queues.filter(|it| it.bytes <= CONGESTED_BYTES) {
-            let chunks = queue.unacknowledged.iter().map(|it| &it.bytes);
-            chunks.for_each(|chunk| frames.extend_from_slice(chunk));
-            frames.extend_from_slice(&queue.open);
-        }
-        frames
+    /// Returns the unacknowledged messages, unless they are a backlog.
+    pub(super) fn unacknowledged(&self) -> Unacknowledged {
+        [&self.control, &self.log].map(|queue| {
+            let chunks = queue.unacknowledged.iter().map(|it| &it.bytes[..]);
+            let parts = chunks.chain([&queue.open[..]]);
+            let parts = parts.filter(|_| queue.bytes <= CONGESTED_BYTES);
+            parts.flatten().copied().collect()
+        })
     }
 
-    /// Queues the unacknowledged frames of the connection that this one replaces.
-    pub(super) fn take_over(&mut self, frames: &[u8]) {
-        self.log.open.extend_from_slice(frames);
-        self.log.bytes += frames.len();
-        self.repetitions.has_messages |= !frames.is_empty();
+    /// Queues the messages of the connection that this one replaces.
+    pub(super) fn take_over(&mut self, messages: Unacknowledged) {
+        for (queue, frames) in [&mut self.control, &mut self.log].into_iter().zip(messages) {
+            queue.open.extend_from_slice(&frames);
+            queue.bytes += frames.len();
+            self.repetitions.has_messages |= !frames.is_empty();
+        }
     }
 
     /// Returns whether a transfer is being encoded or is not yet acknowledged.
@@ -240,7 +244,7 @@ impl Outgoing {
     }
 
     /// Writes as much to the streams as flow control allows. Unless the peer is a partner, first
-    /// abandons the transfer, and the log stream if it is congested.
+    /// abandons an obsolete transfer, and the log stream if it is congested.
     pub(super) fn flush(&mut self, quic: &mut Connection, is_partner: bool) {
         let is_congested = self.log.bytes > CONGESTED_BYTES;
         if let Some(frame) = self.repetitions.take_election_status() {
@@ -256,7 +260,7 @@ impl Outgoing {
             queue.open.extend_from_slice(frame);
             queue.bytes += frame.len();
         }
-        if !is_partner && !self.is_repair && self.has_transfer() {
+        if !is_partner && !self.outlasts_roles && self.has_transfer() {
             self.abandon_transfer(quic);
         }
         if !is_partner && is_congested {

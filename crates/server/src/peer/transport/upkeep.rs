@@ -224,7 +224,7 @@ impl Transport {
             && let frames = old.hand_over()
             && let Some(new) = best.and_then(|it| self.connections.get_mut(&it))
         {
-            new.outgoing.take_over(&frames);
+            new.outgoing.take_over(frames);
         }
         if is_up && !self.up.contains(id) {
             self.up.insert(id);
