@@ -38,7 +38,9 @@ def body(text, mutant):
     span = mutant["function"]["span"]
     start, end = offset(text, span["start"]), offset(text, span["end"])
     signature = re.compile(r"^\s*(pub\S* )?(const )?fn ", re.MULTILINE)
-    return text.index("{", signature.search(text, text.rfind("\n", 0, start)).end()), end
+    return text.index(
+        "{", signature.search(text, text.rfind("\n", 0, start)).end()
+    ), end
 
 
 def mutated(text, mutant, start, end):
@@ -75,9 +77,13 @@ def weave(mutants):
 
 def errors():
     """Compiles Zab in the copy, and returns the places that each error names."""
-    command = "cargo check --locked -p keepright-zab --features mutants --message-format json"
+    command = (
+        "cargo check --locked -p keepright-zab --features mutants --message-format json"
+    )
     code, output = execute(command.split())
-    messages = (json.loads(line) for line in output.splitlines() if line.startswith("{"))
+    messages = (
+        json.loads(line) for line in output.splitlines() if line.startswith("{")
+    )
     found = [
         [(span["file_name"], span["line_start"]) for span in it["message"]["spans"]]
         for it in messages
@@ -133,7 +139,7 @@ def verdict(without):
     last = output.strip().splitlines()[-1]
     if code == 0:
         return "survives", ""
-    return ("caught" if "is violated" in last else "not passed"), last[:120]
+    return ("caught" if last.startswith("FAILED") else "not passed"), last[:120]
 
 
 def main():
@@ -151,7 +157,9 @@ def main():
     switched, separate = viable(drawn)
     numbers = sorted(switched | separate)[arguments.skip : needed]
     numbers = [it for it in numbers if it in (arguments.only or numbers)]
-    print(f"Seed {arguments.seed}: {len(numbers)} of {len(everything)} mutants, in {WORK}")
+    print(
+        f"Seed {arguments.seed}: {len(numbers)} of {len(everything)} mutants, in {WORK}"
+    )
 
     build(weave({it: drawn[it] for it in switched})[0])
     if verdict(())[0] != "survives":

@@ -33,6 +33,8 @@ pub enum Obstacle {
     NotCounted(ServerId),
     /// This member serves, although it cannot reach the leader, or has foreign data.
     ServesAlone(ServerId),
+    /// This leader has not kept the log that follows its snapshot, although nothing has failed.
+    SecondSnapshot(ServerId),
 }
 
 impl Lifecycle {
@@ -69,6 +71,9 @@ impl Lifecycle {
             preferred.is_some_and(|it| world.links(leader).contains(it) && !has_crashed(it));
         if !is_expected || has_better || !config.votes(leader) || leads.service_declines {
             return Err(Obstacle::WrongLeader(leader));
+        }
+        if requests.slow_snapshots > 1 && world.deviations == self.bounds.deviations {
+            return Err(Obstacle::SecondSnapshot(leader));
         }
         let reachable = world.links(leader).union(&ServerSet::of(leader));
         let counted = zab.up_to_date_servers(leads, leader);
@@ -177,6 +182,10 @@ impl Obstacle {
             }
             Self::NotCounted(id) => {
                 let text = format!("{}, but does not count as up to date", in_phase(id));
+                (Some(id), text)
+            }
+            Self::SecondSnapshot(id) => {
+                let text = format!("server {id} has had to send a learner a second snapshot");
                 (Some(id), text)
             }
             Self::ServesAlone(id) => (Some(id), format!("server {id} serves without the leader")),

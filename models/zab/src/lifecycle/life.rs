@@ -23,6 +23,8 @@ pub struct Life {
     pub preferred: Option<ServerId>,
     /// Whether the zxid counter rolls over after a few transactions.
     pub has_short_epochs: bool,
+    /// The number of transactions that a leader keeps for a learner.
+    pub learner_log: usize,
     pub stages: &'static [Stage],
 }
 
@@ -42,7 +44,9 @@ pub enum Target {
     Leader,
     /// The running voter with the lowest id, apart from the leader.
     Follower,
-    /// The observer with the lowest id, or else that follower.
+    /// The running voter with the highest id, apart from the leader.
+    LastFollower,
+    /// The observer with the lowest id, or else the first follower.
     Learner,
 }
 
@@ -66,6 +70,8 @@ pub enum Operation {
     Write(u8),
     /// A client submits one write to the leader, and does not repeat it.
     WriteOnce,
+    /// In the next seconds, a client writes twice, and the servers take a snapshot each time.
+    KeepWriting,
     /// Each running server takes a snapshot.
     Snapshot,
     /// All links of a server fail.
@@ -96,12 +102,21 @@ pub enum Operation {
     Diverge(Target),
     /// A server restarts with a history whose last epoch has the same number, but another leader.
     Fork(Target),
+    /// A server restarts with a history that has started with other voters.
+    ForkVoters(Target),
+    /// The operator copies the disk of a server.
+    CopyDisk(Target),
+    /// That server restarts from the copy, and the servers that are down start. None of them has a
+    /// link to the leader.
+    StartOldCopy,
     /// The operator resets the data of the diverged server.
     Reset,
     /// The service of a server declines leadership from now on.
     Decline(Target),
     /// The round trips of a server become much longer than all others.
     MoveAway(Target),
+    /// The links of a server begin to lose many packets.
+    LosePackets(Target),
     /// The operator makes all servers voters, except for this one, until that has succeeded.
     Reconfigure {
         without: Option<Target>,
@@ -135,7 +150,7 @@ const fn slow_stage(text: &'static str, operations: &'static [Operation]) -> Sta
 }
 
 use Operation::*;
-use Target::{Follower, Leader, Learner};
+use Target::{Follower, LastFollower, Leader, Learner};
 
 const START: Stage = stage("the servers start with empty disks", &[Start]);
 
@@ -149,6 +164,7 @@ const LONG: Life = Life {
     joiners: 0,
     preferred: None,
     has_short_epochs: false,
+    learner_log: 3,
     stages: &[
         START,
         stage("a client writes", &[Write(3)]),
@@ -233,6 +249,32 @@ pub const ALL: &[Life] = &[
                 &[Crash(Leader), Crash(Follower), Start, Write(1)],
             ),
             stage("those voters restart", &[Start, Write(1)]),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "copy",
+        about: "an old copy of a voter and a removed server must not form a second ensemble",
+        max_members: 3,
+        joiners: 1,
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage("a new server starts", &[StartJoiners]),
+            stage(
+                "the operator copies one follower, and replaces the other one, which crashes",
+                &[
+                    CopyDisk(LastFollower),
+                    Crash(Follower),
+                    Reconfigure {
+                        without: Some(Follower),
+                    },
+                ],
+            ),
+            stage("a client writes", &[Write(1)]),
+            stage(
+                "the copy and the removed server start, and reach only the new server",
+                &[StartOldCopy, Write(1)],
+            ),
         ],
         ..LONG
     },
@@ -392,6 +434,11 @@ pub const ALL: &[Life] = &[
             stage("the leader restarts", &[Restart(Leader), Write(1)]),
             stage("the operator resets the foreign data", &[Reset, Write(1)]),
             stage(
+                "the leader restarts, and so does a follower, with a history of other voters",
+                &[ForkVoters(Follower), Restart(Leader), Write(1)],
+            ),
+            stage("the operator resets that history", &[Reset, Write(1)]),
+            stage(
                 "a follower restarts with a fork of the current epoch",
                 &[Fork(Follower), Write(1)],
             ),
@@ -413,6 +460,20 @@ pub const ALL: &[Life] = &[
             stage(
                 "the servers take snapshots, and the disk recovers",
                 &[Snapshot, Heal],
+            ),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "transfer",
+        about: "a learner receives a slow snapshot while the other servers write and compact",
+        learner_log: 12,
+        stages: &[
+            stage(START.text, &[Start, Write(7)]),
+            stage("a learner misses writes", &[Isolate(Learner), Write(7)]),
+            slow_stage(
+                "the learner returns for a slow snapshot, and a client keeps writing",
+                &[Snapshot, Heal, SlowSnapshots, KeepWriting, Write(1)],
             ),
         ],
         ..LONG
@@ -472,6 +533,18 @@ pub const ALL: &[Life] = &[
         ],
         ..LONG
     },
+    Life {
+        name: "loss",
+        about: "the leader moves away from links that lose packets",
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            slow_stage(
+                "the links of the leader lose packets",
+                &[LosePackets(Leader), ExpectOtherLeader(Leader)],
+            ),
+        ],
+        ..LONG
+    },
 ];
 
 impl Life {
@@ -502,7 +575,7 @@ impl Life {
             retain: 2,
             retain_bytes: 2,
             remembered_epochs: 2,
-            learner_log_bytes: 3,
+            learner_log_bytes: self.learner_log,
             repeat_window: 2,
             max_batch_bytes: 2,
             flow_control: server.flow_control.map(|flow| FlowControl {

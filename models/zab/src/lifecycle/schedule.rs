@@ -18,9 +18,9 @@ use crate::bounded::faults::run_alone;
 use keepright_engine::search::intern::fingerprint;
 use keepright_engine::search::panics::catch;
 use keepright_properties::{CrashOutcome, Envelope, Process, Writes, transaction};
-use keepright_types::quorum::ServerSet;
+use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId};
-use keepright_zab::{Difference, DiskHealth, Message, Storage, Timer};
+use keepright_zab::{Difference, DiskHealth, Message, PeerRole, Storage, Timer};
 use std::sync::Arc;
 
 /// The time after which the transport reports that a link has failed silently.
@@ -31,6 +31,9 @@ pub const OUTAGE: Millis = 1_000;
 
 /// The duration of a slow snapshot. It exceeds initLimit.
 const SLOW_TRANSFER: Millis = 30_000;
+
+/// A number of writes that exceeds those which a server retains after a snapshot.
+const BURST: u8 = 4;
 
 /// The time after which a stage ends even if transfers keep starting.
 const MAX_STAGE: Millis = 600_000;
@@ -158,7 +161,9 @@ impl Lifecycle {
         };
         let is_distant =
             |peer: &ServerId| [id, *peer].iter().any(|it| world.member(*it).is_distant);
+        let is_lossy = |peer: &ServerId| [id, *peer].iter().any(|it| world.member(*it).is_lossy);
         Input::Network {
+            lossy: links.iter().filter(is_lossy).collect(),
             with_data: links.iter().filter(has_data).collect(),
             distant: links.iter().filter(is_distant).collect(),
             links,
@@ -282,8 +287,8 @@ impl Lifecycle {
             }
             _ => {}
         }
-        let candidate = world.state(*id).and_then(|it| it.candidate());
-        if let Some(peer) = candidate.filter(|it| world.silences_candidate && it != id) {
+        let mut votes = transition.sent.iter().filter_map(|it| vote_in(&it.message));
+        if let Some(peer) = votes.find(|it| world.silences_candidate && it != id) {
             world.silences_candidate = false;
             world.member_mut(peer).is_silent = true;
         }
@@ -434,11 +439,15 @@ impl Lifecycle {
             Target::Learner if self.bounds.observers > 0 => {
                 ServerId(u64::from(self.bounds.voters) + 1)
             }
-            Target::Follower | Target::Learner => {
+            Target::Follower | Target::LastFollower | Target::Learner => {
                 let (leader, state) = leader();
                 let voters = self.actor(world, leader).voter_config(state).voters();
                 let followers = voters.intersection(&world.links(leader));
-                followers.iter().next().expect("the life has enough voters")
+                let chosen = match target {
+                    Target::LastFollower => followers.iter().last(),
+                    _ => followers.iter().next(),
+                };
+                chosen.expect("the life has enough voters")
             }
         }
     }
@@ -513,6 +522,30 @@ impl Lifecycle {
                 world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
                 world.after(OUTAGE, Event::Start(id));
             }
+            Operation::ForkVoters(target) => {
+                let id = resolve(target);
+                let mut disk = world.process(id).disk.clone();
+                let voters = others(resolve(Target::Leader));
+                disk.lineage = (disk.lineage).with_initial_membership(Membership::majority(voters));
+                world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
+                world.after(OUTAGE, Event::Start(id));
+            }
+            Operation::CopyDisk(target) => {
+                let id = resolve(target);
+                let disk = world.process(id).disk.clone();
+                world.copy = Some((id, Host::shared(Process::down(disk))));
+            }
+            Operation::StartOldCopy => {
+                let leader = resolve(Target::Leader);
+                let (id, copy) = world.copy.take().expect("a disk has been copied");
+                let down = all.iter().filter(|it| world.state(*it).is_none());
+                let outdated: ServerSet = down.chain([id]).collect();
+                world.push(id, Input::Foreign(copy));
+                outdated
+                    .iter()
+                    .for_each(|it| world.after(OUTAGE, Event::Start(it)));
+                cut(world, leader, outdated);
+            }
             Operation::Reset => {
                 let (id, _) = world.foreign.expect("a server has diverged");
                 world.push(id, Input::Wipe);
@@ -525,6 +558,18 @@ impl Lifecycle {
                 let txn = world.requests.writes.end;
                 world.requests.writes = txn + 1..txn + 1;
                 world.push(leader, Input::Propose(vec![txn]));
+            }
+            Operation::KeepWriting => {
+                let leader = resolve(Target::Leader);
+                for at in [5 * OUTAGE, 10 * OUTAGE] {
+                    let first = world.requests.writes.end;
+                    world.requests.writes = first + BURST..first + BURST;
+                    let writes = Input::Propose(Vec::from_iter(first..first + BURST));
+                    world.after(at, Event::Input(leader, writes));
+                    for id in all.iter() {
+                        world.after(at + OUTAGE, Event::Input(id, Input::Snapshot));
+                    }
+                }
             }
             Operation::Snapshot => all.iter().for_each(|id| world.push(id, Input::Snapshot)),
             Operation::Isolate(target) => {
@@ -576,6 +621,11 @@ impl Lifecycle {
                 world.member_mut(id).is_distant = true;
                 world.detect_after(0);
             }
+            Operation::LosePackets(target) => {
+                let id = resolve(target);
+                world.member_mut(id).is_lossy = true;
+                world.detect_after(0);
+            }
             Operation::Reconfigure { without } => {
                 world.requests.voters = Some(without.map(resolve).map_or(all.clone(), others));
             }
@@ -610,6 +660,17 @@ impl Lifecycle {
         if is_new && world.later.iter().all(|(_, event)| *event != report) {
             world.after(millis(self.actor(world, id).config.disk_timeout), report);
         }
+    }
+}
+
+/// Returns the candidate for which the sender of a message votes.
+fn vote_in(message: &Message<Writes>) -> Option<ServerId> {
+    match message {
+        Message::Status(status) => match status.role {
+            PeerRole::Looking(candidate) => candidate,
+            PeerRole::Following(_) | PeerRole::Leading { .. } => None,
+        },
+        _ => None,
     }
 }
 
@@ -661,6 +722,7 @@ fn transfer_slowly(world: &mut World, envelope: &Shared<Envelope>) {
     let Envelope { src, dst, .. } = **envelope;
     if world.member(dst).downloads_from.is_none() {
         world.member_mut(dst).downloads_from = Some(src);
+        world.requests.slow_snapshots = world.requests.slow_snapshots.saturating_add(1).min(2);
         world.ready.extend([src, dst].map(Event::DetectTransfers));
         world.after(
             SLOW_TRANSFER,

@@ -14,8 +14,8 @@ use keepright_properties::{CrashOutcome, Envelope, Process, Writes, corruption, 
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use keepright_zab::{
-    Contact, DiskHealth, DiskState, Msg, Out, RoundTrip, Snapshot, Startup, State, StepOutcome,
-    Storage, Timer, Zab,
+    Contact, DiskHealth, DiskState, History, Msg, Out, RoundTrip, Snapshot, Startup, State,
+    StepOutcome, Storage, Timer, Zab,
 };
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -100,6 +100,8 @@ pub enum Input {
         with_data: ServerSet,
         /// The linked peers with a long round trip.
         distant: ServerSet,
+        /// The linked peers whose links lose many packets.
+        lossy: ServerSet,
     },
     /// The transport reports the peers to which it sends a snapshot, and from which it receives one.
     Transfers {
@@ -215,6 +217,7 @@ impl Input {
                 links,
                 with_data,
                 distant,
+                lossy,
             } => {
                 let contacts = links.iter().filter(|_| state.search.is_some()).map(|peer| {
                     let has_data = with_data.contains(peer);
@@ -222,9 +225,11 @@ impl Input {
                 });
                 let time =
                     |peer| Duration::from_millis(if distant.contains(peer) { 50 } else { 1 });
-                let times = links
-                    .iter()
-                    .map(|peer| (peer, RoundTrip::lossless(time(peer))));
+                let measure = |peer| RoundTrip {
+                    time: Some(time(peer)),
+                    loss_percent: if lossy.contains(peer) { 40 } else { 0 },
+                };
+                let times = links.iter().map(|peer| (peer, measure(peer)));
                 let times = times
                     .chain([(id, RoundTrip::lossless(Duration::ZERO))])
                     .collect();
@@ -385,7 +390,14 @@ fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Opt
                     ..Startup::new(id, members)
                 };
                 let admission = startup.admit(&process.disk);
+                let history = &process.disk.history;
+                let (entries, snapshot) = (
+                    history.entries().iter().cloned().collect(),
+                    history.snapshot().clone(),
+                );
                 let disk = Storage {
+                    // A server reads the parts of its history from its files.
+                    history: History::from_parts(history.start(), entries, snapshot)?,
                     disk_state: admission.ok().filter(|it| it.id == id)?.disk_state,
                     ..process.disk.clone()
                 };

@@ -77,6 +77,8 @@ pub struct World {
     /// The server that has had the data of another ensemble, and whether it still has. The
     /// invariants treat it as empty meanwhile.
     pub foreign: Option<(ServerId, bool)>,
+    /// A server, and a copy of its disk.
+    pub copy: Option<(ServerId, Shared<Host>)>,
     /// Whether the transfer of a snapshot takes longer than initLimit.
     pub has_slow_snapshots: bool,
     /// Whether the next server that gets the vote of a peer becomes silent.
@@ -112,6 +114,8 @@ pub struct Member {
     pub downloads_from: Option<ServerId>,
     /// Whether all round trips of the server are long.
     pub is_distant: bool,
+    /// Whether all links of the server lose many packets, which the transport repeats.
+    pub is_lossy: bool,
     /// The distinct messages that were sent to the server, while a deviation can repeat one.
     pub earlier: Arc<Vec<Shared<Envelope>>>,
 }
@@ -132,6 +136,8 @@ pub struct Requests {
     pub successor: Option<ServerId>,
     /// The servers of which one must lead, if not every server may.
     pub leaders: Option<ServerSet>,
+    /// The number of slow snapshots that have been sent, up to 2. One must be enough.
+    pub slow_snapshots: u8,
 }
 
 /// An ensemble that has reached the goal of its stage.
@@ -204,6 +210,7 @@ impl World {
             interrupted: ServerSet::EMPTY,
             hangs: false,
             is_distant: false,
+            is_lossy: false,
             earlier: Arc::default(),
         };
         Self {
@@ -222,6 +229,7 @@ impl World {
             settled: None,
             has_lost_disk: false,
             foreign: None,
+            copy: None,
             has_slow_snapshots: false,
             silences_candidate: false,
             record: Shared::new(Record::default()),

@@ -358,7 +358,8 @@ impl Ensemble {
     }
 
     fn with_second_disk(&self, code: &Code, id: ServerId) -> Arc<Server> {
-        let start = |disk: Storage<Writes>| Server::new(code, id, disk.for_process(1 << 16));
+        // A real random number also has the bits that overlap the other parts of a disk id.
+        let start = |disk: Storage<Writes>| Server::new(code, id, disk.for_process(!0 << 16));
         if code.copies_disk {
             let source = self.next_server(id);
             let mut copy = start(source.disk.clone());
