@@ -18,7 +18,7 @@ from harness.network import PORT, Network
 from harness.process import eventually, sh
 
 # The faults that impair one server until they end.
-LASTING_KINDS = "Pause Kill Restart Isolation SlowDisk HungDisk".split()
+LASTING_KINDS = "Pause Kill Restart Isolation LossyLinks SlowDisk HungDisk".split()
 KINDS = [*LASTING_KINDS, "DegradedNetwork", "Connections"]
 # The table of relay.c.
 HOSTS = 8
@@ -224,9 +224,12 @@ class Servers(Ensemble):
             for source, target in (link["servers"], link["servers"][::-1]):
                 works = all(it["sends"] for it in self._active("Isolation", source))
                 works &= all(it["receives"] for it in self._active("Isolation", target))
+                shares = [it["outgoing_percent"] for it in self._active("LossyLinks", source)]
+                shares += [it["incoming_percent"] for it in self._active("LossyLinks", target)]
+                lost = max([loss, *(it / 100 for it in shares)])
                 # `pack_into` would first fill the entry with zeros, which the relay could read.
                 self.links.seek((source * HOSTS + target) * LINK.size)
-                self.links.write(LINK.pack(*shape, loss if works else 1, jitter_s))
+                self.links.write(LINK.pack(*shape, lost if works else 1, jitter_s))
 
 
 def shared_file(path, size):

@@ -10,7 +10,7 @@ use keepright_types::rng::Rng;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const KINDS: [FaultKind; 8] = [
+const KINDS: [FaultKind; 9] = [
     FaultKind::Pause,
     FaultKind::Kill,
     FaultKind::Restart,
@@ -19,6 +19,7 @@ const KINDS: [FaultKind; 8] = [
     FaultKind::HungDisk,
     FaultKind::DegradedNetwork,
     FaultKind::Connections,
+    FaultKind::LossyLinks,
 ];
 
 /// Returns the plan of a seed. `docs/src/protocol/simulation.md` describes its fields.
@@ -89,6 +90,11 @@ fn resolve(fault: Fault, servers: usize) -> Value {
             let (sends, receives) = FaultKind::draw_directions(rng);
             value["sends"] = sends.into();
             value["receives"] = receives.into();
+        }
+        FaultKind::LossyLinks => {
+            let (outgoing, incoming) = FaultKind::draw_heavy_loss(rng);
+            value["outgoing_percent"] = outgoing.into();
+            value["incoming_percent"] = incoming.into();
         }
         FaultKind::DegradedNetwork => {
             let (loss_percent, jitter_ms) = FaultKind::draw_degradation(rng);

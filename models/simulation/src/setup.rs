@@ -238,7 +238,8 @@ impl Setup {
             vary(rng, &mut flow.window_bytes, &[1000, 5000]);
             vary(rng, &mut flow.repeat_bytes, &[200, 500]);
 
-            vary(rng, &mut flow.early_bytes, &[1, 1000]);
+            // A buffer that holds no proposal cannot keep up with a network that reorders them.
+            vary(rng, &mut flow.early_bytes, &[1000]);
             vary(rng, &mut flow.unsaved_bytes, &[2000, 5000]);
             // On a slow path, such small limits would make catching up look like a stall.
             if self.sites.path(0, 0).latency + self.flush > Duration::from_millis(4) {

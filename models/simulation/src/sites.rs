@@ -109,6 +109,11 @@ impl Sites {
         2 * latencies.fold(self.local.latency, Duration::max)
     }
 
+    /// Returns whether any path reorders what it carries.
+    pub fn reorders(&self) -> bool {
+        (self.remote.iter().chain([&self.local])).any(|it| it.reorder_percent > 0)
+    }
+
     /// Returns the time that a snapshot needs on the narrowest path.
     pub fn max_transfer_time(&self) -> Duration {
         let times = self.remote.iter().map(|it| it.time_for(self.tree_bytes));

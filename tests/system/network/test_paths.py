@@ -1,4 +1,4 @@
-"""Tests real sockets on difficult paths: a small MTU, and translated addresses."""
+"""Tests real sockets on difficult paths: a small MTU, translated addresses, and filters."""
 
 import shutil
 import subprocess
@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 from harness.network import IDS, MovableEnsemble, Server, Writer, whole
-from harness.process import eventually, run
+from harness.process import eventually, output, run
 
 pytestmark = [pytest.mark.quick, pytest.mark.namespaces]
 
@@ -68,3 +68,42 @@ def test_small_mtu_and_address_translation(keepright, tmp_path):
     ensemble = Ensemble(keepright, tmp_path)
     large_writes_pass_a_small_mtu_without_fragments(ensemble)
     a_server_is_reached_after_its_translation_changes(ensemble)
+
+
+def start_behind_filters(binary, folder):
+    """Return an ensemble that serves, and a function that drops packets which a server receives."""
+    if not shutil.which("nft"):
+        pytest.skip("needs nftables")
+    ensemble = MovableEnsemble(binary, folder)
+    for sid in IDS:
+        ensemble.servers[sid] = Server(sid, binary, ensemble.network, folder)
+
+    def drop(sid, condition):
+        chain = f"chain input {{ type filter hook input priority 0; {condition} drop; }}"
+        run(*ensemble.network.inside(sid), "nft", "-f", "-", input=f"table ip lossy {{ {chain}; }}")
+
+    return ensemble, whole(ensemble.servers.values()), drop
+
+
+def test_large_writes_pass_a_network_that_drops_batches(keepright, tmp_path):
+    ensemble, leader, drop = start_behind_filters(keepright, tmp_path)
+    for sid in IDS:
+        # Only a batch that the kernel has not split can exceed the MTU.
+        drop(sid, "udp length > 1500 counter")
+    writer = Writer(ensemble.servers[leader], size=20_000)
+    writer.start()
+    eventually(lambda: len(writer.acknowledged) >= 100, "large writes are acknowledged")
+    for sid in IDS:
+        assert "packets 0 " in output(*ensemble.network.inside(sid), "nft", "list", "ruleset")
+
+
+def test_a_leader_that_loses_most_packets_is_replaced(keepright, tmp_path):
+    ensemble, leader, drop = start_behind_filters(keepright, tmp_path)
+    drop(leader, "meta l4proto udp numgen random mod 100 < 80")
+    others = [server for server in ensemble.servers.values() if server.sid != leader]
+    eventually(lambda: any(it.mode() == "leader" for it in others), "another server leads")
+    writer = Writer(others[0])
+    writer.start()
+    eventually(lambda: len(writer.acknowledged) >= 100, "writes are acknowledged")
+    link = f"Link to server {leader}"
+    eventually(lambda: "packet loss" in str(others[0].field("quor", link)), "the cause is shown")

@@ -229,6 +229,12 @@ impl FaultKind {
         rng.pick(&[30, 200, 700, 1500])
     }
 
+    /// Draws the lost shares of a server's outgoing and incoming packets, in percent.
+    pub fn draw_heavy_loss(rng: &mut Rng) -> (u64, u64) {
+        let share = 80 + rng.below(16);
+        rng.pick(&[(share, 0), (0, share), (share - 20, share)])
+    }
+
     /// Draws the loss in percent and the jitter in milliseconds of a degraded network.
     pub fn draw_degradation(rng: &mut Rng) -> (u64, u64) {
         (rng.pick(&[0, 3, 10, 30]), rng.pick(&[0, 5, 50, 300]))

@@ -22,6 +22,9 @@ const TCP_RETRANSMISSION: Duration = Duration::from_millis(200);
 /// Nothing shows that limit before the first large message, which can come long after the fault.
 const BLACK_HOLE_DELAY: Duration = Duration::from_millis(1200);
 
+/// The time for which the actor's timers can leave a message unrepaired, in a run without a transport.
+const MESSAGE_RETRANSMISSION: Duration = Duration::from_secs(2);
+
 #[derive(Default)]
 pub struct Checks {
     pub has_ended: bool,
@@ -130,8 +133,16 @@ impl World<'_> {
         // Retransmissions may then take more than a third of the timeout.
         let is_lossy = self.network.is_degraded(self.now) && self.network.loss_percent > 0;
         let has_black_hole = self.udp.payload_limits.iter().any(|it| self.now < it.1);
-        let delay =
-            (has_black_hole.then_some(BLACK_HOLE_DELAY)).or(is_lossy.then_some(TCP_RETRANSMISSION));
+        let degraded_until = self.network.degraded_until;
+        let is_degraded =
+            !degraded_until.is_zero() && self.now < degraded_until + MESSAGE_RETRANSMISSION;
+        let delay = if !self.setup.runs_servers && (is_degraded || self.setup.sites.reorders()) {
+            Some(MESSAGE_RETRANSMISSION)
+        } else if has_black_hole {
+            Some(BLACK_HOLE_DELAY)
+        } else {
+            is_lossy.then_some(TCP_RETRANSMISSION)
+        };
         let is_too_short = delay.is_some_and(|it| client.timeout < 6 * self.round_trip() + 3 * it);
         // A sync that a counter rollover has interrupted waits for the next heartbeat.
         let leader = self.leader().and_then(|it| self.machines[it].zab());
@@ -273,16 +284,6 @@ impl World<'_> {
         progress.update(self.now, &self.checks.lagging_quorums);
         let stall = progress.check(self.now, self.oracle.last_acknowledged, limits);
         stall.map_err(|it| self.fail(it)).unwrap_or_default()
-    }
-
-    /// Returns whether the network reorders proposals, and a learner has a test value of
-    /// `early_bytes` that holds none of them. It may then fetch them more slowly than they arrive.
-    fn drops_reordered_proposals(&self, index: usize) -> bool {
-        let process = self.machines[index].process.as_ref();
-        let flow = process.and_then(|it| it.replica.zab().config.flow_control);
-        self.now < self.network.degraded_until
-            && self.network.jitter_ms > 0
-            && flow.is_some_and(|it| it.early_bytes == 1)
     }
 
     /// Returns whether no fault affects a server or the quality of its links.
@@ -428,7 +429,6 @@ impl World<'_> {
         let is_due = |index: &usize| {
             let machine = &self.machines[*index];
             quorum.contains(machine.id)
-                && !self.drops_reordered_proposals(*index)
                 && self.members().servers().contains_key(&machine.id)
                 && (machine.has_data
                     || self.now >= self.checks.changed_at + self.time_to_join(*index))

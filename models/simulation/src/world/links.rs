@@ -116,8 +116,8 @@ impl World<'_> {
         link.is_some_and(|it| it.transfer.is_some())
     }
 
-    /// Continues the transfer on a working link for one sample. Like the transport, it abandons
-    /// the transfer if the actor no longer names the recipient as a partner.
+    /// Continues the transfer on a working link for one sample. It abandons the transfer if the
+    /// actor no longer names the recipient as a partner. The transport would finish a snapshot.
     fn advance_transfer(&mut self, from: usize, to: usize) -> Option<()> {
         let mut transfer = self.transfer(from, to)?.take()?;
         let partners = self.machines[from]

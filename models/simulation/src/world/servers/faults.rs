@@ -75,8 +75,7 @@ impl World<'_> {
                 )
             }
             FaultKind::LossyLinks => {
-                let share = 80 + rng.below(16);
-                let (outgoing, incoming) = rng.pick(&[(share, 0), (0, share), (share - 20, share)]);
+                let (outgoing, incoming) = FaultKind::draw_heavy_loss(rng);
                 self.network.lossy[index] = Lossy {
                     period: self.now..until,
                     outgoing,
