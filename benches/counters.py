@@ -47,7 +47,7 @@ def wake_ups(pids):
 
 
 def datagrams():
-    """Return the UDP datagrams sent in this network namespace. A segmented send counts once."""
+    """Return the UDP datagrams sent in this network namespace."""
     lines = Path("/proc/net/snmp").read_text().splitlines()
     names, values = (line.split() for line in lines if line.startswith("Udp:"))
     return int(values[names.index("OutDatagrams")])

@@ -2,7 +2,8 @@
 
 The standard output is the Markdown for docs/src/operators/performance.md. All ensembles run side by
 side, and each round measures them in another order. A ratio compares results of the same round.
-The benchmark needs Linux, root, a C compiler and dynamically linked programs.
+The benchmark needs Linux, root and a C compiler. The parts that delay flushes need dynamically
+linked programs, so they are omitted for the static binary.
 """
 
 import contextlib
@@ -23,15 +24,16 @@ from benches.common import UsageError, add_program, find_program, print_header, 
 from harness import ROOT, namespaces, packages
 from harness.clients import connected
 from harness.ensemble import PRODUCTION_SETTINGS, Ensemble, zookeeper_command
-from harness.process import Program, output, run
+from harness.process import Program, attempt, output, run
 
-from . import chart, paced, sessions
+from . import chart, mostly_idle, paced, sessions
 from .delays import FLUSH_MS, LINK_MS, PEER_NETWORK, Delays
 
 ZOOKEEPER = "ZooKeeper"
 FLOOR = "floor"
-RATES = [200, 500, 1000, 2000, 5000]
-PARTS = ["idle", "ordinary", "writes", "applications", "delayed", "sessions", "pipelined"]
+RATES = [10, 200, 500, 1000, 2000, 5000]
+DELAYED_PARTS = ["zones", "delayed", "sessions"]
+PARTS = ["idle", "ordinary", "clients", "writes", "applications", *DELAYED_PARTS, "pipelined"]
 PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
 
 
@@ -80,12 +82,29 @@ class System(Ensemble):
         return [new - old for new, old in zip((*now, packets), since)]
 
 
+class Curator(Program):
+    """The program Applications.java, which uses locks and watches."""
+
+    def __init__(self):
+        # With only its first compiler, the client reaches its final speed within seconds.
+        java = ["java", "-XX:+UseSerialGC", "-Xmn256m", "-XX:TieredStopAtLevel=1"]
+        source = Path(__file__).with_name("Applications.java")
+        super().__init__([*java, "-cp", packages.zookeeper("3.9"), source])
+
+    def run(self, *words):
+        """Run one command, and return its results."""
+        result = self.ask(" ".join(map(str, words)), r"^= (.*)\n")[1]
+        assert not result.startswith("failed"), f"Curator has {result}"
+        return map(float, result.split())
+
+
 class Comparison:
     """Each part prints one table. A case measures one system once, and returns values by row."""
 
     def __init__(self, options):
         self.options = options
         self.failures = 0
+        self.curves = {}
         self.delays = Delays(tempfile.gettempdir())
         self.programs = {"keepright": options.program}
         if options.zookeeper:
@@ -96,10 +115,7 @@ class Comparison:
             program = self.programs[FLOOR] = Path(tempfile.gettempdir(), FLOOR)
             run("cc", "-O2", "-pthread", "-o", program, Path(__file__).with_name("floor.c"))
         self.systems = self.start(self.programs, 3)
-        # With only its first compiler, the client reaches its final speed within seconds.
-        java = ["java", "-XX:+UseSerialGC", "-Xmn256m", "-XX:TieredStopAtLevel=1"]
-        source = Path(__file__).with_name("Applications.java")
-        self.curator = Program([*java, "-cp", packages.zookeeper("3.9"), source])
+        self.curator = Curator()
 
     def start(self, names, voters):
         systems = [System(name, self.programs[name], voters, self.delays) for name in names]
@@ -128,17 +144,36 @@ class Comparison:
                 system.kill(*system.processes)
 
     def ordinary(self):
-        tables = {}
-        for title, delays in {
-            "On loopback": contextlib.nullcontext(),
-            "In three zones": self.delays.enabled(),
-        }.items():
-            self.print_header(f"An ordinary load {title.lower()}")
-            with delays:
-                cases = [partial(self.paced, rate) for rate in RATES]
-                tables[title] = dict(zip(RATES, self.measure(cases, 2 * self.options.seconds)))
+        self.measure_rates("On loopback")
+
+    def zones(self):
+        with self.delays.enabled():
+            self.measure_rates("In three zones")
+
+    def measure_rates(self, title):
+        self.print_header(f"An ordinary load {title.lower()}")
+        cases = [partial(self.paced, rate) for rate in RATES]
+        self.curves[title] = dict(zip(RATES, self.measure(cases, 2 * self.options.seconds)))
         if not self.failures:
-            chart.draw(self.options.chart, tables)
+            chart.draw(self.options.chart, self.curves)
+
+    def clients(self):
+        def cost(name, load, system, hosts, seconds):
+            with load(hosts["all servers"]) as run_for:
+                run_for(0.5)
+                before = counters.cpu_seconds_without_compilers(system.pids)
+                count = run_for(seconds)
+                cpu = counters.cpu_seconds_without_compilers(system.pids) - before
+            return {f"**{name}**, CPU time, µs": cpu / count * 1e6}
+
+        self.print_header("Clients that rarely write")
+        loads = {
+            "One of 500 reads/s": mostly_idle.reads,
+            "A ping of one of 5,000 sessions": mostly_idle.pings,
+            "A session that creates one znode": mostly_idle.short_sessions,
+            "An event for one of 1,000 watchers": mostly_idle.events,
+        }
+        self.measure([partial(cost, *it) for it in loads.items()], self.options.seconds)
 
     def paced(self, rate, system, hosts, seconds):
         with paced.sessions(hosts["all servers"]) as connections:
@@ -224,17 +259,12 @@ class Comparison:
         return {f"**`set:1x1` at {role}**, requests/s": report["per_second"]}
 
     def locks(self, _system, hosts, seconds):
-        (rate,) = self.ask_curator("locks", seconds, *hosts["all servers"].split(","))
+        (rate,) = self.curator.run("locks", seconds, *hosts["all servers"].split(","))
         return {"**Lock handovers** per second": rate}
 
     def watch(self, writer, watcher, _system, hosts, seconds):
-        median, p99 = self.ask_curator("watch", seconds, hosts[writer], hosts[watcher])
+        median, p99 = self.curator.run("watch", seconds, hosts[writer], hosts[watcher])
         return {f"**Write at {writer} to event at {watcher}**, ms": median, "p99, ms": p99}
-
-    def ask_curator(self, *words):
-        result = self.curator.ask(" ".join(map(str, words)), r"^= (.*)\n")[1]
-        assert not result.startswith("failed"), f"Curator has {result}"
-        return map(float, result.split())
 
     def measure(self, cases, seconds):
         """Print the rows of each case, and return its rounds. After a failure, the others continue."""
@@ -295,12 +325,16 @@ def compare(options):
     assert not comparison.failures, f"{comparison.failures} cases have failed"
 
 
+def is_static(program):
+    return "=>" not in attempt("ldd", program).stdout
+
+
 def add_arguments(add):
     add_program(add)
     add("--baseline", metavar="PROGRAM", help="also measure this keepright program")
     add("--floor", action="store_true", help="also measure servers that only replicate and flush")
     add("--no-zookeeper", dest="zookeeper", action="store_false", help="omit ZooKeeper")
-    add("--only", nargs="+", choices=PARTS, default=PARTS, help="print only these tables")
+    add("--only", nargs="+", choices=PARTS, help="print only these tables")
     add("--rounds", type=int, default=5, help="the number of rounds (default: 5)")
     add("--seconds", type=int, default=2, help="the duration of a measurement (default: 2)")
     add("--chart", type=Path, default=ROOT / "target/load.svg", help="default: target/load.svg")
@@ -310,13 +344,20 @@ def add_arguments(add):
 def main(options):
     if min(options.rounds, options.seconds) < 1:
         raise UsageError("--rounds and --seconds must be at least 1")
-    if options.floor and options.only != ["ordinary"]:
+    if options.floor and not set(options.only or PARTS) <= {"ordinary", "zones"}:
         raise UsageError("--floor supports only the ordinary load; add --only ordinary")
     if os.geteuid():
         raise UsageError("the benchmark needs root")
     options.short_seconds = max(1, options.seconds // 2)
     options.baseline = options.baseline and find_program(options.baseline)
     options.program = find_program(options.program)
+    static = [it for it in (options.program, options.baseline) if it and is_static(it)]
+    possible = [it for it in PARTS if not (static and it in DELAYED_PARTS)]
+    options.only = options.only or possible
+    if impossible := set(options.only) - set(possible):
+        raise UsageError(
+            f"{static[0]} is static, so its flushes cannot be delayed; omit {impossible}"
+        )
     # The namespace cannot download anything.
     packages.debian("network")
     packages.zookeeper("3.9")

@@ -1,4 +1,4 @@
-"""An ordinary load: clients on all servers, which write at random times with a given mean rate."""
+"""An ordinary load: clients on all servers, which send at random times with a given mean rate."""
 
 import contextlib
 import random
@@ -26,9 +26,14 @@ def sessions(hosts):
 
 
 def write(connections, rate, seconds):
-    """Send writes without waiting for responses. Return their latencies in seconds.
+    """Send writes without waiting for responses. Return their latencies in seconds."""
+    return send(connections, SET_DATA, RESPONSE_BYTES, rate, seconds)
 
-    A latency counts from the time at which the write was due.
+
+def send(connections, request, response_bytes, rate, seconds):
+    """Repeat a request whose responses have a fixed size. Return the latencies in seconds.
+
+    A latency counts from the time at which the request was due.
     """
     by_descriptor = {it.fileno(): (it, deque(), bytearray()) for it in connections}
     clients = list(by_descriptor.values())
@@ -40,20 +45,20 @@ def write(connections, rate, seconds):
             while sent < count and due <= time.monotonic():
                 connection, waiting, _ = clients[sent % len(clients)]
                 waiting.append(due)
-                connection.sendall(SET_DATA)
+                connection.sendall(request)
                 sent, due = sent + 1, due + random.expovariate(rate)
             # The timeout of epoll has only whole milliseconds.
             timeout = max(0, due - time.monotonic()) if sent < count else LIMIT
             is_ready, _, _ = select.select([responses], [], [], timeout)
-            assert is_ready or sent < count, "a write has no response"
+            assert is_ready or sent < count, "a request has no response"
             for descriptor, _ in responses.poll(0) if is_ready else ():
                 connection, waiting, received = by_descriptor[descriptor]
                 part = connection.recv(1 << 16)
                 assert part, "a server has closed a connection"
                 received += part
-                while len(received) >= RESPONSE_BYTES:
-                    assert received[16:20] == bytes(4), "a write has failed"
-                    del received[:RESPONSE_BYTES]
+                while len(received) >= response_bytes:
+                    assert received[16:20] == bytes(4), "a request has failed"
+                    del received[:response_bytes]
                     latencies.append(time.monotonic() - waiting.popleft())
     return latencies
 

@@ -13,6 +13,7 @@ from harness.process import LIMIT
 SYNCING_CLIENTS = 6
 SYNC = struct.pack(">iii1s", 1, 9, 1, b"/")
 CLOSE = struct.pack(">ii", 2, -11)
+CONNECT = struct.pack(">iqi", 0, 0, 40_000)
 # A connect request and its response both contain the session's id and password in this form.
 NEW_SESSION = struct.pack(">qi16s", 0, 16, b"")
 
@@ -21,7 +22,7 @@ def connect(host, credentials=NEW_SESSION):
     """Open or resume a session. Return its connection and its credentials."""
     connection = socket.create_connection(host.split(":"), LIMIT)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    response = Writer.ask(connection, struct.pack(">iqi", 0, 0, 40_000) + credentials)
+    response = Writer.ask(connection, CONNECT + credentials)
     assert response[4:8] != bytes(4), "a session has expired"
     return connection, response[8 : 8 + len(NEW_SESSION)]
 

@@ -39,8 +39,12 @@ enum Task {
     Bench(Forwarded),
     /// Build the book and its lessons in target/book, and check its links.
     Book,
-    /// Build target/pgo/keepright with profile-guided optimization. Compiles the server twice.
-    Pgo,
+    /// Build the packaged program, target/pgo/keepright, with profile-guided optimization.
+    Pgo {
+        /// Use this profile of a release, instead of compiling twice and recording one.
+        #[arg(long)]
+        profile: Option<PathBuf>,
+    },
     /// Build all packages for this machine's architecture. Nothing is published.
     Release {
         /// An empty or new directory for the packages.
@@ -114,7 +118,7 @@ fn run(task: Task) -> Result<()> {
         Task::Candidate(options) => candidate::run(sh, options),
         Task::Bench(rest) => tools::bench(sh, &rest.words()),
         Task::Book => tools::book(sh),
-        Task::Pgo => pgo::build(sh),
+        Task::Pgo { profile } => pgo::build(sh, profile.as_deref()).map(drop),
         Task::Release { directory, binary } => release::all(sh, &directory, binary.as_deref()),
         Task::Jar(package) => package.build(sh, release::jar),
         Task::Npm(package) => package.build(sh, release::npm),

@@ -1,6 +1,6 @@
 //! Builds the release packages, which all contain the same static binary.
 
-use crate::tools;
+use crate::{pgo, tools};
 use anyhow::{Context, Result, ensure};
 use std::path::{self, Path, PathBuf};
 use xshell::{Shell, cmd};
@@ -76,10 +76,15 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
     let version = &version_of(sh, binary)?;
 
     let architecture = std::env::consts::ARCH;
-    sh.copy_file(
-        binary,
-        out.join(format!("keepright-{version}-linux-{architecture}")),
-    )?;
+    let name = format!("keepright-{version}-linux-{architecture}");
+    sh.copy_file(binary, out.join(&name))?;
+    // Only this profile reproduces the program, because each training gives other counts.
+    let profile = work.join(pgo::PROFILE);
+    if sh.path_exists(&profile) {
+        sh.copy_file(profile, out.join(format!("{name}.profdata")))?;
+    } else {
+        eprintln!("warning: the program has no profile, so it is slower; see `cargo xtask pgo`");
+    }
     debian(sh, out, &work.join("deb"), binary, version)?;
     wheel(sh, out, Some(binary), &[])?;
     npm(sh, out, &work.join("npm"), binary, version)?;
@@ -94,14 +99,19 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
     Ok(sh.write_file("SHA256SUMS", sums + "\n")?)
 }
 
-/// Builds or copies the program to `work/build/out`, and returns its path.
+/// Builds or copies the program to `work/build/out`, and returns its path. Copies the profile beside
+/// it to `work`.
 fn program(sh: &Shell, work: &Path, prebuilt: Option<&Path>) -> Result<PathBuf> {
     let binary = work.join("build/out/keepright");
-    match prebuilt {
-        Some(prebuilt) => cmd!(sh, "install -D -m 755 {prebuilt} {binary}").run()?,
-        None => cmd!(sh, "deploy/static.sh {work}/build/out").run()?,
+    let source = match prebuilt {
+        Some(prebuilt) => prebuilt.to_owned(),
+        None => pgo::build(sh, None)?.join("keepright"),
+    };
+    cmd!(sh, "install -D -m 755 {source} {binary}").run()?;
+    let profile = source.with_file_name(pgo::PROFILE);
+    if sh.path_exists(&profile) {
+        sh.copy_file(profile, work.join(pgo::PROFILE))?;
     }
-    cmd!(sh, "chmod 755 {binary}").run()?;
     Ok(binary)
 }
 
