@@ -112,9 +112,9 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
         let mut last_zxid = initial.max(if is_prefix { last } else { Zxid::ZERO });
 
         // A snapshot can be old. With the committed log, it stays useful to a later leader, which
-        // may have compacted more.
+        // may have compacted more. Only flow control keeps the log that follows a transfer.
         let needs_snapshot = last < history.start();
-        let end = if needs_snapshot {
+        let end = if needs_snapshot && self.zab.config.flow_control.is_some() {
             initial.max(self.state.committed)
         } else {
             initial

@@ -158,8 +158,8 @@ fn the_numbers_of_states_are_as_recorded() {
                 snapshots: 1,
                 ..Bounds::new(3, 2, 0, 0)
             },
-            20_284,
-            31,
+            10_462,
+            29,
         ),
         (
             Bounds {
