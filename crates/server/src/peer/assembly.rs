@@ -22,8 +22,8 @@ use std::time::{Duration, Instant};
 const KEEP_TIME: Duration = Duration::from_secs(60);
 /// The limits on the time for which a new leader waits for the silent sender of a snapshot. Between
 /// them, it waits for as long as the transfer has taken so far.
-const MIN_PATIENCE: Duration = Duration::from_millis(250);
-const MAX_PATIENCE: Duration = Duration::from_secs(5);
+const MIN_GRACE_PERIOD: Duration = Duration::from_millis(250);
+const MAX_GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// The time after which a new leader may repeat a [`Trial`], because the links may have changed.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval at which the peers are reminded that a snapshot is arriving.
@@ -198,7 +198,7 @@ impl Assembly {
         if let Some(earlier) = running.find(|it| continuation::is_snapshot(&it.outline)) {
             let began = earlier.active.map_or(now, |(first, _)| first);
             let elapsed = now - earlier.tried.map_or(began, |(at, _)| at);
-            let rate = earlier.bytes as f64 / elapsed.max(MIN_PATIENCE).as_secs_f64();
+            let rate = earlier.bytes as f64 / elapsed.max(MIN_GRACE_PERIOD).as_secs_f64();
             match trial.is_faster(now, rate) {
                 None => return,
                 Some(false) => (earlier.tried, earlier.bytes) = (Some((now, trial.sender)), 0),
@@ -221,8 +221,8 @@ impl Assembly {
             if std::mem::take(&mut it.has_activity) {
                 *last = now;
             }
-            let patience = (*last - *first).clamp(MIN_PATIENCE, MAX_PATIENCE);
-            if now < *last + patience
+            let grace_period = (*last - *first).clamp(MIN_GRACE_PERIOD, MAX_GRACE_PERIOD);
+            if now < *last + grace_period
                 && presence(*peer) != Presence::Gone
                 && continuation::is_snapshot(&it.outline)
             {
