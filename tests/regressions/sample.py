@@ -138,7 +138,8 @@ def verdict(without):
     code, output = execute([CHECKER], without)
     last = output.strip().splitlines()[-1]
     if code == 0:
-        return "survives", ""
+        # A survivor with the usual number of states has probably changed no run.
+        return "survives", last.rpartition("; ")[2]
     return ("caught" if last.startswith("FAILED") else "not passed"), last[:120]
 
 
@@ -162,8 +163,10 @@ def main():
     )
 
     build(weave({it: drawn[it] for it in switched})[0])
-    if verdict(())[0] != "survives":
+    result, details = verdict(())
+    if result != "survives":
         sys.exit("FAILED: the check does not pass without a mutant")
+    print(f"Without a mutant: {details}", flush=True)
     totals = Counter()
     for number in sorted(numbers, key=lambda it: it in separate):
         if number in separate:

@@ -147,8 +147,12 @@ impl Overview<'_> {
                 .planned
                 .iter()
                 .filter(|it| kind.models.contains(&it.name));
-            if let Some(bounds) = largest_bounds(searches) {
+            let is_sample = |info: &&ModelInfo| count(info, "draws") > 0;
+            if let Some(bounds) = largest_bounds(searches.clone().filter(|it| !is_sample(it))) {
                 print_item(&format!("{}: {bounds}.", kind.text));
+            }
+            if let Some(bounds) = largest_bounds(searches.filter(is_sample)) {
+                print_item(&format!("Only a sample of such runs: {bounds}."));
             }
         }
         if let Some(progress) = progress {

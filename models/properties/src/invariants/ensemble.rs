@@ -3,7 +3,7 @@
 use super::record::Record;
 use keepright_types::persistent::Vector;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_zab::{Broadcast, Entry, Message, Payload, State, Storage, Zab};
+use keepright_zab::{Broadcast, DiskState, Entry, Message, Payload, State, Storage, Zab};
 
 /// A payload whose snapshot is the list of all transactions that it covers, so that the invariants
 /// can see every transaction. The models replicate such payloads.
@@ -153,7 +153,14 @@ impl<'a, P: Recorded> Ensemble<'a, P> {
 /// every message at the moment of sending.
 pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
     match message {
-        Message::AckEpoch(m) => disk.accepted_epoch >= m.epoch && disk.history.covers(m.last_zxid),
+        Message::AckEpoch(m) => {
+            // A leader records a replaced disk that reports this mark, so a crash must not erase it.
+            let needs_mark = m.disk_state == DiskState::Wiped && m.current_epoch > Epoch(0);
+            disk.accepted_epoch >= m.epoch
+                && disk.current_epoch >= m.current_epoch
+                && disk.history.covers(m.last_zxid)
+                && (!needs_mark || disk.disk_state == DiskState::Wiped)
+        }
         Message::Ack(m) => disk.current_epoch >= m.epoch && disk.history.covers(m.zxid),
         // NewEpoch implies the leader's own promise.
         Message::NewEpoch(m) => disk.accepted_epoch >= m.epoch,

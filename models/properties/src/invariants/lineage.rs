@@ -59,9 +59,19 @@ pub fn ensemble_found<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
         .any(|(_, state)| matches!(state.search(), Some(Search::Found(_))))
 }
 
-/// Invariant: no server rejects a peer as diverged. This holds in the models in which no server
-/// writes outside its ensemble.
+/// Invariant: no server rejects a peer as diverged, and no lineage gives a reason to. This holds in
+/// the models in which no server writes outside its ensemble.
 pub fn member_never_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    for (id, storage, location) in e.stored() {
+        let last = storage.history.last_zxid();
+        let recorded = storage.lineage.epoch_of(last).map(|it| it.epoch);
+        if let Some(epoch) = recorded.filter(|it| *it != last.epoch()) {
+            return Err(Violation(format!(
+                "server {id} has {} {location}, but its lineage assigns {last} to epoch {epoch}",
+                history(storage)
+            )));
+        }
+    }
     for (id, state) in e.running() {
         if let Some((peer, diverged)) = state.diverged().iter().next() {
             let reason = diverged.divergence.clone();

@@ -255,7 +255,8 @@ pub(super) fn left_behind<P: Payload>(
         let needs_last = *zxid >= after.committed();
         let is_required = |zxid| {
             if may_fetch {
-                needs_last && zxid == last
+                let is_new = zxid > before.storage().history.last_zxid();
+                needs_last && zxid == last && !(is_new && has_backlog(after, *peer))
             } else {
                 !has_backlog(before, *peer) && !has_backlog(after, *peer)
             }

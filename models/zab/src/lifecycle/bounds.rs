@@ -15,6 +15,8 @@ pub struct Bounds {
     pub observers: u8,
     /// The number of times that a run may deviate from the fair schedule.
     pub deviations: u8,
+    /// The number of [drawn](super::draw) runs that begin at each major step, or 0 for all runs.
+    pub draws: u16,
 }
 
 impl Bounds {
@@ -25,7 +27,13 @@ impl Bounds {
             voters,
             observers,
             deviations,
+            draws: 0,
         }
+    }
+
+    /// Returns the same bounds for a search that only draws runs.
+    pub fn with_draws(self, draws: u16) -> Self {
+        Self { draws, ..self }
     }
 
     /// Returns the number of servers in the first membership.
@@ -35,10 +43,14 @@ impl Bounds {
 
     /// Returns the command-line options that select these bounds.
     pub fn flags(self) -> String {
-        format!(
+        let flags = format!(
             "--life {} --servers {} --observers {} --deviations {}",
             self.life.name, self.voters, self.observers, self.deviations
-        )
+        );
+        match self.draws {
+            0 => flags,
+            draws => format!("{flags} --draws {draws}"),
+        }
     }
 }
 
@@ -48,7 +60,10 @@ impl fmt::Display for Bounds {
         if self.observers > 0 {
             write!(f, " observers {}", self.observers)?;
         }
-        write!(f, " deviations {}", self.deviations)
+        match self.draws {
+            0 => write!(f, " deviations {}", self.deviations),
+            draws => write!(f, " draws {draws} depth {}", self.deviations),
+        }
     }
 }
 

@@ -4,7 +4,8 @@
 //! the invariants after every step. A trace summarizes the steps that are far from both.
 
 use super::bounds::NAME;
-use super::deviation::Deviation;
+use super::deviation::{Deviation, is_minor};
+use super::draw::Dice;
 use super::life::servers;
 use super::model::{Lifecycle, RECOVERS, STABLE};
 use super::schedule::Next;
@@ -76,29 +77,50 @@ impl Lifecycle {
     }
 
     /// Follows the schedule from `start` to the end of its stage. Calls `visit` with the state
-    /// before each step, and with the states after the deviations there. Returns the last state.
-    fn branch(&self, start: &World, mut visit: impl FnMut(&World, Vec<World>)) -> World {
-        let mut end = start.clone();
-        self.follow(&mut end, usize::MAX);
+    /// before each step, and with the states after the deviations there. Returns the last state,
+    /// unless a drawn run has left the schedule.
+    fn branch(&self, start: &World, mut visit: impl FnMut(&World, Vec<World>)) -> Option<World> {
+        let mut dice = Dice::of(start);
+        let is_drawn = self.bounds.draws > 0 && start.deviations < self.bounds.deviations;
+        let mut distance = dice.distance();
         // If the stage fails without a further deviation, that is the best counterexample.
-        let branches = !self.is_reported(&end);
+        let fails = !is_drawn && {
+            let mut end = start.clone();
+            self.follow(&mut end, usize::MAX);
+            self.is_reported(&end)
+        };
         let mut world = start.clone();
         while world.stage == start.stage
             && let Some(next) = self.next_visible(&world)
         {
-            let deviations = branches.then(|| self.deviations(&world, &next));
+            let mut draw = |count| {
+                let all = self.deviations(&world, &next);
+                Vec::from_iter((0..count).filter_map(|_| dice.choose(&all)))
+            };
+            let deviations = match self.bounds.draws {
+                _ if fails => Vec::new(),
+                0 => self.deviations(&world, &next),
+                _ if is_minor(&world, &next) => Vec::new(),
+                draws if !is_drawn => draw(draws),
+                _ if distance == 0 => draw(1),
+                _ => {
+                    distance -= 1;
+                    Vec::new()
+                }
+            };
+            let has_left = is_drawn && !deviations.is_empty();
             let deviate = |deviation| {
                 let mut world = world.clone();
                 self.deviate(&mut world, &next, deviation);
                 world
             };
-            visit(
-                &world,
-                deviations.into_iter().flatten().map(deviate).collect(),
-            );
+            visit(&world, deviations.into_iter().map(deviate).collect());
+            if has_left {
+                return None;
+            }
             self.step(&mut world);
         }
-        end
+        Some(world)
     }
 
     /// Returns whether `world` violates a property that the search checks.
@@ -245,9 +267,9 @@ impl Expand for Lifecycle {
             } else {
                 let mut end = world.clone();
                 self.follow(&mut end, usize::MAX);
-                end
+                Some(end)
             };
-            add(end);
+            end.into_iter().for_each(add);
         }
     }
 
@@ -259,8 +281,10 @@ impl Expand for Lifecycle {
             let prefix = summarize(&states, SHOWN_BEFORE_DEVIATION);
             all.extend(branches.into_iter().map(|it| [&prefix[..], &[it]].concat()));
         });
+        let Some(end) = end.filter(|_| !states.is_empty()) else {
+            return Some(all);
+        };
         let steps = match end.failure {
-            _ if states.is_empty() => return Some(all),
             // The cause of a stall is near the last progress of a server. The later steps repeat.
             Some(Failure::Stall) if states.len() > 4 * SHOWN_BEFORE_VIOLATION => {
                 let progress = states

@@ -21,6 +21,9 @@ pub struct Options {
     /// Number of times that a run may deviate from the fair schedule
     #[arg(long, value_name = "N", default_value_t = 1)]
     deviations: u8,
+    /// Draw this number of runs at each major step, instead of searching all runs
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    draws: u16,
 }
 
 /// The definition of the model.
@@ -54,6 +57,9 @@ impl Definition for LifecycleModel {
             Bounds::new("short", 3, 0, 1),
             Bounds::new("short", 5, 0, 1),
             Bounds::new("import", 3, 0, 1),
+            Bounds::new("migration", 3, 0, 1),
+            Bounds::new("restore", 3, 0, 1),
+            Bounds::new("late", 3, 0, 1),
             Bounds::new("transfer", 3, 0, 0),
             Bounds::new("loss", 3, 0, 0),
             Bounds::new("copy", 3, 0, 0),
@@ -73,6 +79,17 @@ impl Definition for LifecycleModel {
             Bounds::new("rollover", 3, 0, 1),
             Bounds::new("handover", 3, 0, 1),
             Bounds::new("priority", 3, 0, 1),
+            Bounds::new("late", 3, 1, 4).with_draws(8),
+            Bounds::new("restore", 3, 0, 4).with_draws(8),
+            Bounds::new("migration", 3, 0, 4).with_draws(8),
+            Bounds::new("short", 5, 0, 4).with_draws(2),
+            Bounds::new("growth", 1, 0, 4).with_draws(8),
+            Bounds::new("rollover", 3, 0, 4).with_draws(2),
+            Bounds::new("outdated", 3, 0, 4).with_draws(1),
+            Bounds::new("edits", 1, 0, 4).with_draws(1),
+            Bounds::new("foreign", 3, 0, 4).with_draws(2),
+            Bounds::new("backlog", 3, 0, 4).with_draws(1),
+            Bounds::new("long", 3, 1, 4).with_draws(4),
         ]
     }
 
@@ -97,6 +114,7 @@ impl Definition for LifecycleModel {
             voters: flags.value("servers"),
             observers: flags.value("observers"),
             deviations: options.deviations,
+            draws: options.draws,
         };
         let most = life.max_members;
         if bounds.voters < life.min_voters || bounds.members() > most {
@@ -104,6 +122,12 @@ impl Definition for LifecycleModel {
                 "the life {} needs --servers {} or more, and --servers plus --observers must not \
                  exceed {most}",
                 life.name, life.min_voters
+            )));
+        }
+        if bounds.deviations > life.max_deviations {
+            return Err(Error::Usage(format!(
+                "the faults of the life {} leave no room for more than --deviations {}",
+                life.name, life.max_deviations
             )));
         }
         Ok(bounds)

@@ -42,6 +42,10 @@ pub enum Deviation {
         left: CrashOutcome,
         downtime: Millis,
     },
+    /// The server crashes, and restarts only when the others have reached the goal without it.
+    Fail,
+    /// The server takes a snapshot.
+    Snapshot,
     /// The server crashes, and restarts with an empty disk.
     Wipe,
     /// The server crashes, and cannot read this part of its history when it restarts.
@@ -69,10 +73,14 @@ impl Lifecycle {
             _ => Vec::new(),
         };
         let is_turning_point = is_turning_point(world, next);
-        if is_turning_point && !world.is_foreign(id) {
+        if is_turning_point && !world.is_foreign(id) && !world.has_had_mistake {
             all.extend(self.mistakes(world, id).map(Deviation::Mistake));
         }
-        if world.state(id).is_none() || is_minor(world, next) {
+        if is_minor(world, next) {
+            return all;
+        }
+        all.extend(self.disk_faults(world, id, is_turning_point));
+        if world.state(id).is_none() {
             return all;
         }
         if matches!(next.input, Input::Deliver(_)) {
@@ -85,27 +93,13 @@ impl Lifecycle {
         {
             all.extend([0, OUTAGE].map(|downtime| Deviation::Crash { left, downtime }));
         }
-        if may_wipe(self.actor(world, id), world, id) {
-            all.push(Deviation::Wipe);
-            // A record that is not committed yet exists only between two turning points.
-            let is_unfinished = world
-                .state(id)
-                .is_some_and(|it| it.committed() < it.durable.last_zxid);
-            let parts = [(Part::LastRecord, is_unfinished), (Part::Scattered, false)].into_iter();
-            let parts = parts.filter(|it| it.1 || is_turning_point).map(|it| it.0);
-            let parts = parts.filter(|it| it.lost_from(&member.host.process.disk).is_some());
-            all.extend(parts.map(Deviation::Corrupt));
-            let others = world.ids().filter(|other| is_turning_point && *other != id);
-            all.extend(others.map(Deviation::Copy));
-        } else if is_turning_point && is_only_copy(self.actor(world, id), world, id) {
-            let has_data = |other: &ServerId| *other != id && world.process(*other).disk.has_data();
-            all.extend(world.ids().filter(has_data).map(Deviation::Borrow));
-        }
+        all.extend(self.is_dispensable(world, id).then_some(Deviation::Fail));
         // An input without any effect would only use up a deviation.
         let has_effect = |input: Input| {
             let transition = self.transition(world, id, &input);
             transition.is_visible || !transition.sent.is_empty()
         };
+        all.extend(has_effect(Input::Snapshot).then_some(Deviation::Snapshot));
         let timers = member.timers.iter().map(|(timer, _)| *timer);
         let timers = timers.filter(|timer| has_effect(Input::Timeout(*timer)));
         all.extend(timers.map(Deviation::Timeout));
@@ -113,6 +107,57 @@ impl Lifecycle {
         let earlier = earlier.filter(|(_, it)| has_effect(Input::Deliver((*it).clone())));
         all.extend(earlier.map(|(index, _)| Deviation::Duplicate(index)));
         all
+    }
+
+    /// Returns the ways in which the server `id` can lose its disk, or a part of it.
+    fn disk_faults(&self, world: &World, id: ServerId, is_turning_point: bool) -> Vec<Deviation> {
+        if world.has_had_mistake {
+            return Vec::new();
+        }
+        // No protocol can detect a copy of a directory that has never been used with keepright.
+        let has_joined = |other: &ServerId| world.process(*other).disk.has_membership();
+        let others = world.ids().filter(|other| is_turning_point && *other != id);
+        let others = others.filter(has_joined);
+        if is_only_copy(self.actor(world, id), world, id) {
+            let has_data = |other: &ServerId| world.process(*other).disk.has_data();
+            let others = others.filter(|it| world.state(id).is_some() && has_data(it));
+            return others.map(Deviation::Borrow).collect();
+        }
+        if !are_others_healthy(world, id) {
+            return Vec::new();
+        }
+        // A record that is not committed yet exists only between two turning points.
+        let is_unfinished = world
+            .state(id)
+            .is_some_and(|it| it.committed() < it.durable.last_zxid);
+        let parts = [(Part::LastRecord, is_unfinished), (Part::Scattered, false)].into_iter();
+        let parts = parts.filter(|it| it.1 || is_turning_point).map(|it| it.0);
+        let parts = parts.filter(|it| it.lost_from(&world.process(id).disk).is_some());
+        let faults = parts.map(Deviation::Corrupt).chain([Deviation::Wipe]);
+        faults.chain(others.map(Deviation::Copy)).collect()
+    }
+
+    /// Returns whether the other servers must reach the goal of the stage without the server `id`.
+    fn is_dispensable(&self, world: &World, id: ServerId) -> bool {
+        let others = ServerSet::from_iter(world.ids().filter(|it| *it != id));
+        let suffice = |other| {
+            let zab = self.actor(world, other);
+            let voters = world
+                .process(other)
+                .disk
+                .voter_config(&zab.config.membership);
+            voters.is_quorum(&others)
+        };
+        let declines = |it: &Event| matches!(it, Event::Input(_, Input::Decline(true)));
+        let requests = &world.requests;
+        are_others_healthy(world, id)
+            && !world.has_had_mistake
+            && others.iter().all(suffice)
+            && requests.voters.is_none()
+            && requests.leaders.is_none()
+            && !world.ready.iter().any(declines)
+            && world.running().all(|(_, it)| !it.service_declines)
+            && world.members.iter().all(|it| !it.loses_data)
     }
 
     /// Returns the wrong files that the server `id` can get: one without server lines, one with only
@@ -151,6 +196,7 @@ impl Lifecycle {
             let members = world.members.iter_mut();
             members.for_each(|it| it.earlier = Arc::clone(&none));
         }
+        world.has_had_mistake |= deviation.is_mistake();
         world.settled = None;
         world.last_fault = world.now;
         if let Some(input) = input {
@@ -185,6 +231,7 @@ impl Lifecycle {
             (Deviation::Crash { downtime, .. }, _) => {
                 world.schedule(downtime, Event::Start(server))
             }
+            (Deviation::Fail, _) => world.absent = Some(server),
             (Deviation::Wipe | Deviation::Corrupt(_) | Deviation::Copy(_), _) => {
                 world.after(OUTAGE, Event::Start(server))
             }
@@ -198,13 +245,27 @@ impl Lifecycle {
                 world.schedule(0, Event::Start(server));
                 world.restart_with(MISTAKE, server, None);
             }
-            (Deviation::CutLink | Deviation::Duplicate(_) | Deviation::Timeout(_), _) => {}
+            (
+                Deviation::CutLink
+                | Deviation::Duplicate(_)
+                | Deviation::Timeout(_)
+                | Deviation::Snapshot,
+                _,
+            ) => {}
         }
         self.run_invisible(world);
     }
 }
 
 impl Deviation {
+    /// Returns whether the server gets a wrong disk or a wrong file.
+    fn is_mistake(self) -> bool {
+        matches!(
+            self,
+            Self::Wipe | Self::Corrupt(_) | Self::Copy(_) | Self::Borrow(_) | Self::Mistake(_)
+        )
+    }
+
     /// Returns the additional input of the server `id`, if the deviation has one.
     pub fn input(self, world: &World, id: ServerId) -> Option<Input> {
         match self {
@@ -216,7 +277,8 @@ impl Deviation {
             Self::Copy(other) | Self::Borrow(other) => {
                 Some(Input::Copy(other, world.member(other).host.clone()))
             }
-            Self::Mistake(_) => Some(Input::Crash(CrashOutcome::default())),
+            Self::Snapshot => Some(Input::Snapshot),
+            Self::Mistake(_) | Self::Fail => Some(Input::Crash(CrashOutcome::default())),
             Self::LoseMessage
             | Self::DelayMessage
             | Self::CutLink
@@ -248,7 +310,8 @@ impl Deviation {
             Self::HangDisk => format!("{subject} completes no save for {HANG} ms"),
             Self::Timeout(_) => format!("{input} early"),
             Self::Crash { downtime, .. } => format!("{input}; it is down for {downtime} ms"),
-            Self::Wipe | Self::Corrupt(_) | Self::Copy(_) => input,
+            Self::Fail => format!("{input}; it is down until the others have recovered"),
+            Self::Wipe | Self::Corrupt(_) | Self::Copy(_) | Self::Snapshot => input,
             Self::Borrow(_) => format!("{input} for {MISTAKE} ms"),
             Self::Mistake(File::STANDALONE) => {
                 format!("server {id} starts without its server lines for {MISTAKE} ms")
@@ -276,7 +339,7 @@ fn is_turning_point(world: &World, next: &Next) -> bool {
 
 /// Returns whether a step only exchanges statuses or counts time, and keeps the server's role and
 /// data. Such steps are the majority. Before them, the search only loses or delays their message.
-fn is_minor(world: &World, next: &Next) -> bool {
+pub fn is_minor(world: &World, next: &Next) -> bool {
     let after = &next.transition.after.process;
     let states = world.state(next.server).zip(after.state.as_ref());
     let is_status = |message: &Message<_>| matches!(message, Message::Status(_));
@@ -292,9 +355,9 @@ fn is_minor(world: &World, next: &Next) -> bool {
         })
 }
 
-/// Returns whether the disk of `id` may be replaced. Zab tolerates that only while other
-/// voters have intact disks, and it makes progress only while they are available.
-fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
+/// Returns whether all servers except for `id` are available and have intact disks. Only then does
+/// Zab tolerate the loss of that server or of its disk.
+fn are_others_healthy(world: &World, id: ServerId) -> bool {
     let is_fault = |event: &Event| {
         matches!(
             event,
@@ -305,14 +368,13 @@ fn may_wipe(zab: &Zab<Writes>, world: &World, id: ServerId) -> bool {
     !events.any(is_fault)
         && !world.silences_candidate
         && world.foreign.is_none_or(|(_, remains)| !remains)
-        && !is_only_copy(zab, world, id)
         && world.ids().all(|other| {
             let member = world.member(other);
             let disk = &member.host.process.disk;
             let is_intact = disk.disk_state == DiskState::Intact
                 && disk.current_epoch > Epoch(0)
                 && disk.corruption.is_none();
-            let is_available = world.state(other).is_some()
+            let is_available = (world.state(other).is_some() || other == id)
                 && member.cut.is_empty()
                 && !member.hangs
                 && !member.is_silent;

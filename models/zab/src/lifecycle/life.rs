@@ -17,6 +17,8 @@ pub struct Life {
     /// The largest number of servers in the first membership. A membership change can encode only
     /// the ids up to 6.
     pub max_members: u8,
+    /// The largest number of deviations after which the expectations of the script still apply.
+    pub max_deviations: u8,
     /// The number of further servers that start as non-members.
     pub joiners: u8,
     /// The server with a higher `leaderPriority`, if there is one. It must lead while it runs.
@@ -53,8 +55,13 @@ pub enum Target {
 /// An event at the start of a stage.
 #[derive(Clone, Copy)]
 pub enum Operation {
-    /// The members get the directories of a ZooKeeper ensemble, which have an epoch but no ids.
-    Import,
+    /// The members get the directories of a ZooKeeper ensemble, which have an epoch but no ids. They
+    /// have logged these numbers of writes, in turn.
+    Import(&'static [u8]),
+    /// The first server gets a directory that the operator has created from a backup.
+    Restore,
+    /// The smallest quorum of the voters starts.
+    StartQuorum,
     /// The members start, and so do the servers that are down.
     Start,
     /// The servers that are not members start, each with a file that lists all servers.
@@ -156,11 +163,17 @@ const START: Stage = stage("the servers start with empty disks", &[Start]);
 
 const HEAL: Stage = stage("the faults end", &[Heal, Start]);
 
+const FAILOVER_WITH_LATECOMERS: Stage = stage(
+    "the other members start, and the leader restarts",
+    &[Start, Restart(Leader), Write(1)],
+);
+
 const LONG: Life = Life {
     name: "long",
     about: "writes, a snapshot, a lagging follower, two failovers and a membership change",
     min_voters: 3,
     max_members: 6,
+    max_deviations: u8::MAX,
     joiners: 0,
     preferred: None,
     has_short_epochs: false,
@@ -210,8 +223,41 @@ pub const ALL: &[Life] = &[
         about: "the servers start with the directories of a ZooKeeper ensemble",
         stages: &[stage(
             "the servers start with ZooKeeper's directories",
-            &[Import, Start, Write(1)],
+            &[Import(&[0]), Start, Write(1)],
         )],
+        ..LONG
+    },
+    Life {
+        name: "migration",
+        about: "a quorum starts with ZooKeeper's logs, which differ, and the others start later",
+        stages: &[
+            stage(
+                "a quorum starts with ZooKeeper's directories",
+                &[Import(&[2, 1, 3]), StartQuorum, Write(1)],
+            ),
+            FAILOVER_WITH_LATECOMERS,
+        ],
+        ..LONG
+    },
+    Life {
+        name: "restore",
+        about: "one server starts from a backup, and the others with empty disks",
+        stages: &[
+            stage(
+                "a quorum starts, of which one server has a backup",
+                &[Restore, StartQuorum, Write(1)],
+            ),
+            FAILOVER_WITH_LATECOMERS,
+        ],
+        ..LONG
+    },
+    Life {
+        name: "late",
+        about: "a quorum starts an ensemble before the other members have ever run",
+        stages: &[
+            slow_stage("a quorum starts with empty disks", &[StartQuorum, Write(1)]),
+            FAILOVER_WITH_LATECOMERS,
+        ],
         ..LONG
     },
     Life {
@@ -256,6 +302,8 @@ pub const ALL: &[Life] = &[
         name: "copy",
         about: "an old copy of a voter and a removed server must not form a second ensemble",
         max_members: 3,
+        // Only the status of the new server shows them that they are outdated.
+        max_deviations: 0,
         joiners: 1,
         stages: &[
             stage(START.text, &[Start, Write(1)]),
@@ -361,6 +409,8 @@ pub const ALL: &[Life] = &[
         about: "a server has a lasting fault, and the leader fails or loses a link meanwhile",
         // With more voters, a leader with a hung disk still commits, and hands over later.
         max_members: 3,
+        // After more, a leader whose transactions are dropped may have none to send, and stays.
+        max_deviations: 1,
         stages: &[
             stage(START.text, &[Start, Write(1)]),
             stage(
@@ -490,6 +540,14 @@ pub const ALL: &[Life] = &[
                 &[Crash(Follower), Write(6)],
             ),
             stage("the follower restarts", &[Start, Write(1)]),
+            stage(
+                "a follower is down for another rollover",
+                &[Crash(Follower), Write(3)],
+            ),
+            stage(
+                "the servers take snapshots, and the follower restarts",
+                &[Snapshot, Start],
+            ),
             stage("a follower loses its disk", &[Snapshot, Wipe(Follower)]),
             stage("the leader crashes", &[Crash(Leader), Write(1)]),
         ],

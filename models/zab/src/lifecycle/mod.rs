@@ -11,6 +11,7 @@
 //! | `world` | The state: the servers, their timers, the network and the clock. |
 //! | `schedule` | The fair schedule. |
 //! | `deviation` | The ways to deviate from it. |
+//! | `draw` | The selection of runs with several deviations. |
 //! | `goal` | The condition that ends a stage, and the explanation of a stall. |
 //! | `model` | The actors of a life, and the evaluation of its invariants. |
 //! | `checked` | The stateright model, and its traces. |
@@ -21,6 +22,7 @@ mod bounds;
 mod checked;
 mod definition;
 mod deviation;
+mod draw;
 mod goal;
 mod life;
 mod model;

@@ -10,13 +10,14 @@
 use super::goal::IDLE;
 use super::life::{Operation, Target, servers};
 use super::model::Lifecycle;
-use super::server::{Host, Input, Shared, Transition, new_disk};
+use super::server::{Host, Input, Shared, Transition, imported_disk, new_disk, restored_disk};
 use super::world::{
     Event, Failure, File, GRACE, MAX_BUSY, Millis, Requests, Timers, World, millis,
 };
 use crate::bounded::faults::run_alone;
 use keepright_engine::search::intern::fingerprint;
 use keepright_engine::search::panics::catch;
+use keepright_properties::invariants::Record;
 use keepright_properties::{CrashOutcome, Envelope, Process, Writes, transaction};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{Epoch, ServerId};
@@ -112,6 +113,7 @@ impl Lifecycle {
                 let applies = match input {
                     Input::Deliver(envelope) => world.is_connected(*id, envelope.src),
                     Input::Flush => !member.hangs,
+                    Input::Disk(DiskHealth::Stalled) => member.hangs,
                     // An earlier event of this instant may have restarted or canceled the timer.
                     Input::Timeout(timer) => member.timers.contains(&(*timer, world.now)),
                     _ => true,
@@ -314,7 +316,16 @@ impl Lifecycle {
             .as_ref()
             .is_some_and(|it| it.is_disturbed(world, *id))
         {
-            world.failure = Some(Failure::Disturbance(*id));
+            // The goal does not wait for a preferred server that has crashed, but it may take over.
+            let settled = world.settled.as_ref();
+            let mut rivals = settled
+                .iter()
+                .flat_map(|it| it.members.iter().filter(|id| *id != it.leader));
+            if rivals.any(|it| Some(it) == self.bounds.life.preferred) {
+                world.settled = None;
+            } else {
+                world.failure = Some(Failure::Disturbance(*id));
+            }
         }
     }
 
@@ -406,6 +417,10 @@ impl Lifecycle {
             world.failure = Some(Failure::Stall);
             return;
         }
+        if let Some(id) = world.absent.take() {
+            world.last_fault = world.now;
+            return world.ready.push_back(Event::Start(id));
+        }
         // Each stage has its own clock, so that runs of different lengths can reach the same state.
         let now = std::mem::take(&mut world.now);
         let timers = world.members.iter_mut().flat_map(|it| &mut it.timers);
@@ -417,6 +432,7 @@ impl Lifecycle {
     }
 
     fn begin_stage(&self, world: &mut World) {
+        world.has_had_mistake = false;
         let next = world.requests.writes.end;
         world.requests = Requests {
             writes: next..next,
@@ -458,18 +474,19 @@ impl Lifecycle {
         let ids = |ids: &[u64]| ServerSet::from_iter(ids.iter().copied().map(ServerId));
         let others = |id| all.difference(&ServerSet::of(id));
         match operation {
-            Operation::Import => {
-                let disk = Storage {
-                    accepted_epoch: Epoch(1),
-                    current_epoch: Epoch(1),
-                    ..Storage::default()
-                };
-                for id in servers(self.bounds.members()).iter() {
-                    world.member_mut(id).host = Host::shared(Process::down(disk.clone()));
+            Operation::Import(lengths) => {
+                let lengths = lengths.iter().cycle();
+                for (id, length) in servers(self.bounds.members()).iter().zip(lengths) {
+                    provide(world, id, imported_disk(*length));
                 }
             }
-            Operation::Start | Operation::StartJoiners => {
+            Operation::Restore => {
+                world.has_lost_disk = true;
+                provide(world, ServerId(1), restored_disk(ServerId(1)));
+            }
+            Operation::Start | Operation::StartQuorum | Operation::StartJoiners => {
                 let count = match operation {
+                    Operation::StartQuorum => self.bounds.voters / 2 + 1,
                     Operation::Start if world.stage == 0 => self.bounds.members(),
                     _ => self.size(),
                 };
@@ -661,6 +678,22 @@ impl Lifecycle {
             world.after(millis(self.actor(world, id).config.disk_timeout), report);
         }
     }
+}
+
+/// Gives a server the disk with which its life begins. Later writes get the next numbers.
+fn provide(world: &mut World, id: ServerId, disk: Storage<Writes>) {
+    let history = &disk.history;
+    let entries = history.snapshot().state.iter().chain(history.entries());
+    let proposed = Vec::from_iter(entries.cloned());
+    if proposed.len() > world.record.proposed.len() {
+        let next = proposed.len() as u8 + 1;
+        world.requests.writes = next..next;
+        world.record = Shared::new(Record {
+            proposed,
+            ..Record::default()
+        });
+    }
+    world.member_mut(id).host = Host::shared(Process::down(disk));
 }
 
 /// Returns the candidate for which the sender of a message votes.

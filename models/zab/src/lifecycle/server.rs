@@ -12,10 +12,10 @@ use keepright_properties::refinement::{self, Unrefined};
 use keepright_properties::runtime::{self, Runtime, Step};
 use keepright_properties::{CrashOutcome, Envelope, Process, Writes, corruption, transaction};
 use keepright_types::quorum::ServerSet;
-use keepright_types::{ServerId, Zxid};
+use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::{
-    Contact, DiskHealth, DiskState, History, Msg, Out, RoundTrip, Snapshot, Startup, State,
-    StepOutcome, Storage, Timer, Zab,
+    Contact, DiskHealth, DiskState, EpochRecord, History, Lineage, Msg, Out, RoundTrip, Snapshot,
+    Startup, State, StepOutcome, Storage, Timer, Zab,
 };
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
@@ -279,6 +279,39 @@ pub fn new_disk() -> Storage<Writes> {
     }
 }
 
+/// Returns the directory of a ZooKeeper server that has logged this number of writes.
+pub fn imported_disk(writes: u8) -> Storage<Writes> {
+    let mut disk = Storage {
+        accepted_epoch: Epoch(1),
+        current_epoch: Epoch(1),
+        ..Storage::default()
+    };
+    for txn in 1..=writes {
+        disk.history.append(Zxid::new(Epoch(1), txn.into()), txn);
+    }
+    disk
+}
+
+/// Returns the directory that an operator has created from a backup, for the server `id`.
+pub fn restored_disk(id: ServerId) -> Storage<Writes> {
+    let mut backup = imported_disk(1).history;
+    let (epoch, after) = (Epoch(3), backup.last_zxid());
+    let zxid = Zxid::new(epoch, 1);
+    backup.append(zxid, transaction::NOOP);
+    let state = backup.entries().clone();
+    let id = EpochId {
+        leader: id,
+        incarnation: 1,
+    };
+    Storage {
+        accepted_epoch: epoch,
+        current_epoch: epoch,
+        history: History::from_snapshot(Snapshot { zxid, state }),
+        lineage: Lineage::new_ensemble(EpochRecord { epoch, id, after }).restored(),
+        ..Storage::default()
+    }
+}
+
 /// The result of one input at one server.
 pub struct Transition {
     pub after: Shared<Host>,
@@ -386,7 +419,7 @@ fn run(zab: &Zab<Writes>, id: ServerId, process: &Process, input: &Input) -> Opt
                 // Only a standalone server does not search for an ensemble.
                 let members = zab.config.bootstrap.map(|_| &zab.config.membership);
                 let startup = Startup {
-                    may_have_had_peers: process.disk.current_epoch > keepright_types::Epoch(0),
+                    may_have_had_peers: process.disk.current_epoch > Epoch(0),
                     ..Startup::new(id, members)
                 };
                 let admission = startup.admit(&process.disk);

@@ -74,9 +74,13 @@ pub struct World {
     pub settled: Option<Settled>,
     /// Whether a disk has been replaced or corrupted. Some invariants assume that none is.
     pub has_lost_disk: bool,
+    /// Whether a disk or a file has been wrong in this stage. Zab tolerates one such fault at a time.
+    pub has_had_mistake: bool,
     /// The server that has had the data of another ensemble, and whether it still has. The
     /// invariants treat it as empty meanwhile.
     pub foreign: Option<(ServerId, bool)>,
+    /// The server that is down until the others have reached the goal.
+    pub absent: Option<ServerId>,
     /// A server, and a copy of its disk.
     pub copy: Option<(ServerId, Shared<Host>)>,
     /// Whether the transfer of a snapshot takes longer than initLimit.
@@ -228,7 +232,9 @@ impl World {
             last_fault: 0,
             settled: None,
             has_lost_disk: false,
+            has_had_mistake: false,
             foreign: None,
+            absent: None,
             copy: None,
             has_slow_snapshots: false,
             silences_candidate: false,
