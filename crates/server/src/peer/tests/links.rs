@@ -5,6 +5,7 @@ use crate::peer::link_layer::Event;
 use keepright_service::ZooKeeper;
 use keepright_types::quorum::Membership;
 use keepright_zab::{Follower, Role, State, StateSummary, Storage, Zab};
+use std::collections::BTreeSet;
 
 #[test]
 fn silent_peer_is_down_after_half_a_second_and_returns() {
@@ -87,6 +88,35 @@ fn link_returns_after_an_outage_without_a_new_connection() {
         assert_eq!(net.links(1), ids([2, 3]));
         assert_eq!(net.messages(2) == [ack(1)], is_delivered, "{outage_ms}");
         assert_eq!(net.transport(1).serving(ServerId(2)).count(), 2);
+    }
+}
+
+#[test]
+fn peer_that_resumes_keeps_its_connection() {
+    let sources = |net: &mut Net| {
+        let mut all = BTreeSet::new();
+        for _ in 0..200 {
+            net.run(5);
+            let packets = net.in_transit.iter().filter(|it| it.1 == address(3));
+            all.extend(packets.map(|it| it.0));
+        }
+        all
+    };
+    // The pause ends at each phase of a tick.
+    for steps in 400..410 {
+        let mut net = Net::empty().connect();
+        let before = sources(&mut net);
+        // The socket of a paused process keeps the datagrams, which include new handshakes.
+        let paused = net.hosts.remove(&3).unwrap();
+        let mut queued = Vec::new();
+        for _ in 0..steps {
+            queued.extend(net.in_transit.extract_if(.., |it| host_of(it.1) == 3));
+            net.run(5);
+        }
+        net.hosts.insert(3, paused);
+        net.in_transit.splice(..0, queued);
+        net.run(2000);
+        assert_eq!(sources(&mut net), before, "{steps}");
     }
 }
 
