@@ -356,7 +356,13 @@ impl<P: Payload> Step<'_, '_, P> {
 
     /// Returns whether `peer` would beat this server in an election as its successor.
     fn would_win(&self, peer: ServerId) -> bool {
-        let has_penalty = self.state.status_of(peer).is_some_and(|it| it.penalty > 0);
+        // A leader that has started its epoch has shown that its own penalty is outdated.
+        let tolerated = match self.state.broadcast() {
+            Some(_) => 0,
+            None => self.zab.penalty(self.me, self.state),
+        };
+        let status = self.state.status_of(peer);
+        let has_penalty = status.is_some_and(|it| it.penalty > tolerated);
         let is_unfit = || self.zab.fitness(self.me, self.state) < Fitness::Able;
         self.is_able(peer) && (!has_penalty || is_unfit())
     }
