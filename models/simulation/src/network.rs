@@ -70,8 +70,8 @@ impl Lossy {
 pub struct Network {
     pub rng: Rng,
     pub sites: Sites,
-    /// For each machine, a bandwidth in Mbit/s that replaces that of the paths to it.
-    pub mbit_to: Vec<Option<u64>>,
+    /// For each sender and recipient, a bandwidth in Mbit/s that replaces that of the path.
+    pub mbit: Vec<Vec<Option<u64>>>,
     /// For each sender and recipient, the time until which earlier data occupies the path.
     busy_until: Vec<Vec<Duration>>,
     /// For each sender and recipient, the time until which nothing arrives.
@@ -93,7 +93,7 @@ impl Network {
         Self {
             rng: Rng::new(seed),
             sites,
-            mbit_to: vec![None; machines],
+            mbit: vec![vec![None; machines]; machines],
             busy_until: vec![vec![Duration::ZERO; machines]; machines],
             cut_until: vec![vec![Duration::ZERO; machines]; machines],
             narrow_until: vec![Duration::ZERO; machines],
@@ -121,7 +121,7 @@ impl Network {
         bytes: usize,
     ) -> [Option<Duration>; 2] {
         let mut path = *self.sites.path(from, to);
-        path.mbit = self.mbit_to[to].or(path.mbit);
+        path.mbit = self.mbit[from][to].or(path.mbit);
         let mut capacity = path.time_for(QUEUE_BYTES);
         if self.is_narrow(now, from, to) {
             path.mbit = Some(NARROW_MBIT);

@@ -277,7 +277,14 @@ impl Script {
 
     /// Sets the bandwidth of the links to a server, in Mbit/s.
     pub fn set_bandwidth(&mut self, sid: u8, mbit: u64) {
-        self.world.network.mbit_to[index(sid)] = Some(mbit);
+        for paths in &mut self.world.network.mbit {
+            paths[index(sid)] = Some(mbit);
+        }
+    }
+
+    /// Limits the bandwidth from one server to another, in Mbit/s.
+    pub fn set_path_bandwidth(&mut self, from: u8, to: u8, mbit: u64) {
+        self.world.network.mbit[index(from)][index(to)] = Some(mbit);
     }
 
     /// Drops `percent` of the datagrams from and to a server.

@@ -101,9 +101,11 @@ fn new_leader_with_a_better_link_does_not_wait_for_the_old_one() {
     });
     ensemble.set_bandwidth(follower, 1000);
     let leader = ensemble.leader();
-    ensemble.lose(leader, 25);
-    // The old leader would need minutes.
-    ensemble.within(25_000, |it| it.serves(follower));
+    // The old leader would need more than half a minute.
+    ensemble.set_path_bandwidth(leader, follower, 4);
+    ensemble.run_ms(5000);
+    ensemble.pause_ms(leader, 1500);
+    ensemble.within(10_000, |it| it.serves(follower));
     assert_ne!(ensemble.leader(), leader);
 }
 
