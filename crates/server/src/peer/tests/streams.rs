@@ -105,13 +105,16 @@ fn message_arrives_although_its_connection_is_replaced() {
 #[test]
 fn message_follows_soon_after_a_long_outage_in_one_direction() {
     let mut net = Net::empty().connect();
-    net.drops = |from, _| from == 1;
-    net.send(1, ServerId(2), &proposal(1, 200_000));
-    net.run(7000);
+    net.drops = |from, to| (from, to) == (1, 2);
+    net.send(1, PEER, &proposal(1, 200_000));
+    for counter in 2..32 {
+        net.send(1, PEER, &proposal(counter, 1000));
+        net.run(50);
+    }
     net.drops = |_, _| false;
-    net.run(1000);
-    net.send(1, ServerId(2), &ack(1));
-    net.run(100);
+    net.send(1, PEER, &ack(1));
+    // The retransmission timer has backed off, and would fire only after 800 ms.
+    net.run(400);
     assert!(net.messages(2).contains(&ack(1)));
 }
 
