@@ -36,7 +36,6 @@ use crate::directory::layout::Layout;
 use crate::disk::checksummed::read_if_exists;
 use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
-use crate::log::format::HEADER;
 use crate::log::limits::Limits;
 use crate::log::log_reader::{LogReader, Part};
 use crate::log::replacement::pending_replacement;
@@ -212,7 +211,7 @@ impl Files {
             // Only valid records are copied, because a log may end in an incomplete write.
             let bounds = bounds.of_log(&current.logs, index);
             let mut log = LogReader::open(path, &Outline, bounds).map_err(io::Error::other)?;
-            let mut bytes = HEADER.to_vec();
+            let mut bytes = log.predecessor.header().to_vec();
             while let Some(part) = log.next().map_err(io::Error::other)? {
                 if let Part::Record(record, entry) = part {
                     bytes.extend_from_slice(log.bytes(record));

@@ -1,12 +1,13 @@
 //! ZooKeeper's transaction log format: a header followed by checksummed records.
 //!
 //! Integers are big-endian. The header consists of the magic `ZKLG`, the version 2 (`int`) and a
-//! database id (`long`) that is always 0. A record consists of its Adler-32 checksum (`long`), its
-//! length (`int`), its body and the end marker `0x42`. Files are preallocated with zeros, so a
-//! length of 0 marks the end.
+//! database id (`long`), which is 0 or a [`Predecessor`]. A record consists of its Adler-32 checksum
+//! (`long`), its length (`int`), its body and the end marker `0x42`. Files are preallocated with
+//! zeros, so a length of 0 marks the end.
 //!
 //! Spec: `spec/server/server.md`.
 
+use keepright_types::Zxid;
 use keepright_zab::{Entry, Payload, Snapshot};
 use std::io::{self, Read, Write};
 
@@ -40,21 +41,13 @@ pub trait Codec<P: Payload>: Clone + Send + 'static {
     ///
     /// # Errors
     /// Fails if `reader` fails or the bytes are not a valid snapshot.
-    fn read_snapshot(
-        &self,
-        zxid: keepright_types::Zxid,
-        reader: &mut dyn Read,
-    ) -> io::Result<P::Snapshot>;
+    fn read_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<P::Snapshot>;
 
     /// Checks that a snapshot is intact. A codec with large snapshots should not load the state.
     ///
     /// # Errors
     /// Fails if `reader` fails or the bytes have changed since they were written.
-    fn verify_snapshot(
-        &self,
-        zxid: keepright_types::Zxid,
-        reader: &mut dyn Read,
-    ) -> io::Result<()> {
+    fn verify_snapshot(&self, zxid: Zxid, reader: &mut dyn Read) -> io::Result<()> {
         self.read_snapshot(zxid, reader).map(drop)
     }
 
@@ -107,7 +100,7 @@ pub type Apply<P> =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mismatch {
     /// The zxid of the transaction.
-    pub zxid: keepright_types::Zxid,
+    pub zxid: Zxid,
     /// The digest in the log.
     pub written: u64,
     /// The digest of the replayed tree.
@@ -121,6 +114,49 @@ pub struct Mismatch {
     pub may_lack_epoch: bool,
 }
 
+/// A checksum of the zxid that precedes the first transaction of a log.
+///
+/// If a log begins with a new epoch, the zxids do not show whether the previous log is complete. The
+/// lineage does, but it forgets old epochs. Such a log therefore has this checksum as its database
+/// id, which ZooKeeper writes as 0 and never reads.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Predecessor(Option<u32>);
+
+impl Predecessor {
+    /// Describes a log that begins with `first`, which follows `previous`.
+    pub(crate) fn of(previous: Zxid, first: Zxid) -> Self {
+        let is_needed = first.counter() == 1 && previous.counter() > 0;
+        Self(is_needed.then(|| crc32fast::hash(&previous.0.to_be_bytes())))
+    }
+
+    /// Reads the header of a log. Returns `None` if it is incomplete or invalid.
+    pub(crate) fn from_header(header: &[u8]) -> Option<Self> {
+        let checksum = header.strip_prefix(SIGNATURE)?.first_chunk()?;
+        let all = [Self(None), Self(Some(u32::from_be_bytes(*checksum)))];
+        all.into_iter().find(|it| it.header() == header)
+    }
+
+    /// Returns the header of the log. The second half of the database id protects the first.
+    pub(crate) fn header(self) -> [u8; HEADER.len()] {
+        let mut header = HEADER;
+        if let Some(checksum) = self.0.map(u32::to_be_bytes) {
+            let id = [checksum, crc32fast::hash(&checksum).to_be_bytes()];
+            header[SIGNATURE.len()..].copy_from_slice(id.as_flattened());
+        }
+        header
+    }
+
+    /// Returns false if the log, which begins with `first`, does not follow `previous`.
+    pub(crate) fn may_be(self, previous: Zxid, first: Zxid) -> bool {
+        // ZooKeeper names some snapshots after the start of an epoch, which is no transaction.
+        let is_comparable = previous.counter() > 0 || previous == Zxid::ZERO;
+        self.0.is_none() || !is_comparable || self == Self::of(previous, first)
+    }
+}
+
+/// The magic and the version.
+pub(crate) const SIGNATURE: &[u8] = HEADER.split_at(8).0;
+/// The header of a log without a [`Predecessor`].
 pub(crate) const HEADER: [u8; 16] = *b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 pub(crate) const END_OF_RECORD: u8 = 0x42;
 /// The size of the checksum and the length that precede the body of a record.

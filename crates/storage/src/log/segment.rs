@@ -22,7 +22,7 @@
 use crate::disk::Disk;
 use crate::disk::files::OpenFile;
 use crate::error::StorageError;
-use crate::log::format::HEADER;
+use crate::log::format::Predecessor;
 use std::path::PathBuf;
 
 /// The maximum size of one preallocation. With one small transaction per flush, about one flush in
@@ -56,7 +56,11 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Creates a log file, which must not exist yet, and writes its header.
-    pub(crate) fn begin(disk: &Disk, path: PathBuf) -> Result<Self, StorageError> {
+    pub(crate) fn begin(
+        disk: &Disk,
+        path: PathBuf,
+        after: Predecessor,
+    ) -> Result<Self, StorageError> {
         let mut segment = Self {
             file: disk.create(&path)?,
             path,
@@ -68,7 +72,7 @@ impl Segment {
             dirty: true,
             is_new: true,
         };
-        segment.append(disk, &HEADER)?;
+        segment.append(disk, &after.header())?;
         Ok(segment)
     }
 
@@ -130,6 +134,7 @@ impl Segment {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::format::HEADER;
     use crate::testing::file_system::{FileOp, FileSystem};
     use crate::testing::memory::Memory;
     use keepright_platform::fs::set_direct_io;
@@ -140,7 +145,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut disk = Disk::default();
         disk.limits.block_bytes = block_bytes;
-        let mut log = Segment::begin(&disk, dir.path().join("log.1")).unwrap();
+        let mut log =
+            Segment::begin(&disk, dir.path().join("log.1"), Predecessor::default()).unwrap();
         let mut expected = HEADER.to_vec();
         for (byte, size) in (1..).zip([4000, 79, 1, 1, 4096, 4095, 4096, LARGE_WRITE_BYTES + 1, 9])
         {
@@ -170,7 +176,8 @@ mod tests {
     fn corrupt_memory_does_not_replace_earlier_records() {
         let dir = tempfile::tempdir().unwrap();
         let disk = Disk::default();
-        let mut log = Segment::begin(&disk, dir.path().join("log.1")).unwrap();
+        let mut log =
+            Segment::begin(&disk, dir.path().join("log.1"), Predecessor::default()).unwrap();
         log.append(&disk, &[1; 5000]).unwrap();
         log.last_block[0] = 2;
         for _ in 0..5 {
@@ -187,7 +194,7 @@ mod tests {
         files.add_dir(path.parent().unwrap());
         let disk = Disk::default();
         let (mut log, memory) = Memory::run(files, None, || {
-            let mut log = Segment::begin(&disk, path.clone()).unwrap();
+            let mut log = Segment::begin(&disk, path.clone(), Predecessor::default()).unwrap();
             log.append(&disk, &[1; 5000]).unwrap();
             disk.sync_new(&log.file, &path).unwrap();
             log

@@ -40,7 +40,7 @@ use crate::disk::Disk;
 use crate::disk::files;
 use crate::error::StorageError;
 use crate::log::diff::{LogChange, diff};
-use crate::log::format::{Codec, append_record};
+use crate::log::format::{Codec, Predecessor, append_record};
 use crate::log::log_reader::end_of;
 use crate::log::replacement::{finish_replacement, stage_log};
 use crate::log::save::Save;
@@ -211,12 +211,17 @@ impl<P: Payload, C: Codec<P>> Store<P, C> {
         let codec = &self.codec;
         let start = self.buffer.len();
         append_record(&mut self.buffer, |bytes| codec.encode_entry(entry, bytes));
-        self.end = entry.zxid;
+        let previous = std::mem::replace(&mut self.end, entry.zxid);
         // The weight includes the overhead in memory, but only the record includes every field.
         let bytes = P::weight(&entry.txn).max(self.buffer.len() - start);
         self.logged_bytes = self.logged_bytes.saturating_add(bytes);
         if self.log.is_none() {
-            self.log = Some(Segment::begin(&self.disk, self.layout.log(entry.zxid))?);
+            let after = Predecessor::of(previous, entry.zxid);
+            self.log = Some(Segment::begin(
+                &self.disk,
+                self.layout.log(entry.zxid),
+                after,
+            )?);
         }
         if self.buffer.len() >= self.disk.limits.write_buffer_bytes {
             self.write_buffer()?;

@@ -6,7 +6,7 @@
 //! Spec: `spec/server/storage.md`, R3, R4 and R7.
 
 use crate::error::{Flaw, StorageError};
-use crate::log::format::Codec;
+use crate::log::format::{Codec, Predecessor};
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::recovery::overlap;
 use crate::recovery::replay::Replay;
@@ -77,6 +77,8 @@ pub(crate) struct Sequence<'a, P: Payload> {
     weight: usize,
     /// Whether a corrupt record has come since the last valid one.
     is_interrupted: bool,
+    /// The name of the log that is being read, and the statement of its header.
+    header: (Zxid, Predecessor),
     found: Findings<P::Txn>,
 }
 
@@ -126,6 +128,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
             entries: VecDeque::new(),
             weight: 0,
             is_interrupted: false,
+            header: Default::default(),
             found: Findings {
                 runs: Vec::new(),
                 end: Zxid::ZERO,
@@ -161,6 +164,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
         let (name, path) = &self.logs.files[index];
         let bounds = self.logs.bounds.of_log(self.logs.files, index);
         let mut log = LogReader::open(path, codec, bounds)?;
+        self.header = (*name, log.predecessor);
         let before = self.last_read();
         self.found.unflushed = None;
         self.found.has_corrupt_end = false;
@@ -321,7 +325,9 @@ impl<'a, P: Payload> Sequence<'a, P> {
     /// precede `next`. Otherwise `next` could be a repeat of that record, or its epoch could have
     /// had more.
     fn is_next(&self, previous: Zxid, next: Zxid) -> bool {
+        let (first, predecessor) = self.header;
         follows(previous, next, self.logs.lineage, self.logs.snapshots)
+            && (next != first || predecessor.may_be(previous, next))
             && (!self.is_interrupted || self.predecessor(next) > self.last_read())
             && self.logs.after_gap != Some(next)
     }

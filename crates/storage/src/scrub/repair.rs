@@ -10,7 +10,7 @@ use crate::directory::aside::{copy_aside, set_aside};
 use crate::directory::layout::Layout;
 use crate::disk::Disk;
 use crate::error::StorageError;
-use crate::log::format::{Codec, HEADER, append_record};
+use crate::log::format::{Codec, Predecessor, append_record};
 use crate::log::log_reader::end_of;
 use crate::log::store::Store;
 use crate::metadata::Metadata;
@@ -206,12 +206,15 @@ impl<P: Payload, C: Codec<P>> Repair<P, C> {
         let mut entries = entries
             .filter(|it| (first..next).contains(&it.zxid))
             .peekable();
-        let Some(name) = entries.peek().map(|entry| self.layout.log(entry.zxid)) else {
+        let Some(start) = entries.peek().map(|entry| entry.zxid) else {
             return set_aside(&self.disk, path);
         };
+        let name = self.layout.log(start);
+        let previous = self.history.newest_first(start).nth(1);
+        let previous = previous.map_or(self.history.start(), |entry| entry.zxid);
         copy_aside(&self.disk, path);
         self.disk.write_file(path, |file| {
-            file.write_all(&HEADER)?;
+            file.write_all(&Predecessor::of(previous, start).header())?;
             let mut record = Vec::new();
             entries.try_for_each(|entry| {
                 record.clear();

@@ -13,7 +13,7 @@
 //! Spec: `spec/server/storage.md`, `spec/verification/disk-model.md`.
 
 use crate::disk::Call;
-use crate::log::format::{HEADER, RECORD_HEADER_BYTES, SECTOR_BYTES};
+use crate::log::format::{HEADER, RECORD_HEADER_BYTES, SECTOR_BYTES, SIGNATURE};
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -524,7 +524,7 @@ impl Change {
             return vec![0];
         };
         // The new records in a write of whole blocks lie between repeated records and zeros.
-        if file.starts_with(&HEADER) && offset % SECTOR_BYTES == 0 && size % SECTOR_BYTES == 0 {
+        if file.starts_with(SIGNATURE) && offset % SECTOR_BYTES == 0 && size % SECTOR_BYTES == 0 {
             let start = content_end(file).max(HEADER.len()).saturating_sub(*offset);
             let end = content_end(bytes);
             if start + RECORD_HEADER_BYTES < end {

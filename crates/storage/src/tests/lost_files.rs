@@ -24,6 +24,25 @@ fn loss_of_a_last_log_that_extends_beyond_the_snapshot_is_detected() {
 }
 
 #[test]
+fn lost_end_of_an_epoch_is_detected_without_its_lineage() {
+    let at = |epoch, counter| Zxid::new(Epoch(epoch), counter);
+    for (lost, last) in [(1, Zxid::ZERO), (2, at(1, 2))] {
+        let dir = scratch();
+        let layout = layout(&dir);
+        // Each process begins a log.
+        for epoch in 1..=3 {
+            let mut store = open(&layout).unwrap().store;
+            let mut next = store.saved().clone();
+            (next.accepted_epoch, next.current_epoch) = (Epoch(epoch), Epoch(epoch));
+            (1..=2).for_each(|counter| next.history.append(at(epoch, counter), 7));
+            assert_eq!(write(&mut store, &[next], 1), 1);
+        }
+        fs::remove_file(layout.log(at(lost, 1))).unwrap();
+        assert_eq!(gaps(open(&layout).err()), [(last.0, at(lost + 1, 1).0)]);
+    }
+}
+
+#[test]
 fn current_epoch_survives_the_loss_of_its_file_right_after_its_adoption() {
     let saves = [Op::Append(1), Op::AcceptEpoch, Op::AdoptEpoch];
     let (_dir, layout) = lose(&saves, Layout::current_epoch);

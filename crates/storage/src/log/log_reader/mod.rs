@@ -12,7 +12,7 @@ mod window;
 
 use crate::directory::layout::zxid_of;
 use crate::error::StorageError;
-use crate::log::format::{Codec, HEADER, RECORD_HEADER_BYTES};
+use crate::log::format::{Codec, HEADER, Predecessor, RECORD_HEADER_BYTES};
 use crate::retention::retired::original_name;
 use keepright_types::Zxid;
 use keepright_zab::{Entry, Payload};
@@ -79,6 +79,8 @@ pub(crate) struct LogReader<'a, T> {
     run_end: usize,
     /// The later runs, starting with the last. They are searched at the first corruption.
     runs: Option<Vec<Range<usize>>>,
+    /// The statement of the header about the transaction before this log.
+    pub(crate) predecessor: Predecessor,
 }
 
 impl<'a, T> LogReader<'a, T> {
@@ -112,7 +114,8 @@ impl<'a, T> LogReader<'a, T> {
     }
 
     fn of_window(path: &'a Path, mut file: Window, decode: Decode<'a, T>, bounds: Bounds) -> Self {
-        let has_header = file.get(0..HEADER.len()) == HEADER;
+        let predecessor = Predecessor::from_header(file.get(0..HEADER.len()));
+        let has_header = predecessor.is_some();
         let first = zxid_of(&original_name(path), "log.").unwrap_or_default();
         Self {
             path,
@@ -122,6 +125,7 @@ impl<'a, T> LogReader<'a, T> {
             previous: Zxid(first.0.saturating_sub(1)),
             run_end: if has_header { file.length } else { 0 },
             runs: None,
+            predecessor: predecessor.unwrap_or_default(),
             file,
         }
     }

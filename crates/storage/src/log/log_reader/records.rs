@@ -3,7 +3,9 @@
 //! A corrupt record must never be mistaken for a valid one or for the end of the file.
 
 use super::window::{Window, chunks};
-use crate::log::format::{END_OF_RECORD, HEADER, RECORD_HEADER_BYTES, SECTOR_BYTES, head};
+use crate::log::format::{
+    END_OF_RECORD, HEADER, RECORD_HEADER_BYTES, SECTOR_BYTES, SIGNATURE, head,
+};
 use simd_adler32::Adler32;
 use std::ops::Range;
 
@@ -103,7 +105,10 @@ impl Window {
             return Tail::Corrupt("the disk cannot read a sector");
         }
         if from == 0 {
-            return if HEADER.starts_with(self.get(0..HEADER.len())) {
+            let header = self.get(0..HEADER.len());
+            let has_signature = header.iter().zip(SIGNATURE).all(|(a, b)| a == b);
+            let is_incomplete = header.len() < HEADER.len();
+            return if has_signature && is_incomplete {
                 Tail::Torn("the header is incomplete")
             } else {
                 Tail::Corrupt("there is no log header")
