@@ -50,6 +50,8 @@ pub static CHECK: Program = Program {
         ("lifecycle transfer (3) deviations 0", 4),
         ("lifecycle loss (3) deviations 0", 3),
         ("lifecycle copy (3) deviations 0", 6),
+        ("lifecycle identity (3) deviations 0", 4),
+        ("lifecycle backlog (3) observers 1 deviations 0", 10),
         ("election (3,0,0,1)", 1_003),
         ("zab (2,2,0,0) snapshots 1 weights 2", 767),
         ("zab (2,2,0,0) counter 3 batches", 507),
@@ -60,6 +62,7 @@ pub static CHECK: Program = Program {
         ("zab (3,1,0,0) observers 1 wipes 1", 17_997),
         ("zab (2,2,1,0) snapshots 1 reconfigure 2=1", 8_463),
         ("zab (2,1,1,0) reconfigure 1=2,3 por", 24_467),
+        ("zab (2,1,1,1) reconfigure 1=1 pending", 127_579),
         ("zab (5,1,0,0)", 3_983),
         ("zab (3,1,0,0) disk errors 1 pending", 57_068),
         (

@@ -158,10 +158,10 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
             let needs_mark = m.disk_state == DiskState::Wiped && m.current_epoch > Epoch(0);
             disk.accepted_epoch >= m.epoch
                 && disk.current_epoch >= m.current_epoch
-                && disk.history.covers(m.last_zxid)
+                && covers(disk, m.last_zxid)
                 && (!needs_mark || disk.disk_state == DiskState::Wiped)
         }
-        Message::Ack(m) => disk.current_epoch >= m.epoch && disk.history.covers(m.zxid),
+        Message::Ack(m) => disk.current_epoch >= m.epoch && covers(disk, m.zxid),
         // NewEpoch implies the leader's own promise.
         Message::NewEpoch(m) => disk.accepted_epoch >= m.epoch,
         Message::Status(_)
@@ -177,4 +177,11 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
         | Message::Commit(_)
         | Message::Inform(_) => true,
     }
+}
+
+/// Returns whether a storage has logged or compacted `zxid`. The invariants must not rely on the
+/// protocol's own function for that.
+pub(super) fn covers<P: Payload>(storage: &Storage<P>, zxid: Zxid) -> bool {
+    let entries = storage.history.entries();
+    zxid <= storage.history.start() || entries.binary_search_by_key(&zxid, |it| it.zxid).is_ok()
 }

@@ -4,7 +4,7 @@
 
 use super::{Ensemble, Recorded, Verdict, Violation, entry, history, whole};
 use keepright_types::Zxid;
-use keepright_zab::{EnsembleId, Search};
+use keepright_zab::{DiskState, EnsembleId, Search, Storage};
 
 /// Invariant: a transaction that a server committed while it ran standalone stays in its history,
 /// in memory and on disk. Only an operator may discard it.
@@ -33,7 +33,7 @@ pub fn peer_rejected<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 pub fn one_ensemble_serves<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running().filter(|(_, state)| state.serving()) {
         let ours = state.storage().lineage.ensemble();
-        for (other, storage, location) in e.stored().filter(|(_, storage, _)| storage.has_data()) {
+        for (other, storage, location) in e.stored().filter(|(_, it, _)| proves_an_ensemble(it)) {
             let theirs = storage.lineage.ensemble();
             // Data from ZooKeeper gets its id when it first joins an epoch.
             let is_imported = theirs == EnsembleId::NONE && storage.lineage.last().is_none();
@@ -51,6 +51,13 @@ pub fn one_ensemble_serves<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// Returns whether a storage has a transaction or has seen an established epoch. The invariant must
+/// not rely on the protocol's own function for that.
+fn proves_an_ensemble<P: Recorded>(storage: &Storage<P>) -> bool {
+    let was_established = storage.disk_state == DiskState::Intact && storage.current_epoch.0 > 0;
+    was_established || whole(storage).next().is_some()
 }
 
 /// Witness: an empty server has found an existing ensemble.
@@ -109,7 +116,7 @@ mod tests {
     use crate::testing::{at, set};
     use keepright_types::ServerId;
     use keepright_types::quorum::Membership;
-    use keepright_zab::{Config, Storage, Zab};
+    use keepright_zab::{Config, Zab};
 
     #[test]
     fn losing_a_later_standalone_write_is_a_violation() {

@@ -5,6 +5,7 @@
 //! Spec: `spec/invariants.toml`, `spec/verification/bugs.md`.
 
 use super::describe::{entry, epochs, history};
+use super::ensemble::covers;
 use super::{Ensemble, Recorded, Server, Stored, Verdict, unless_flagged, whole};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{Broadcast, Difference, Message, Payload, State, Storage, Zab};
@@ -131,7 +132,7 @@ pub fn acknowledged_is_held<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
                 continue;
             };
             let moved_on = disk.accepted_epoch > *epoch;
-            let is_held = disk.current_epoch >= *epoch && (disk.history.covers(*zxid) || moved_on);
+            let is_held = disk.current_epoch >= *epoch && (covers(disk, *zxid) || moved_on);
             ensure!(
                 is_held,
                 "server {id}, the leader of epoch {epoch}, counts everything up to {zxid} as \
@@ -154,7 +155,7 @@ pub fn transaction_acknowledged<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 pub fn commit_held<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     for (id, state) in e.running() {
         ensure!(
-            state.storage().history.covers(state.committed()),
+            covers(state.storage(), state.committed()),
             "server {id} considers everything up to {} committed, but has {}",
             state.committed(),
             history(state.storage())

@@ -59,7 +59,7 @@ impl Lifecycle {
             .leaders
             .as_ref()
             .is_none_or(|it| it.contains(leader));
-        let preferred = self.bounds.life.preferred;
+        let preferred = (self.bounds.life.preferred).filter(|_| requests.successor.is_none());
         // A leader that has crashed twice without a commit ranks last until the next commit.
         let has_crashed = |id| {
             let mut known = world

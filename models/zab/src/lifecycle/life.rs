@@ -111,6 +111,9 @@ pub enum Operation {
     Fork(Target),
     /// A server restarts with a history that has started with other voters.
     ForkVoters(Target),
+    /// One follower fails for good. The directory of the other one runs under its id for a few
+    /// seconds, before the leader notices the exchange, and then under its own id again.
+    UseWrongId,
     /// The operator copies the disk of a server.
     CopyDisk(Target),
     /// That server restarts from the copy, and the servers that are down start. None of them has a
@@ -321,8 +324,24 @@ pub const ALL: &[Life] = &[
             stage("a client writes", &[Write(1)]),
             stage(
                 "the copy and the removed server start, and reach only the new server",
-                &[StartOldCopy, Write(1)],
+                // As a candidate, the new server would get their votes.
+                &[Decline(LastFollower), StartOldCopy, Write(1)],
             ),
+        ],
+        ..LONG
+    },
+    Life {
+        name: "identity",
+        about: "a follower runs with the id of a failed one, and the quorum needs its disk",
+        max_members: 3,
+        max_deviations: 0,
+        stages: &[
+            stage(START.text, &[Start, Write(1)]),
+            stage(
+                "a follower briefly runs with the id of another one, which has failed",
+                &[UseWrongId, Write(1)],
+            ),
+            stage("the failed follower restarts", &[Start, Write(1)]),
         ],
         ..LONG
     },
@@ -497,16 +516,16 @@ pub const ALL: &[Life] = &[
     },
     Life {
         name: "backlog",
-        about: "a follower falls behind in several ways, and catches up through flow control",
+        about: "a learner falls behind in several ways, and catches up through flow control",
         stages: &[
             START,
             stage("a client sends a burst of writes", &[Write(7)]),
-            stage("a follower misses writes", &[Isolate(Follower), Write(7)]),
-            stage("the follower returns", &[Heal, Write(1)]),
-            stage("the disk of a follower hangs", &[Hang(Follower), Write(7)]),
+            stage("a learner misses writes", &[Isolate(Learner), Write(7)]),
+            stage("the learner returns", &[Heal, Write(1)]),
+            stage("the disk of a learner hangs", &[Hang(Learner), Write(7)]),
             stage("the servers take snapshots", &[Snapshot, Write(1)]),
             stage("the disk recovers", &[Heal, Write(1)]),
-            stage("the disk hangs briefly", &[Hang(Follower), Write(3)]),
+            stage("the disk hangs briefly", &[Hang(Learner), Write(3)]),
             stage(
                 "the servers take snapshots, and the disk recovers",
                 &[Snapshot, Heal],
@@ -588,6 +607,7 @@ pub const ALL: &[Life] = &[
             slow_stage(START.text, &[Start]),
             slow_stage("the preferred server crashes", &[Crash(Leader), Write(1)]),
             slow_stage("the preferred server restarts", &[Start]),
+            slow_stage("the operator moves the leader", &[Transfer(Follower)]),
         ],
         ..LONG
     },

@@ -131,6 +131,9 @@ impl Lifecycle {
                 let receiving = world.member(*id).downloads_from.into_iter().collect();
                 (*id, Input::Transfers { sending, receiving })
             }
+            Event::MoveDisk(from, to) => {
+                (*to, Input::Copy(*from, world.member(*from).host.clone()))
+            }
             Event::Request => self.request(world)?,
             Event::Edit(..)
             | Event::EndDrops
@@ -222,7 +225,7 @@ impl Lifecycle {
             Some(Event::EndDrops) => world
                 .members
                 .iter_mut()
-                .for_each(|it| it.loses_data = false),
+                .for_each(|it| (it.loses_data, it.is_silent) = (false, false)),
             Some(Event::EndTransfer(id)) => {
                 let sender = world.member_mut(id).downloads_from.take();
                 world
@@ -321,7 +324,8 @@ impl Lifecycle {
             let mut rivals = settled
                 .iter()
                 .flat_map(|it| it.members.iter().filter(|id| *id != it.leader));
-            if rivals.any(|it| Some(it) == self.bounds.life.preferred) {
+            let has_deviated = world.deviations < self.bounds.deviations;
+            if has_deviated && rivals.any(|it| Some(it) == self.bounds.life.preferred) {
                 world.settled = None;
             } else {
                 world.failure = Some(Failure::Disturbance(*id));
@@ -546,6 +550,21 @@ impl Lifecycle {
                 disk.lineage = (disk.lineage).with_initial_membership(Membership::majority(voters));
                 world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
                 world.after(OUTAGE, Event::Start(id));
+            }
+            Operation::UseWrongId => {
+                let [failed, moved] = [Target::Follower, Target::LastFollower].map(resolve);
+                let original = Input::Copy(failed, world.member(failed).host.clone());
+                world.member_mut(moved).is_silent = true;
+                world.ready.push_back(Event::MoveDisk(moved, failed));
+                world.after(OUTAGE, Event::Start(failed));
+                for event in [
+                    Event::MoveDisk(failed, moved),
+                    Event::Input(failed, original),
+                    Event::EndDrops,
+                    Event::Start(moved),
+                ] {
+                    world.after(4 * OUTAGE, event);
+                }
             }
             Operation::CopyDisk(target) => {
                 let id = resolve(target);

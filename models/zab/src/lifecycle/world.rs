@@ -182,7 +182,9 @@ pub enum Event {
     Request,
     /// The link between two servers recovers from a deviation.
     Reconnect(ServerId, ServerId),
-    /// The network no longer drops transactions.
+    /// The second server crashes, and gets the directory of the first one.
+    MoveDisk(ServerId, ServerId),
+    /// The network no longer drops messages or transactions.
     EndDrops,
     /// The disk of a server completes saves again.
     Resume(ServerId),
