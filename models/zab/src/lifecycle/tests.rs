@@ -99,7 +99,7 @@ fn search_takes_each_kind_of_deviation() {
             kinds.extend(text.split(['(', ' ']).next().map(str::to_owned));
         }
     }
-    assert_eq!(kinds.len(), 12, "{kinds:?}");
+    assert_eq!(kinds.len(), 14, "{kinds:?}");
 }
 
 #[test]
