@@ -30,7 +30,7 @@ mod record;
 mod synchronization;
 
 pub use diagnosis::LastStep;
-pub use ensemble::{Ensemble, Recorded, Server, delivered, is_durable};
+pub use ensemble::{Ensemble, Recorded, Server, delivered, hides_replacement, is_durable};
 pub use reconfiguration::breaks_promise;
 pub use record::Record;
 pub use synchronization::leaves_behind;

@@ -199,7 +199,13 @@ impl Runtime<'_> {
                     Command::Send(dst, Msg::Peer(message)) => {
                         let dst = ServerId::from_actor(dst).expect("a server's id");
                         step.sent_before_durable |=
-                            !invariants::is_durable(&step.process.disk, &message);
+                            !invariants::is_durable(&step.process.disk, &message)
+                                || invariants::hides_replacement(
+                                    src,
+                                    &state,
+                                    &step.process.disk,
+                                    &message,
+                                );
                         step.broke_promise |=
                             invariants::breaks_promise(self.zab, src, &step.process.disk, &message);
                         step.sent.push(Envelope { src, dst, message });

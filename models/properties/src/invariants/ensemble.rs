@@ -179,6 +179,20 @@ pub fn is_durable<P: Payload>(disk: &Storage<P>, message: &Message<P>) -> bool {
     }
 }
 
+/// Returns whether the leader `id` sends its disk table although it is recovering, and a crash would
+/// let its `disk` appear complete. That table no longer shows the disk as replaced.
+pub fn hides_replacement<P: Payload>(
+    id: ServerId,
+    state: &State<P>,
+    disk: &Storage<P>,
+    message: &Message<P>,
+) -> bool {
+    let is_recovering = |it: &Broadcast| it.recovering.contains_key(&id);
+    matches!(message, Message::NewLeader(_))
+        && state.broadcast().is_some_and(is_recovering)
+        && disk.disk_state == DiskState::Intact
+}
+
 /// Returns whether a storage has logged or compacted `zxid`. The invariants must not rely on the
 /// protocol's own function for that.
 pub(super) fn covers<P: Payload>(storage: &Storage<P>, zxid: Zxid) -> bool {

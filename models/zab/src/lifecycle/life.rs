@@ -114,6 +114,9 @@ pub enum Operation {
     /// One follower fails for good. The directory of the other one runs under its id for a few
     /// seconds, before the leader notices the exchange, and then under its own id again.
     UseWrongId,
+    /// The second server crashes, and gets a copy of the directory of the first one. All servers
+    /// then start together.
+    RestartWithCopy(Target, Target),
     /// The operator copies the disk of a server.
     CopyDisk(Target),
     /// That server restarts from the copy, and the servers that are down start. None of them has a
@@ -332,7 +335,7 @@ pub const ALL: &[Life] = &[
     },
     Life {
         name: "identity",
-        about: "a follower runs with the id of a failed one, and the quorum needs its disk",
+        about: "a follower runs with a wrong id, and the leader with a copy of another directory",
         max_members: 3,
         max_deviations: 0,
         stages: &[
@@ -341,7 +344,10 @@ pub const ALL: &[Life] = &[
                 "a follower briefly runs with the id of another one, which has failed",
                 &[UseWrongId, Write(1)],
             ),
-            stage("the failed follower restarts", &[Start, Write(1)]),
+            stage(
+                "all servers restart, and the leader has a copy of a follower's directory",
+                &[RestartWithCopy(Follower, Leader), Write(1)],
+            ),
         ],
         ..LONG
     },

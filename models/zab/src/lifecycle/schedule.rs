@@ -566,6 +566,13 @@ impl Lifecycle {
                     world.after(4 * OUTAGE, event);
                 }
             }
+            Operation::RestartWithCopy(from, to) => {
+                let [from, to] = [from, to].map(resolve);
+                world.ready.push_back(Event::MoveDisk(from, to));
+                world.push(from, Input::Crash(CrashOutcome::default()));
+                all.iter()
+                    .for_each(|id| world.after(OUTAGE, Event::Start(id)));
+            }
             Operation::CopyDisk(target) => {
                 let id = resolve(target);
                 let disk = world.process(id).disk.clone();
