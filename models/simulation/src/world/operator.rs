@@ -98,6 +98,7 @@ impl World<'_> {
     /// Returns whether the network has no fault.
     pub(super) fn is_connected(&self) -> bool {
         !self.network.is_degraded(self.now)
+            && !self.network.lossy.iter().any(|it| it.has_effect(self.now))
             && self
                 .network
                 .cut_until
