@@ -147,7 +147,7 @@ impl Overview<'_> {
                 .planned
                 .iter()
                 .filter(|it| kind.models.contains(&it.name));
-            let is_sample = |info: &&ModelInfo| count(info, "draws") > 0;
+            let is_sample = |info: &&ModelInfo| count(info, "samples") > 0;
             if let Some(bounds) = largest_bounds(searches.clone().filter(|it| !is_sample(it))) {
                 print_item(&format!("{}: {bounds}.", kind.text));
             }

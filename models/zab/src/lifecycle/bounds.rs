@@ -16,7 +16,7 @@ pub struct Bounds {
     /// The number of times that a run may deviate from the fair schedule.
     pub deviations: u8,
     /// The number of [drawn](super::draw) runs that begin at each major step, or 0 for all runs.
-    pub draws: u16,
+    pub samples: u16,
 }
 
 impl Bounds {
@@ -27,13 +27,13 @@ impl Bounds {
             voters,
             observers,
             deviations,
-            draws: 0,
+            samples: 0,
         }
     }
 
     /// Returns the same bounds for a search that only draws runs.
-    pub fn with_draws(self, draws: u16) -> Self {
-        Self { draws, ..self }
+    pub fn with_samples(self, samples: u16) -> Self {
+        Self { samples, ..self }
     }
 
     /// Returns the number of servers in the first membership.
@@ -47,9 +47,9 @@ impl Bounds {
             "--life {} --servers {} --observers {} --deviations {}",
             self.life.name, self.voters, self.observers, self.deviations
         );
-        match self.draws {
+        match self.samples {
             0 => flags,
-            draws => format!("{flags} --draws {draws}"),
+            samples => format!("{flags} --samples {samples}"),
         }
     }
 }
@@ -60,9 +60,9 @@ impl fmt::Display for Bounds {
         if self.observers > 0 {
             write!(f, " observers {}", self.observers)?;
         }
-        match self.draws {
+        match self.samples {
             0 => write!(f, " deviations {}", self.deviations),
-            draws => write!(f, " draws {draws} depth {}", self.deviations),
+            samples => write!(f, " samples {samples} depth {}", self.deviations),
         }
     }
 }

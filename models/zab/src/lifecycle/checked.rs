@@ -81,7 +81,7 @@ impl Lifecycle {
     /// unless a drawn run has left the schedule.
     fn branch(&self, start: &World, mut visit: impl FnMut(&World, Vec<World>)) -> Option<World> {
         let mut dice = Dice::of(start);
-        let is_drawn = self.bounds.draws > 0 && start.deviations < self.bounds.deviations;
+        let is_drawn = self.bounds.samples > 0 && start.deviations < self.bounds.deviations;
         let mut distance = dice.distance();
         // If the stage fails without a further deviation, that is the best counterexample.
         let fails = !is_drawn && {
@@ -97,11 +97,11 @@ impl Lifecycle {
                 let all = self.deviations(&world, &next);
                 Vec::from_iter((0..count).filter_map(|_| dice.choose(&all)))
             };
-            let deviations = match self.bounds.draws {
+            let deviations = match self.bounds.samples {
                 _ if fails => Vec::new(),
                 0 => self.deviations(&world, &next),
                 _ if is_minor(&world, &next) => Vec::new(),
-                draws if !is_drawn => draw(draws),
+                samples if !is_drawn => draw(samples),
                 _ if distance == 0 => draw(1),
                 _ => {
                     distance -= 1;

@@ -23,7 +23,7 @@ pub struct Options {
     deviations: u8,
     /// Draw this number of runs at each major step, instead of searching all runs
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
-    draws: u16,
+    samples: u16,
 }
 
 /// The definition of the model.
@@ -82,17 +82,17 @@ impl Definition for LifecycleModel {
             Bounds::new("rollover", 3, 0, 1),
             Bounds::new("handover", 3, 0, 1),
             Bounds::new("priority", 3, 0, 1),
-            Bounds::new("late", 3, 1, 4).with_draws(8),
-            Bounds::new("restore", 3, 0, 4).with_draws(8),
-            Bounds::new("migration", 3, 0, 4).with_draws(8),
-            Bounds::new("short", 5, 0, 4).with_draws(2),
-            Bounds::new("growth", 1, 0, 4).with_draws(8),
-            Bounds::new("rollover", 3, 0, 4).with_draws(2),
-            Bounds::new("outdated", 3, 0, 4).with_draws(1),
-            Bounds::new("edits", 1, 0, 4).with_draws(1),
-            Bounds::new("foreign", 3, 0, 4).with_draws(2),
-            Bounds::new("backlog", 3, 0, 4).with_draws(1),
-            Bounds::new("long", 3, 1, 4).with_draws(4),
+            Bounds::new("late", 3, 1, 4).with_samples(8),
+            Bounds::new("restore", 3, 0, 4).with_samples(8),
+            Bounds::new("migration", 3, 0, 4).with_samples(8),
+            Bounds::new("short", 5, 0, 4).with_samples(2),
+            Bounds::new("growth", 1, 0, 4).with_samples(8),
+            Bounds::new("rollover", 3, 0, 4).with_samples(2),
+            Bounds::new("outdated", 3, 0, 4).with_samples(1),
+            Bounds::new("edits", 1, 0, 4).with_samples(1),
+            Bounds::new("foreign", 3, 0, 4).with_samples(2),
+            Bounds::new("backlog", 3, 0, 4).with_samples(1),
+            Bounds::new("long", 3, 1, 4).with_samples(4),
         ]
     }
 
@@ -117,7 +117,7 @@ impl Definition for LifecycleModel {
             voters: flags.value("servers"),
             observers: flags.value("observers"),
             deviations: options.deviations,
-            draws: options.draws,
+            samples: options.samples,
         };
         let most = life.max_members;
         if bounds.voters < life.min_voters || bounds.members() > most {
@@ -129,7 +129,7 @@ impl Definition for LifecycleModel {
         }
         if bounds.deviations > life.max_deviations {
             return Err(Error::Usage(format!(
-                "the faults of the life {} leave no room for more than --deviations {}",
+                "the faults of the life {} allow at most --deviations {}",
                 life.name, life.max_deviations
             )));
         }

@@ -111,7 +111,7 @@ pub enum Operation {
     Fork(Target),
     /// A server restarts with a history that has started with other voters.
     ForkVoters(Target),
-    /// One follower fails for good. The directory of the other one runs under its id for a few
+    /// One follower fails permanently. The directory of the other one runs under its id for a few
     /// seconds, before the leader notices the exchange, and then under its own id again.
     UseWrongId,
     /// The second server crashes, and gets a copy of the directory of the first one. All servers

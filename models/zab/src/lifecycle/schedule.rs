@@ -319,7 +319,7 @@ impl Lifecycle {
             .as_ref()
             .is_some_and(|it| it.is_disturbed(world, *id))
         {
-            // The goal does not wait for a preferred server that has crashed, but it may take over.
+            // The goal does not wait for a preferred server that has crashed, but it may lead later.
             let settled = world.settled.as_ref();
             let mut rivals = settled
                 .iter()
