@@ -67,7 +67,8 @@ static void submit(struct write write) {
 }
 
 static void respond(int connection) {
-    static const char response[RESPONSE_BYTES] = {[3] = RESPONSE_BYTES - 4};
+    /* Byte 10 is a part of the zxid, and gives a new session a timeout above zero. */
+    static const char response[RESPONSE_BYTES] = {[3] = RESPONSE_BYTES - 4, [10] = 100};
     send(connection, response, sizeof response, MSG_NOSIGNAL);
 }
 
