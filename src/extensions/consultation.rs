@@ -93,7 +93,7 @@ impl<P: Payload> Zab<P> {
             state.repair.is_some()
                 || state.diverged.contains_key(&peer)
                 || !self.may_support(state, peer)
-                || state.is_kept_from_able_candidate(peer, status)
+                || state.is_kept_from_able_candidate(me, peer, status)
                 || (!is_settled && is_doubtful())
         })
     }
@@ -150,16 +150,30 @@ impl<P: Payload> State<P> {
         !self.election.consultation_left.is_zero()
     }
 
-    /// Returns whether this server follows `peer`, whose disk is stalled, while a candidate that
+    /// Returns whether this server follows `peer`, whose disk delays it, while a candidate that
     /// could succeed has no leader. The leader may lack a link to that candidate, and then cannot
     /// name it as its successor.
-    fn is_kept_from_able_candidate(&self, peer: ServerId, status: &Status) -> bool {
-        let is_waiting = |(id, it): (ServerId, &Status)| {
-            it.fitness == Fitness::Able && it.role == PeerRole::Looking(Some(id))
+    ///
+    /// A slow disk counts only until the leader serves, and only if the candidate would win the next
+    /// election. Otherwise the same leader would be elected and stopped again and again.
+    fn is_kept_from_able_candidate(&self, me: ServerId, peer: ServerId, status: &Status) -> bool {
+        let is_waiting = |id: ServerId, it: &Status| {
+            it.fitness == Fitness::Able
+                && matches!(it.role, PeerRole::Looking(Some(vote)) if vote == id || vote == me)
         };
+        let is_better = |it: &Status| match status.facts.disk_health {
+            DiskHealth::Healthy => false,
+            DiskHealth::Slow => {
+                !status.is_serving
+                    && it.facts.disk_health == DiskHealth::Healthy
+                    && it.penalty == 0
+                    && it.facts.history.last_zxid >= status.facts.committed
+            }
+            DiskHealth::Stalled => true,
+        };
+        let mut statuses = self.statuses();
         self.following() == Some(peer)
-            && status.facts.disk_health == DiskHealth::Stalled
-            && self.statuses().any(is_waiting)
+            && statuses.any(|(id, it)| is_waiting(id, it) && is_better(it))
     }
 
     /// Returns a peer whose status shows that the server with these `facts` is outdated. The status
