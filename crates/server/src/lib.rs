@@ -12,6 +12,18 @@
 //!
 //! Spec: `spec/server/server.md`.
 
+/// Logs a warning about a client, at most once a minute for each IP address and `kind`. Repetitions
+/// are logged at level `debug`.
+macro_rules! warn_limited {
+    ($port:expr, $from:expr, $kind:expr => $($event:tt)+) => {
+        if $port.log_limiter.is_due(std::time::Instant::now(), $from.ip().to_canonical(), $kind) {
+            tracing::warn!(client = %$from, $($event)+)
+        } else {
+            tracing::debug!(client = %$from, $($event)+)
+        }
+    };
+}
+
 pub mod admin;
 pub mod clock;
 pub mod config;

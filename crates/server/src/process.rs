@@ -6,6 +6,7 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::admin;
+use crate::admin::monitoring::alarms::AlarmLog;
 use crate::clock::Clock;
 use crate::config::{Config, ConfigFile};
 use crate::error::RunError;
@@ -17,7 +18,7 @@ use crate::peer::link_layer::LinkLayer;
 use crate::peer::network::Network;
 use crate::platform::{SignalAction, Signals};
 use crate::port::auth::{audit, owner};
-use crate::port::{AlarmLog, ClientPort, Listener, OutputBuffer, Threads};
+use crate::port::{ClientPort, Listener, OutputBuffer, Threads};
 use crate::recovery::{Examined, examine};
 use crate::runtime::control::{Control, Controls};
 use crate::runtime::driver::{self, TimedLogEvent};

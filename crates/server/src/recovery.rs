@@ -2,10 +2,10 @@
 //!
 //! Spec: `spec/server/storage.md`.
 
+use crate::admin::monitoring::status::StartupTimes;
 use crate::config::{Config, ConfigFile};
 use crate::error::RunError;
 use crate::member_files::MemberFiles;
-use crate::port::StartupTimes;
 use crate::runtime::bootstrap;
 use crate::runtime::driver::{TimedLogEvent, report_to};
 use keepright_service::{ZooKeeper, reconfig};

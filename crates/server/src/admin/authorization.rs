@@ -99,7 +99,7 @@ fn superuser(
     if !enforced.is_empty() && !enforced.contains(&id.scheme) && !enforced.contains("ip") {
         return forbid("enforce.auth.schemes requires another scheme");
     }
-    let name = crate::port::identity(&id);
+    let name = crate::admin::monitoring::sample::identity(&id);
     if !Identities::from_iter(security.identities(id)).is_superuser() {
         return forbid(
             "this command needs the superuser that superDigest or superDigestAuthFile names",

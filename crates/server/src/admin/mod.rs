@@ -8,8 +8,11 @@
 
 mod authorization;
 mod browser;
+pub(crate) mod commands;
 mod connections;
 mod html;
+pub(crate) mod monitoring;
+pub(crate) mod operator;
 mod pages;
 mod rates;
 mod response;

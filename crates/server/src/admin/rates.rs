@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
-use crate::port::RequestCounts;
+use super::monitoring::overview::RequestCounts;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

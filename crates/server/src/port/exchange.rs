@@ -14,7 +14,7 @@
 use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{ClientPort, ConnectionId};
 use crate::port::connection::handle::{self, Handle, Outgoing};
-use crate::port::monitoring::operation::Operation;
+use crate::port::stats::operation::Operation;
 use keepright_service::capacity::REFUSED;
 use keepright_service::requests::view::{self, View};
 use keepright_service::{ClientInput, ClientOutput};

@@ -10,41 +10,23 @@
 //!
 //! Spec: `spec/server/clients.md`.
 
-/// Logs a warning about a client, at most once a minute for each IP address and `kind`. Repetitions
-/// are logged at level `debug`.
-macro_rules! warn_limited {
-    ($port:expr, $from:expr, $kind:expr => $($event:tt)+) => {
-        if $port.log_limiter.is_due(std::time::Instant::now(), $from.ip().to_canonical(), $kind) {
-            tracing::warn!(client = %$from, $($event)+)
-        } else {
-            tracing::debug!(client = %$from, $($event)+)
-        }
-    };
-}
-
 pub mod auth;
-mod commands;
 pub mod connection;
 mod exchange;
 mod limits;
-mod monitoring;
-pub(crate) mod operator;
 pub mod scheduler;
+pub(crate) mod stats;
 mod threads;
+mod trace_mask;
 mod view_slot;
 
 pub use exchange::OutputBuffer;
-pub use keepright_client::status::Alarm;
-pub use monitoring::alarms::{AlarmInputs, AlarmLog};
-pub use monitoring::overview::{Overview, RequestCounts, SessionConnection};
-use monitoring::stats::Stats;
-pub use monitoring::status::{StartupTimes, Status};
-pub(crate) use monitoring::usage::identity;
 pub use threads::Threads;
 
+use crate::admin::monitoring::{self, status::Status};
+use crate::admin::operator;
 use crate::config::Config;
 use crate::traces::Traces;
-use commands::trace_mask::TraceMask;
 use connection::handle::Handle;
 use connection::turns::Turns;
 use exchange::Published;
@@ -57,6 +39,7 @@ use limits::throttle::{SessionKind, Throttle};
 use parking_lot::{Mutex, MutexGuard};
 use scheduler::Scheduler;
 use stateright::actor::Id;
+use stats::Stats;
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 use std::fmt;
 use std::io;
@@ -69,6 +52,7 @@ use threads::Dispatcher;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
+use trace_mask::TraceMask;
 use view_slot::ViewSlot;
 
 /// Identifies a client connection. A process never reuses an id.
@@ -93,7 +77,7 @@ impl From<ConnectionId> for Id {
 }
 
 /// The version string. It starts with a ZooKeeper version, because scripts and clients parse it.
-const VERSION: &str = concat!(
+pub(crate) const VERSION: &str = concat!(
     "3.9.5-keepright-",
     env!("CARGO_PKG_VERSION"),
     ", built on ",
@@ -101,18 +85,18 @@ const VERSION: &str = concat!(
 );
 
 /// ZooKeeper's response to a command that needs a server that serves clients.
-const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// A request to the event loop for the server's current [`Status`].
 pub type StatusRequest = oneshot::Sender<Status>;
 
 /// The client port of one server.
 pub struct ClientPort {
-    config: Config,
+    pub(crate) config: Config,
     /// The TLS acceptor, if a port accepts TLS.
     tls: Option<Arc<ReloadingAcceptor>>,
     /// The keys and the replay cache for Kerberos logins, if they are configured.
-    kerberos: Option<keepright_security::kerberos::Acceptor>,
+    pub(crate) kerberos: Option<keepright_security::kerberos::Acceptor>,
     /// Sends status requests to the event loop.
     status_requests: mpsc::UnboundedSender<StatusRequest>,
     /// The tracer, if tracing is enabled.
@@ -120,19 +104,19 @@ pub struct ClientPort {
     dispatcher: Dispatcher,
     view_slot: ViewSlot<Published>,
     next: AtomicU64,
-    created_at: Instant,
-    connections: Mutex<BTreeMap<ConnectionId, Arc<Handle>>>,
+    pub(crate) created_at: Instant,
+    pub(crate) connections: Mutex<BTreeMap<ConnectionId, Arc<Handle>>>,
     /// The connections that have not requested a session, such as four-letter commands.
-    sessionless: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
+    pub(crate) sessionless: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
     /// The number of open sockets for each port and client address.
     sockets: Mutex<HashMap<(PortKind, IpAddr), u32>>,
     /// The total number of open sockets.
     socket_count: AtomicU64,
     /// The number of sockets that the file descriptor limit allows.
     max_sockets: u64,
-    stats: Mutex<Stats>,
+    pub(crate) stats: Mutex<Stats>,
     /// The requests that wait for the event loop.
-    scheduler: Mutex<Scheduler>,
+    pub(crate) scheduler: Mutex<Scheduler>,
     /// Notified when a request may have become ready.
     requested: Notify,
     /// The sessions whose queued output has outlasted their leases.
@@ -146,7 +130,7 @@ pub struct ClientPort {
     /// The remaining memory budget for deferred responses that are built but not yet written, with
     /// one permit per byte.
     deferred_memory: Semaphore,
-    lists: Arc<connection::list_cache::ListCache>,
+    pub(crate) lists: Arc<connection::list_cache::ListCache>,
     event_memory: Arc<connection::event_queue::EventMemory>,
     /// The bytes that those events may take.
     event_limit: std::sync::atomic::AtomicUsize,
@@ -158,9 +142,9 @@ pub struct ClientPort {
     request_turns: Turns,
     throttle: Mutex<Throttle>,
     rate_limits: limits::rate_limit::RateLimits,
-    sampler: monitoring::usage::Sampler,
-    log_limiter: LogLimiter,
-    mask: TraceMask,
+    pub(crate) sampler: monitoring::sample::Sampler,
+    pub(crate) log_limiter: LogLimiter,
+    pub(crate) mask: TraceMask,
     /// The plaintext port and the TLS port.
     bindings: [Mutex<Binding>; 2],
     pub(crate) operator: operator::Operator,
@@ -168,9 +152,9 @@ pub struct ClientPort {
 
 /// The state of one of the two client ports.
 #[derive(Default)]
-struct Binding {
+pub(crate) struct Binding {
     /// The address, unless the port is closed. An empty host means all local addresses.
-    endpoint: Option<Endpoint>,
+    pub(crate) endpoint: Option<Endpoint>,
     accept_task: Option<JoinHandle<()>>,
 }
 
@@ -277,7 +261,7 @@ impl ClientPort {
             request_turns: Turns::new(connection::REQUEST_BYTES_PER_POLL),
             throttle: Mutex::new(throttle),
             rate_limits: limits::rate_limit::RateLimits::new(),
-            sampler: monitoring::usage::Sampler::default(),
+            sampler: monitoring::sample::Sampler::default(),
             log_limiter: LogLimiter::default(),
             operator: operator::Operator::new(),
             mask: TraceMask::default(),
@@ -330,7 +314,7 @@ impl ClientPort {
         }
     }
 
-    fn binding(&self, kind: PortKind) -> MutexGuard<'_, Binding> {
+    pub(crate) fn binding(&self, kind: PortKind) -> MutexGuard<'_, Binding> {
         self.bindings[kind as usize].lock()
     }
 
@@ -586,7 +570,7 @@ impl ClientPort {
     }
 
     /// Returns the number of open connections, including those without a session.
-    fn connection_count(&self) -> u64 {
+    pub(crate) fn connection_count(&self) -> u64 {
         self.socket_count.load(Relaxed)
     }
 
@@ -600,7 +584,7 @@ impl ClientPort {
 }
 
 /// Describes the server's environment, with ZooKeeper's property names.
-fn environment() -> [(&'static str, String); 5] {
+pub(crate) fn environment() -> [(&'static str, String); 5] {
     let host = keepright_platform::system::host_name().unwrap_or("unknown".into());
     let directory = std::env::current_dir().unwrap_or_default();
     [

@@ -4,6 +4,8 @@
 
 use super::memory::{MemoryMonitor, Usage};
 use super::{Event, EventLoop, Io};
+use crate::admin::monitoring::alarms::{AlarmInputs, AlarmLog};
+use crate::admin::monitoring::status::{StartupTimes, Status};
 use crate::clock::Clock;
 use crate::fsync::FsyncMonitor;
 use crate::member_files::MemberFiles;
@@ -11,10 +13,9 @@ use crate::metrics::ProtocolTracker;
 use crate::peer::network::Network;
 use crate::peer::transport::Datagrams;
 use crate::port::auth::audit;
-use crate::port::{
-    Alarm, AlarmInputs, AlarmLog, ClientPort, ConnectionId, OutputBuffer, StartupTimes, Status,
-};
+use crate::port::{ClientPort, ConnectionId, OutputBuffer};
 use crate::traces::WriteTracer;
+use keepright_client::status::Alarm;
 use keepright_security::tls;
 use keepright_service::capacity::MemoryPressure;
 use keepright_service::clock::Time;

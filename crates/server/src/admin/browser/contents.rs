@@ -7,7 +7,8 @@
 //! Spec: `spec/server/monitoring.md`.
 
 use super::Rejection;
-use crate::port::{SessionConnection, Status};
+use crate::admin::monitoring::overview::SessionConnection;
+use crate::admin::monitoring::status::Status;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::StatusCode;

@@ -25,7 +25,7 @@ use std::time::{Duration, SystemTime};
 pub(crate) const AUTH_FAILURE_DELAY: Duration = Duration::from_millis(250);
 
 /// The authentication state of one connection.
-pub(super) struct Authenticator<'a> {
+pub(crate) struct Authenticator<'a> {
     security: &'a Security,
     from: SocketAddr,
     /// The schemes under which the client has an identity.
@@ -68,7 +68,7 @@ impl Sasl<'_> {
 }
 
 /// Creates the state that all Kerberos logins share, if the server uses Kerberos.
-pub(super) fn kerberos_acceptor(security: &Security) -> Option<Acceptor> {
+pub(crate) fn kerberos_acceptor(security: &Security) -> Option<Acceptor> {
     match security.mechanism.as_ref()? {
         Mechanism::Gssapi(settings) => Some(Acceptor::new(settings.clone())),
         Mechanism::DigestMd5(_) => None,
@@ -88,7 +88,7 @@ pub(crate) enum EnsembleMatch {
 
 /// The authenticator's decision about a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Admission {
+pub(crate) enum Admission {
     /// An ordinary request, which goes to the actor.
     Request(Request),
     /// The request named the ensemble that the client expects, which prevents writes to the wrong
@@ -106,7 +106,7 @@ pub(super) enum Admission {
 impl<'a> Authenticator<'a> {
     /// Creates the authenticator of a connection whose TLS certificate established `ids`.
     /// `kerberos` is the result of [`kerberos_acceptor`].
-    pub(super) fn new(
+    pub(crate) fn new(
         security: &'a Security,
         kerberos: Option<&'a Acceptor>,
         from: SocketAddr,
@@ -127,7 +127,7 @@ impl<'a> Authenticator<'a> {
     }
 
     /// Handles the connection's next request.
-    pub(super) fn admit(&mut self, request: Request) -> Admission {
+    pub(crate) fn admit(&mut self, request: Request) -> Admission {
         if let (Request::Auth { scheme, auth }, Some(names)) = (&request, &self.security.ensemble)
             && scheme == "ensemble"
         {

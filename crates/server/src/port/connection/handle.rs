@@ -5,11 +5,11 @@
 //!
 //! Spec: `spec/server/clients.md`.
 
-use crate::port::Stats;
 use crate::port::auth::audit::AuditTrail;
 use crate::port::connection::event_queue::{EventMemory, EventQueue};
 use crate::port::connection::output_queue::OutputQueue;
-use crate::port::monitoring::stats::ConnectionStats;
+use crate::port::stats::ConnectionStats;
+use crate::port::stats::Stats;
 use crate::traces::{CompletedRequest, Traces};
 use keepright_service::requests::view::MAX_RESPONSE_BYTES;
 use keepright_service::{ClientOutput, LongRead};

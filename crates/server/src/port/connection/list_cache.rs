@@ -6,8 +6,8 @@
 //!
 //! Spec: `spec/server/clients.md`.
 
-use crate::port::monitoring::stats::LENGTH_PREFIX_BYTES;
 use crate::port::scheduler::LARGE_RESPONSE_BYTES;
+use crate::port::stats::LENGTH_PREFIX_BYTES;
 use bytes::Bytes;
 use foldhash::HashMap;
 use keepright_service::LongRead;

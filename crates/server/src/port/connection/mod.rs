@@ -23,15 +23,15 @@ use super::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch};
 use super::exchange::InputBatch;
 use super::scheduler::Scheduler;
 use super::{ClientPort, ConnectionId, PortKind};
+use crate::admin::commands::four_letter;
 use crate::port::auth::audit::AuditTrail;
-use crate::port::commands::four_letter;
 use crate::port::connection::frames::Frames;
 use crate::port::connection::handle::{Handle, WriterAction};
 use crate::port::connection::tls_records::RecordPerMessage;
 use crate::port::connection::wrong_protocol::{KeeperHandshake, WrongProtocol};
 use crate::port::limits::rate_limit::{self, Limiter};
 use crate::port::limits::throttle::SessionKind;
-use crate::port::monitoring::stats::{LENGTH_PREFIX_BYTES, PING};
+use crate::port::stats::{LENGTH_PREFIX_BYTES, PING};
 use bytes::{Buf, BytesMut};
 use keepright_security::tls;
 use keepright_service::{ClientInput, LongRead};
@@ -204,7 +204,7 @@ async fn serve_stream(
         .await;
     } else if first == keepright_client::operator::MAGIC {
         let ids = auth_ids.unwrap_or_default();
-        let serve = super::operator::serve(port, from, ids, &mut frames, &mut write);
+        let serve = crate::admin::operator::serve(port, from, ids, &mut frames, &mut write);
         if let Err(error) = Box::pin(serve).await {
             tracing::debug!(client = %from, %error, "connection of an operator lost");
         }

@@ -8,7 +8,7 @@
 //!
 //! Spec: `spec/server/clients.md`.
 
-use crate::port::monitoring::stats::LENGTH_PREFIX_BYTES;
+use crate::port::stats::LENGTH_PREFIX_BYTES;
 use std::io::{self, Write};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

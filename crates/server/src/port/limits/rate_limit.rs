@@ -10,7 +10,7 @@
 //!
 //! Spec: `spec/service/tenants.md`.
 
-use crate::port::monitoring::operation::{operations, request_bytes};
+use crate::port::stats::operation::{operations, request_bytes};
 use keepright_service::ClientInput;
 use keepright_service::tenants::{Limits, Resource, Tenant};
 use keepright_wire::jute::Request;

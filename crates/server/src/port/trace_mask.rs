@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
-use crate::port::monitoring::operation::Operation;
+use crate::port::stats::operation::Operation;
 use keepright_service::ClientInput;
 use keepright_wire::jute::Request;
 use std::net::SocketAddr;

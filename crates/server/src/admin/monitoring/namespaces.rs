@@ -1,8 +1,8 @@
 //! ZooKeeper's metrics per namespace, with a bounded number of labels.
 
-use super::counters::{MAX_NAMESPACES, Usage, namespace};
-use super::frequent::Frequent;
 use crate::metrics::{Metrics, Value};
+use crate::port::stats::frequent::Frequent;
+use crate::port::stats::usage::{MAX_NAMESPACES, Usage, namespace};
 use keepright_wire::znode::Tree;
 use keepright_wire::znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
 use std::collections::BTreeMap;

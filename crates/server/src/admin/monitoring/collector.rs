@@ -4,8 +4,8 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+use crate::admin::monitoring::status::{Status, links};
 use crate::metrics::{Distribution, Metrics, Value, max_files, open_files};
-use crate::port::monitoring::status::{Status, links};
 use crate::port::{ClientPort, VERSION};
 use keepright_client::status::{AlarmKind, Link};
 use keepright_service::quorum::{QuorumStatus, ServerRole};
@@ -26,7 +26,7 @@ pub(crate) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
     }
     add_extensions(&mut metrics, port, status);
     let usage = port.stats.lock().usage.clone();
-    crate::port::monitoring::usage::add_metrics(&mut metrics, &usage, &status.tree);
+    crate::admin::monitoring::namespaces::add_metrics(&mut metrics, &usage, &status.tree);
     metrics
 }
 

@@ -1,8 +1,8 @@
 //! The four-letter command `busy`, which measures the load of sessions and subtrees for one second.
 
-use super::counters::Sample;
+use crate::admin::monitoring::status::Status;
 use crate::port::connection::handle::Handle;
-use crate::port::monitoring::status::Status;
+use crate::port::stats::usage::Sample;
 use crate::port::{ClientPort, ConnectionId};
 use keepright_client::status::top::{Load, MAX_ROWS, Order, Report, Row, SAMPLE_TIME};
 use keepright_wire::znode;

@@ -1,8 +1,14 @@
-//! The counters that requests, responses and transactions update.
+//! Attributes the load of a server to namespaces, subtrees and sessions.
+//!
+//! A *namespace* is a top-level znode with its descendants. The namespaces are always counted,
+//! which costs one lookup in a hash table for each operation. Subtrees and sessions are counted
+//! only while `keepright top` takes a sample.
+//!
+//! Spec: `spec/service/tenants.md`.
 
 use super::frequent::Frequent;
 use crate::metrics::Aggregate;
-use crate::port::monitoring::operation::{operations, request_bytes};
+use crate::port::stats::operation::{operations, request_bytes};
 use foldhash::HashMap;
 use keepright_client::status::top::{Load, MAX_DEPTH};
 use keepright_service::ClientInput;
@@ -13,7 +19,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The maximum number of namespaces that have their own label in a metric.
-pub(super) const MAX_NAMESPACES: usize = 100;
+pub(crate) const MAX_NAMESPACES: usize = 100;
 /// The maximum number of subtrees in a sample.
 const MAX_SUBTREES: usize = 2000;
 /// Longer paths are truncated.
@@ -25,22 +31,22 @@ const STAT_BYTES: usize = 68;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
     /// The sizes of the successful reads in each namespace.
-    pub(super) reads: Frequent<Aggregate, MAX_NAMESPACES>,
+    pub(crate) reads: Frequent<Aggregate, MAX_NAMESPACES>,
     /// The sizes of the applied writes in each namespace.
-    pub(super) writes: Frequent<Aggregate, MAX_NAMESPACES>,
+    pub(crate) writes: Frequent<Aggregate, MAX_NAMESPACES>,
     /// The requests that a quota or a limit has refused in each namespace.
-    pub(super) rejections: Frequent<u64, MAX_NAMESPACES>,
+    pub(crate) rejections: Frequent<u64, MAX_NAMESPACES>,
     /// The number of times that a rate limit has paused a connection.
-    pub(super) pauses: u64,
+    pub(crate) pauses: u64,
     /// The sample that is being taken.
-    pub(super) sample: Option<Box<Sample>>,
+    pub(crate) sample: Option<Box<Sample>>,
 }
 
 /// The operations that have completed since the start of a sample.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sample {
-    pub(super) sessions: HashMap<SessionId, Load>,
-    pub(super) subtrees: Frequent<Load, MAX_SUBTREES>,
+pub(crate) struct Sample {
+    pub(crate) sessions: HashMap<SessionId, Load>,
+    pub(crate) subtrees: Frequent<Load, MAX_SUBTREES>,
 }
 
 impl Usage {
@@ -209,7 +215,7 @@ fn result_of(reply: &Reply, index: usize) -> Result<Option<usize>, ErrorCode> {
 }
 
 /// Returns the name of the top-level znode of a path. The root has none.
-pub(super) fn namespace(path: &str) -> Option<&str> {
+pub(crate) fn namespace(path: &str) -> Option<&str> {
     prefix(path, 1)
         .strip_prefix('/')
         .filter(|it| !it.is_empty())

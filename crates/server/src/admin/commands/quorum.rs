@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+use crate::admin::monitoring::status::links;
 use crate::peer::status::PeerStatus;
-use crate::port::monitoring::status::links;
 use keepright_service::quorum::{QuorumStatus, ServerRole};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
@@ -215,7 +215,7 @@ Link to server 3: down; ";
             quor(&quorum, &[(two, up), (three, down)].into()),
             format!("{expected}{}\n", Problem::NoPackets)
         );
-        let alarms = crate::port::monitoring::alarms::of_replica(&QuorumStatus {
+        let alarms = crate::admin::monitoring::alarms::of_replica(&QuorumStatus {
             accepted_epoch: Epoch(2_000_000_000),
             ..quorum
         });

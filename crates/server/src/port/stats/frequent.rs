@@ -9,13 +9,13 @@ use foldhash::HashMap;
 
 /// The values of the frequent keys.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Frequent<T, const CAPACITY: usize> {
+pub(crate) struct Frequent<T, const CAPACITY: usize> {
     entries: Vec<Entry<T>>,
     indexes: HashMap<String, usize>,
     /// The entry that has last lost a point.
     hand: usize,
     /// The value of all keys that had no entry when they occurred.
-    pub(super) other: T,
+    pub(crate) other: T,
 }
 
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ struct Entry<T> {
 
 impl<T: Default, const CAPACITY: usize> Frequent<T, CAPACITY> {
     /// Counts an occurrence of `key`, and returns the value to update.
-    pub(super) fn touch(&mut self, key: &str) -> &mut T {
+    pub(crate) fn touch(&mut self, key: &str) -> &mut T {
         let Some(index) = self.indexes.get(key).copied().or_else(|| self.insert(key)) else {
             return &mut self.other;
         };
@@ -60,7 +60,7 @@ impl<T: Default, const CAPACITY: usize> Frequent<T, CAPACITY> {
         Some(index)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
         self.entries.iter().map(|it| (it.key.as_str(), &it.value))
     }
 }

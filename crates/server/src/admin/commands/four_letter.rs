@@ -7,12 +7,12 @@
 //!
 //! Departs from ZooKeeper: D24 and D53 in `spec/deviations.toml`.
 
+use crate::admin::commands::listings::{elapsed_ms, off_loop};
+use crate::admin::commands::quorum::quor;
+use crate::admin::monitoring::collector::collect_metrics;
+use crate::admin::monitoring::status::Status;
 use crate::config::{LISTING_COMMANDS, all_commands};
-use crate::port::commands::listings::{elapsed_ms, off_loop};
-use crate::port::commands::quorum::quor;
 use crate::port::connection::handle::Handle;
-use crate::port::monitoring::collector::collect_metrics;
-use crate::port::monitoring::status::Status;
 use crate::port::{ClientPort, ConnectionId, NOT_SERVING, VERSION, environment};
 use keepright_wire::members;
 

@@ -1,9 +1,9 @@
 //! Remembers the clients that have sent writes, because a transaction names only its session.
 
+use crate::admin::monitoring::sample::identity;
 use crate::config::Security;
 use crate::port::ClientPort;
 use crate::port::connection::handle::Handle;
-use crate::port::monitoring::usage::identity;
 use keepright_client::operator::Writer;
 use keepright_wire::znode::{AuthId, Identities};
 use parking_lot::Mutex;

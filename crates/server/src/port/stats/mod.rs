@@ -4,10 +4,14 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+pub(crate) mod frequent;
+pub(crate) mod operation;
+pub(crate) mod usage;
+
 use crate::metrics::{Aggregate, Distribution, Sizes};
 use crate::port::auth::EnsembleMatch;
-use crate::port::monitoring::operation::{Kind, Operation};
-use crate::port::monitoring::usage::{ConnectionUsage, Usage};
+use crate::port::stats::operation::{Kind, Operation};
+use crate::port::stats::usage::{ConnectionUsage, Usage};
 use keepright_service::watches::{Event, Events};
 use keepright_types::Zxid;
 use keepright_wire::jute::{EventType, Reply};

@@ -5,7 +5,7 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
-use crate::port::commands::watch_listing::WatchListing;
+use crate::admin::commands::watch_listing::WatchListing;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 use std::time::Instant;

@@ -12,9 +12,9 @@ mod writers;
 pub(crate) use history::catch_up;
 pub(crate) use output::{Parts, spawn_writer};
 
-use super::ClientPort;
-use super::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch, audit};
-use super::connection::frames::Frames;
+use crate::port::ClientPort;
+use crate::port::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch, audit};
+use crate::port::connection::frames::Frames;
 use crate::runtime::control::{Control, Controls};
 use keepright_client::operator::{Command, Failure, FailureKind, Greeting, frame};
 use keepright_storage::Layout;
@@ -45,11 +45,11 @@ pub(crate) struct Operator {
     /// Has one permit, so that backups cannot occupy the disk and all blocking threads.
     backup: Arc<Semaphore>,
     last_backup: Mutex<Option<Instant>>,
-    pub(super) writers: writers::Writers,
+    pub(crate) writers: writers::Writers,
 }
 
 impl Operator {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             controls: OnceLock::new(),
             readers: Arc::new(Semaphore::new(history::MAX_READERS)),
@@ -61,7 +61,7 @@ impl Operator {
 }
 
 /// Serves a connection that starts with the magic bytes. `ids` are the identities of its certificate.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     port: &ClientPort,
     from: SocketAddr,
     mut ids: Vec<AuthId>,

@@ -8,12 +8,12 @@
 //!
 //! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
 
+use crate::admin::commands::listings::{Fields, elapsed_ms, off_loop};
+use crate::admin::commands::watch_listing::WatchListing;
+use crate::admin::monitoring::collector::collect_metrics;
+use crate::admin::monitoring::status::Status;
 use crate::metrics::Sizes;
-use crate::port::commands::listings::{Fields, elapsed_ms, off_loop};
-use crate::port::commands::watch_listing::WatchListing;
 use crate::port::connection::handle::Handle;
-use crate::port::monitoring::collector::collect_metrics;
-use crate::port::monitoring::status::Status;
 use crate::port::{ClientPort, NOT_SERVING, VERSION, environment};
 use keepright_service::quorum::ServerRole;
 use keepright_service::stats::Mode;

@@ -2,10 +2,11 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+use super::status::Status;
+use crate::admin::monitoring::alarms::duration;
+use crate::admin::monitoring::status::links;
 use crate::metrics::Distribution;
-use crate::port::monitoring::alarms::duration;
-use crate::port::monitoring::status::links;
-use crate::port::{ClientPort, Status, VERSION};
+use crate::port::{ClientPort, VERSION};
 use keepright_client::status::{Member, Role, ServerStatus};
 use keepright_service::quorum::ServerRole;
 use keepright_service::stats::Mode;

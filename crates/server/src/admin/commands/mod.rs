@@ -4,5 +4,4 @@ pub(crate) mod admin_commands;
 pub(crate) mod four_letter;
 pub(crate) mod listings;
 pub(crate) mod quorum;
-pub(crate) mod trace_mask;
 pub(crate) mod watch_listing;
