@@ -8,7 +8,7 @@
 //!   same server on a thread of a test process.
 //!
 //! The event loop serves clients through [`port`], other servers through [`peer`], and operators
-//! through [`admin`]. [`config`] reads ZooKeeper's configuration file.
+//! through `admin`. [`config`] reads ZooKeeper's configuration file.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -24,7 +24,7 @@ macro_rules! warn_limited {
     };
 }
 
-pub mod admin;
+mod admin;
 pub mod clock;
 pub mod config;
 pub mod config_check;

@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/server/server.md`.
 
-use crate::admin;
 use crate::admin::monitoring::alarms::AlarmLog;
+use crate::admin::{self, Admin};
 use crate::clock::Clock;
 use crate::config::{Config, ConfigFile};
 use crate::error::RunError;
@@ -18,7 +18,8 @@ use crate::peer::link_layer::LinkLayer;
 use crate::peer::network::Network;
 use crate::platform::{SignalAction, Signals};
 use crate::port::auth::{audit, owner};
-use crate::port::{ClientPort, Listener, OutputBuffer, Threads};
+use crate::port::limits::descriptors;
+use crate::port::{ClientPort, Clients, Listener, Threads};
 use crate::recovery::{Examined, examine};
 use crate::runtime::control::{Control, Controls};
 use crate::runtime::driver::{self, TimedLogEvent};
@@ -97,7 +98,7 @@ async fn serve(
     let queue = (sender.clone(), events);
     let max_wait = config.shutdown_wait;
     let mut running = start(config, examined, None, journal.as_deref(), traces, queue).await?;
-    spawn_local(systemd::notify_periodically(Arc::clone(&running.port)));
+    spawn_local(systemd::notify_periodically(Arc::clone(&running.admin)));
     loop {
         tokio::select! {
             ended = running.join() => return ended,
@@ -122,7 +123,7 @@ fn current_tree(controls: Controls) -> keepright_storage::CurrentTree {
 
 /// A server whose event loop runs on the current `LocalSet`.
 pub(crate) struct Running {
-    port: Arc<ClientPort>,
+    admin: Arc<Admin>,
     loop_task: JoinHandle<Result<(), RunError>>,
     _threads: Threads,
 }
@@ -159,13 +160,15 @@ pub(crate) async fn start(
     setup::fit_to_memory(&mut config, memory_bytes);
     let is_embedded = sockets.is_some();
     config.security.owner_password = examined.has_files().then(owner::generate).transpose()?;
-    // A journal must record every request before its response is sent, so no read may bypass the
-    // actor.
-    let has_views = journal.is_none();
+    if journal.is_some() {
+        // With a journal, no read bypasses the actor, so further threads would gain nothing.
+        config.throttling.threads = 0;
+    }
     // Binding must precede all writes to the data directory: a server that holds a port may still
     // use it.
-    let bound = bind(&config, &examined, sockets, has_views, &traces, &queue).await?;
+    let bound = bind(&config, &examined, sockets, &traces, &queue).await?;
     let port = bound.port;
+    let admin = bound.admin;
 
     let moves = examined.moves();
     let controls = queue.clone();
@@ -196,10 +199,9 @@ pub(crate) async fn start(
         client_ports: client_ports.cloned().unwrap_or_default(),
         files: recovered.files,
         port: Arc::clone(&port),
+        admin: Arc::clone(&admin),
         on_client_port: bound.on_client_port,
         admin_tls: bound.admin_tls.clone(),
-        output: OutputBuffer::default(),
-        has_views,
         log,
         clock,
         flushes: FsyncMonitor::new(config.slow_fsync_threshold),
@@ -207,7 +209,6 @@ pub(crate) async fn start(
         writes: traces.map(WriteTracer::new),
         start: recovered.times,
         audited: config.audit.then_some(storage.history.last_zxid()),
-        counted: storage.history.last_zxid(),
         applied: Zxid::ZERO,
         has_queued_small_save: false,
         alarm_log: AlarmLog::default(),
@@ -216,26 +217,25 @@ pub(crate) async fn start(
         is_embedded,
     };
     let seed = random_u64()?;
-    let mut server = EventLoop::start(replica, journal, storage, bound.link_layer, seed, machine);
+    let clients = Arc::clone(&admin.clients);
+    let link_layer = bound.link_layer;
+    let mut server = EventLoop::start(
+        replica, journal, storage, link_layer, clients, seed, machine,
+    );
     server.set_recovered_state(recovered.end);
     server.step(Input::Resources(resources));
 
-    port.operator.controls.get_or_init(|| queue);
     port.watch_certificates();
     for listener in bound.listeners {
         port.open(listener);
     }
     // This runs in its own task, because resolving the host name may be slow.
-    spawn_local(admin::open(
-        Arc::clone(&port),
-        config.monitoring.clone(),
-        bound.admin_tls,
-    ));
+    spawn_local(admin::open(Arc::clone(&admin), bound.admin_tls));
     // The loop runs as a task, like the connections. Otherwise Tokio would poll the operating
     // system at every switch from a connection to the loop.
     let loop_task = spawn_local(run_loop(config, server, log_events, events));
     Ok(Running {
-        port,
+        admin,
         loop_task,
         _threads: bound.threads,
     })
@@ -246,6 +246,7 @@ struct Bound {
     link_layer: LinkLayer,
     network: Arc<Network>,
     port: Arc<ClientPort>,
+    admin: Arc<Admin>,
     admin_tls: admin::Acceptors,
     listeners: Vec<Listener>,
     on_client_port: Option<Box<dyn Fn(u16) + Send>>,
@@ -257,7 +258,6 @@ async fn bind(
     config: &Config,
     examined: &Examined,
     sockets: Option<Sockets>,
-    has_views: bool,
     traces: &Option<Arc<Traces>>,
     queue: &Controls,
 ) -> Result<Bound, RunError> {
@@ -272,16 +272,11 @@ async fn bind(
     let own = examined.own_address(config);
     let network = Network::open(config, own.as_ref(), peer_socket, &link_layer).await?;
 
-    let (status_sender, mut status_requests) = mpsc::unbounded_channel();
-    let queue = queue.clone();
-    spawn_local(async move {
-        while let Some(request) = status_requests.recv().await
-            && queue.send(Control::Status(request)).is_ok()
-        {}
-    });
-    let count = config.throttling.threads;
-    let (threads, dispatcher) = Threads::start(if has_views { count } else { 0 })?;
-    let port = ClientPort::new(config.clone(), status_sender, traces.clone(), dispatcher)?;
+    let max_sockets = descriptors::for_clients();
+    let clients = Clients::new(config.clone(), max_sockets, traces.clone(), Instant::now());
+    let admin = Admin::new(clients, queue.clone());
+    let (threads, dispatcher) = Threads::start(config.throttling.threads)?;
+    let port = ClientPort::new(&admin, dispatcher)?;
     let client_socket = client_socket.map(Listener::plaintext).transpose()?;
     Ok(Bound {
         link_layer,
@@ -289,6 +284,7 @@ async fn bind(
         admin_tls: admin::Acceptors::load(&config.monitoring)?,
         listeners: port.bind(client_socket).await?,
         port,
+        admin,
         on_client_port,
         threads,
     })

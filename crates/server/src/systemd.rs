@@ -6,7 +6,7 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
-use crate::port::ClientPort;
+use crate::admin::Admin;
 use std::env;
 use std::io;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const SOCKET_VAR: &str = "NOTIFY_SOCKET";
 const WATCHDOG_VAR: &str = "WATCHDOG_USEC";
 
 /// Sends notifications until the server stops. Returns immediately if `NOTIFY_SOCKET` is not set.
-pub async fn notify_periodically(port: Arc<ClientPort>) {
+pub async fn notify_periodically(admin: Arc<Admin>) {
     if env::var_os(SOCKET_VAR).is_none() {
         return;
     }
@@ -39,7 +39,7 @@ pub async fn notify_periodically(port: Arc<ClientPort>) {
     let mut reported_role = "";
     let mut was_failing = false;
     // Each response from the event loop shows that it is alive.
-    while let Some((is_ready, role)) = port.readiness().await {
+    while let Some((is_ready, role)) = admin.readiness().await {
         let mut message = "WATCHDOG=1\n".to_owned();
         if is_ready && !was_ready {
             message += "READY=1\n";

@@ -26,20 +26,23 @@ pub enum Feature {
     Limited,
     /// The operator ends the sessions of clients.
     Tenants,
+    /// Whole servers have small limits and unusual options. Bare replicas always have them.
+    Tuned,
 }
 
 pub type Features = VecSet<Feature>;
 
 impl Feature {
-    /// All features. Each is drawn for one plan in the given number.
-    pub const RARITIES: [(Self, u64); 7] = [
-        (Self::Servers, 8),
-        (Self::Sites, 3),
-        (Self::Drift, 4),
-        (Self::Applications, 2),
-        (Self::Limited, 8),
-        (Self::Tenants, 8),
+    /// All features, each with the percentage of the plans that have it.
+    pub const SHARES: [(Self, u64); 8] = [
+        (Self::Servers, 75),
+        (Self::Sites, 33),
+        (Self::Drift, 25),
+        (Self::Applications, 50),
+        (Self::Limited, 12),
+        (Self::Tenants, 12),
         (Self::Growth, 10),
+        (Self::Tuned, 30),
     ];
 }
 
@@ -91,7 +94,7 @@ impl FromStr for Part {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
-        let features = Feature::RARITIES.map(|(it, _)| (it.to_string(), Self::Feature(it)));
+        let features = Feature::SHARES.map(|(it, _)| (it.to_string(), Self::Feature(it)));
         let faults = KINDS
             .into_iter()
             .chain(CLIENT_KINDS)
@@ -106,7 +109,7 @@ impl FromStr for Part {
 #[derive(Args, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Selection {
     /// Give every plan these features (servers, sites, drift, applications, limited,
-    /// tenants, growth), and prefer these kinds of faults (such as HungDisk)
+    /// tenants, growth, tuned), and prefer these kinds of faults (such as HungDisk)
     #[arg(
         long,
         value_name = "NAMES",
@@ -134,8 +137,8 @@ impl Selection {
     /// Draws each feature independently.
     pub fn draw_features(&self, rng: &mut Rng) -> Features {
         let mut features = self.required();
-        for (feature, rarity) in Feature::RARITIES {
-            if rng.one_in(rarity) && self.allows(feature) {
+        for (feature, percent) in Feature::SHARES {
+            if rng.below(100) < percent && self.allows(feature) {
                 features.insert(feature);
             }
         }

@@ -59,6 +59,9 @@ impl Plan {
         }
         if self.has(Feature::Servers) {
             setup.draw_servers(self.seed);
+            if !self.has(Feature::Tuned) {
+                setup.use_defaults();
+            }
         }
         if self.has(Feature::Sites) {
             setup.spread(self.seed);
@@ -76,7 +79,7 @@ impl Plan {
         let features = selection.draw_features(&mut rng);
         let possible = kinds(&features);
         let mut kinds = Vec::from_iter((0..count).map(|_| rng.pick(&possible)));
-        // Runs of whole servers are few, and only they can have these faults.
+        // Only whole servers can have these faults.
         let special = Vec::from_iter(possible.into_iter().filter(|it| needs_servers(*it)));
         kinds.extend((0..special.len().min(2)).map(|_| rng.pick(&special)));
         kinds.extend(selection.preferred().flat_map(|it| vec![it; 1 + count / 2]));

@@ -1,7 +1,7 @@
 //! Draws the machines, the memberships and the settings of a run.
 //!
-//! Each server starts from the production configuration. A run then makes some limits small, so
-//! that a few transactions reach the code beyond them.
+//! Each server starts from the production configuration. Some runs then change options and make
+//! limits small, so that a few transactions reach the code beyond them.
 
 use crate::server::directory::Directory;
 use crate::sites::Sites;
@@ -60,6 +60,8 @@ pub type Adjust = fn(&mut keepright_zab::Config, &mut keepright_service::Config)
 /// The choices that concern only whole servers.
 #[derive(Clone, Debug, Default)]
 pub struct ServerSetup {
+    /// The value of `clientThreads`.
+    pub client_threads: usize,
     pub has_key: bool,
     pub is_behind_nat: bool,
     /// Whether `dataLogDir` differs from `dataDir`.
@@ -158,8 +160,15 @@ impl Setup {
             has_large_values: rng.one_in(3),
             failure_timeout_ms: None,
             encoding: Duration::from_millis(rng.pick(&[0, 0, 20])),
-            retains_history: rng.clone().one_in(2),
+            retains_history: rng.one_in(2),
+            client_threads: rng.pick(&[0, 2, 2, 2]),
         };
+    }
+
+    /// Gives every server the limits and the options that it has by default.
+    pub fn use_defaults(&mut self) {
+        self.adjust = Some(|_, _| ());
+        self.local_sessions = false;
     }
 
     pub fn for_script(script: &Settings, seed: u64) -> Self {

@@ -60,7 +60,7 @@ pub enum FromClient {
 }
 
 impl FromClient {
-    /// Decodes the messages and accepts their credentials, as the client port does.
+    /// Decodes the messages for a bare replica, which has no client port.
     pub fn decode(self) -> Vec<ClientInput> {
         let decode = |message: &Vec<u8>| {
             let decoded = jute::decode_request_in(jute::Dialect::Keeper, &message[4..]);

@@ -34,6 +34,7 @@ witnesses! {
     Election: "elected leaders",
     Snapshot: "transferred snapshots",
     RetainedLog: "logs retained for a learner",
+    ParallelRead: "reads that bypassed the event loop",
     Gap: "messages after a gap",
     Duplicate: "duplicate messages",
     StaleEpoch: "messages of another epoch",

@@ -1,15 +1,12 @@
 //! Fuzz targets for client input: message framing and requests.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target};
+use bytes::BufMut;
 use keepright_server::port::connection::frames::Frames;
 use keepright_wire::jute;
 use keepright_wire::jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
 use keepright_wire::znode;
 use keepright_wire::znode::acl;
-use std::io;
-use std::pin::{Pin, pin};
-use std::task::{Context, Poll, Waker};
-use tokio::io::{AsyncRead, ReadBuf};
 
 /// Decodes a connect request or a request, without its length prefix. A decoded value must survive
 /// encoding and decoding.
@@ -142,47 +139,22 @@ pub const FRAMES: Target = Target {
             return;
         };
         let part = usize::from(*part) + 1;
-        let mut frames = Frames::new(Stream { rest, part });
-        while let Ok(length) = now(frames.peek()) {
-            let length = u32::from_be_bytes(length) as usize;
-            let message = now(frames.take(length));
-            let expected = rest[4..].split_at_checked(length);
-            assert_eq!(
-                message.ok().as_deref(),
-                expected.map(|(message, _)| message)
-            );
-            let Some((_, after)) = expected else { return };
-            rest = after;
+        let mut frames = Frames::default();
+        for segment in rest.chunks(part) {
+            frames.space(false).put_slice(segment);
+            frames.on_read(segment.len());
+            while let Some(length) = frames.peek().map(|it| u32::from_be_bytes(it) as usize)
+                && let Some(message) = frames.take(length)
+            {
+                let (expected, after) = rest[4..].split_at(length);
+                assert_eq!(message, expected);
+                rest = after;
+            }
         }
-        assert!(rest.len() < 4);
+        let first = rest.split_first_chunk();
+        assert!(
+            first.is_none_or(|(length, body)| body.len() < u32::from_be_bytes(*length) as usize)
+        );
     },
     memory_limit: (BASE_BYTES, BYTES_PER_INPUT_BYTE),
 };
-
-/// A stream that is always ready, and returns at most `part` bytes per read.
-struct Stream<'a> {
-    rest: &'a [u8],
-    part: usize,
-}
-
-impl AsyncRead for Stream<'_> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let length = self.part.min(self.rest.len()).min(buffer.remaining());
-        let (part, rest) = self.rest.split_at(length);
-        buffer.put_slice(part);
-        self.rest = rest;
-        Poll::Ready(Ok(()))
-    }
-}
-
-/// Returns the result of a future that is immediately ready.
-fn now<T>(function: impl Future<Output = T>) -> T {
-    match pin!(function).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(result) => result,
-        Poll::Pending => unreachable!("the stream is always ready"),
-    }
-}

@@ -2,8 +2,8 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+use crate::admin::Admin;
 use crate::config::Config;
-use crate::port::ClientPort;
 use crate::port::auth::{AUTH_FAILURE_DELAY, audit};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::http::uri::Authority;
@@ -55,15 +55,17 @@ pub(super) fn is_own_host(config: &Config, headers: &HeaderMap) -> bool {
 /// Unlike in ZooKeeper, the ACL of the root grants nothing (D54). It does not cover the znodes
 /// below it, so it must not decide who reads them.
 pub(super) async fn authorize(
-    port: &ClientPort,
+    admin: &Admin,
     headers: &HeaderMap,
     requester: Requester,
     operation: &str,
 ) -> Result<(), Rejection> {
-    let user = superuser(port, headers, requester);
+    let user = superuser(admin, headers, requester);
     let client = requester.address;
     match &user {
-        _ if port.config().audit => audit::on_command(client, user.as_deref().ok(), operation, "/"),
+        _ if admin.config().audit => {
+            audit::on_command(client, user.as_deref().ok(), operation, "/")
+        }
         Ok(user) => tracing::info!(%client, user, operation, "accepted an operator's command"),
         Err((_, reason)) => tracing::debug!(%client, reason, "rejected an operator's command"),
     }
@@ -76,13 +78,13 @@ pub(super) async fn authorize(
 /// Returns the superuser's name. The credentials must not be weaker than those that the client
 /// port requires.
 fn superuser(
-    port: &ClientPort,
+    admin: &Admin,
     headers: &HeaderMap,
     requester: Requester,
 ) -> Result<String, Rejection> {
     let forbid = |reason: &str| Err((StatusCode::FORBIDDEN, reason.to_owned()));
-    let security = &port.config().security;
-    if port.config().client_port.is_none() && !requester.uses_tls {
+    let security = &admin.config().security;
+    if admin.config().client_port.is_none() && !requester.uses_tls {
         return forbid("this server requires TLS from clients; set admin.forceHttps=true");
     }
     let header = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes);

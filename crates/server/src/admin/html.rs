@@ -2,7 +2,7 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
-use super::{Response, page};
+use super::response::{Response, page};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::StatusCode;

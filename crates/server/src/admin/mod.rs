@@ -1,16 +1,15 @@
-//! The HTTP servers for monitoring: the AdminServer and the Prometheus endpoint.
+//! The interfaces for operators: four-letter commands, HTTP, and the commands of a superuser.
 //!
-//! They change no znode. They run on the event loop's thread and request its status as four-letter
-//! commands do. Their connections are limited in number and duration, and a failure to bind their
-//! ports does not affect clients.
+//! They request the status of the event loop, and read the counters of the [`Clients`].
 //!
-//! Spec: `spec/server/monitoring.md`.
+//! Spec: `spec/server/monitoring.md` and `spec/server/operator.md`.
 
 mod authorization;
 mod browser;
 pub(crate) mod commands;
 mod connections;
 mod html;
+mod http;
 pub(crate) mod monitoring;
 pub(crate) mod operator;
 mod pages;
@@ -21,211 +20,102 @@ mod snapshot;
 mod status_page;
 mod template;
 
-use crate::config::{HttpAddress, Monitoring};
-use crate::port::{ClientPort, listen};
-use authorization::Requester;
-use connections::{Connections, Lease};
-use http_body_util::{Either, Full};
-use hyper::body::{Bytes, Incoming};
-use hyper::header::{ALLOW, HeaderValue};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use keepright_security::tls;
-use keepright_security::tls::{ReloadingAcceptor, TlsError};
-use pages::Pages;
-use response::{Response, page, text};
-use status_page::StatusPage;
-use std::convert::Infallible;
-use std::rc::Rc;
+pub(crate) use http::{Acceptors, open};
+
+use crate::config::Config;
+use crate::port::Clients;
+use crate::port::connection::handle::Handle;
+use crate::runtime::control::{Control, Controls};
+use keepright_service::stats::Mode;
+use monitoring::sample::Sampler;
+use monitoring::status::Status;
+use operator::Operator;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::sleep;
+use std::time::Instant;
 
-/// The timeout for reading the request headers.
-const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The version string. It starts with a ZooKeeper version, because scripts and clients parse it.
+const VERSION: &str = concat!(
+    "3.9.5-keepright-",
+    env!("CARGO_PKG_VERSION"),
+    ", built on ",
+    env!("KEEPRIGHT_BUILT")
+);
 
-/// One HTTP server.
-struct Site {
-    port: Arc<ClientPort>,
-    pages: Pages,
-    /// The TLS acceptor, if TLS is configured.
-    tls: Option<Arc<ReloadingAcceptor>>,
+/// ZooKeeper's response to a command that needs a server that serves clients.
+const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
+
+/// The state that the interfaces of one server share.
+pub(crate) struct Admin {
+    pub(crate) clients: Arc<Clients>,
+    /// The queue of the event loop.
+    controls: Controls,
+    created_at: Instant,
+    sampler: Sampler,
+    operator: Operator,
 }
 
-/// The TLS acceptors of the HTTP servers that use TLS.
-#[derive(Clone)]
-pub struct Acceptors {
-    admin: Option<Arc<ReloadingAcceptor>>,
-    metrics: Option<Arc<ReloadingAcceptor>>,
-}
-
-impl Acceptors {
-    /// Loads the key stores.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be used.
-    pub fn load(monitoring: &Monitoring) -> Result<Self, TlsError> {
-        let admin = monitoring.admin.as_ref().and_then(|it| it.tls.as_ref());
-        let metrics = monitoring.metrics.iter().find_map(|it| it.tls.as_ref());
-        Ok(Self {
-            admin: admin.map(ReloadingAcceptor::new).transpose()?,
-            metrics: metrics.map(ReloadingAcceptor::new).transpose()?,
+impl Admin {
+    pub(crate) fn new(clients: Arc<Clients>, controls: Controls) -> Arc<Self> {
+        Arc::new(Self {
+            clients,
+            controls,
+            created_at: Instant::now(),
+            sampler: Sampler::default(),
+            operator: Operator::new(),
         })
     }
 
-    /// Iterates over the acceptors.
-    pub fn iter(&self) -> impl Iterator<Item = &Arc<ReloadingAcceptor>> {
-        self.admin.iter().chain(&self.metrics)
+    /// Returns whether a rolling restart may continue with the next server, and the name of the
+    /// server's mode. A restart may continue if this server serves clients, possibly in read-only
+    /// mode, and its disk is not stalled. Returns `None` during shutdown.
+    pub async fn readiness(&self) -> Option<(bool, &'static str)> {
+        let status = self.status().await?;
+        let mode = status.stats.mode;
+        let is_ready = mode != Mode::Looking
+            && status.quorum.disk_health != keepright_zab::DiskHealth::Stalled;
+        Some((is_ready, mode.name()))
+    }
+
+    /// Returns the configuration of the server.
+    pub fn config(&self) -> &Config {
+        &self.clients.config
+    }
+
+    /// Returns the metrics in Prometheus's text format, including process metrics if `with_process`
+    /// is set. Returns `None` during shutdown.
+    pub async fn metrics(&self, with_process: bool) -> Option<String> {
+        let mut metrics = monitoring::collector::collect_metrics(self, &self.status().await?);
+        if with_process {
+            metrics.add_process();
+        }
+        Some(metrics.prometheus())
+    }
+
+    /// Requests the server's status from the event loop. Returns `None` during shutdown.
+    pub(crate) async fn status(&self) -> Option<Status> {
+        self.control(Control::Status).await
+    }
+
+    /// Records that a connection with a session is about to close.
+    pub(crate) fn on_closed(&self, handle: &Handle) {
+        (self.operator.writers).on_closed(handle, &self.config().security);
+    }
+
+    /// Returns the number of open connections, including those without a session.
+    fn connection_count(&self) -> u64 {
+        self.clients.sockets.lock().count()
     }
 }
 
-/// Starts the configured HTTP servers. A server that cannot bind its port is logged and skipped.
-/// Must be called within a `LocalSet`.
-pub async fn open(port: Arc<ClientPort>, monitoring: Monitoring, acceptors: Acceptors) {
-    acceptors.iter().for_each(ReloadingAcceptor::watch_files);
-    if let Some(admin) = monitoring.admin {
-        let tls = acceptors.admin;
-        let address = admin.address.clone();
-        let protocol = admin.protocol();
-        let pages = Pages::Admin(Box::new(admin), StatusPage::start(&port));
-        let port = Arc::clone(&port);
-        let site = Site { port, pages, tls };
-        site.start("AdminServer", protocol, &address).await;
-    }
-    for metrics in monitoring.metrics {
-        let address = metrics.address.clone();
-        let protocol = metrics.protocol();
-        let tls = acceptors.metrics.clone().filter(|_| metrics.tls.is_some());
-        let pages = Pages::Metrics(Box::new(metrics));
-        let port = Arc::clone(&port);
-        let site = Site { port, pages, tls };
-        site.start("Prometheus", protocol, &address).await;
-    }
-}
-
-impl Site {
-    /// Binds `address` and accepts connections in the background. `server` and `protocol` describe
-    /// the site in the log.
-    async fn start(self, server: &str, protocol: &str, address: &HttpAddress) {
-        let HttpAddress { port, key, .. } = address;
-        match listen(*port, address.host.as_deref()).await {
-            Ok(listener) => {
-                let port = listener.local_addr().map_or(*port, |bound| bound.port());
-                tracing::info!(%server, ?protocol, port, "started HTTP server");
-                tokio::task::spawn_local(Rc::new(self).accept(listener));
-            }
-            Err(error) if address.is_explicit => {
-                tracing::warn!(%server, port, %error, %key, "cannot start HTTP server; configure another port");
-            }
-            // The operator did not ask for this port, and another server on this machine probably
-            // has it.
-            Err(error) => {
-                tracing::info!(%server, port, %error, %key, "cannot start HTTP server: the default port is in use");
-            }
-        }
-    }
-
-    async fn accept(self: Rc<Self>, listener: TcpListener) {
-        let mut connections = Connections::default();
-        loop {
-            let stream = match listener.accept().await {
-                Ok((stream, _)) => stream,
-                Err(error) => {
-                    tracing::debug!(%error, "cannot accept an HTTP connection");
-                    sleep(Duration::from_millis(100)).await;
-                    continue;
-                }
-            };
-            let site = Rc::clone(&self);
-            let serve = |lease| async move { site.serve_connection(stream, &lease).await };
-            connections.add(serve).await;
-        }
-    }
-
-    /// Serves one connection, with TLS if it is configured.
-    async fn serve_connection(&self, stream: TcpStream, lease: &Lease) {
-        let Ok(address) = stream.peer_addr().map(|peer| peer.ip().to_canonical()) else {
-            return;
-        };
-        let requester = |uses_tls| Requester { address, uses_tls };
-        let Some(acceptor) = &self.tls else {
-            return self.serve(stream, requester(false), lease).await;
-        };
-        let mut first = [0];
-        match stream.peek(&mut first).await {
-            Ok(1) if first == [tls::HANDSHAKE] => match acceptor.tls().accept(stream).await {
-                Ok(stream) => self.serve(stream, requester(true), lease).await,
-                Err(error) => tracing::debug!(%error, "HTTPS handshake failed"),
-            },
-            Ok(1) if matches!(&self.pages, Pages::Admin(admin, _) if admin.allow_plaintext) => {
-                self.port.on_plaintext_admin();
-                self.serve(stream, requester(false), lease).await;
-            }
-            Ok(1) if matches!(&self.pages, Pages::Metrics(metrics) if metrics.allow_plaintext) => {
-                self.serve(stream, requester(false), lease).await;
-            }
-            _ => {}
-        }
-    }
-
-    /// Serves a single HTTP request on an established stream.
-    async fn serve(
-        &self,
-        stream: impl AsyncRead + AsyncWrite + Unpin,
-        requester: Requester,
-        lease: &Lease,
-    ) {
-        let service = service_fn(async |request| {
-            Ok::<_, Infallible>(self.route(request, requester, lease).await)
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .header_read_timeout(HEADER_TIMEOUT)
-            .keep_alive(false)
-            .serve_connection(TokioIo::new(stream), service);
-        if let Err(error) = connection.await {
-            tracing::debug!(%error, "HTTP connection failed");
-        }
-    }
-
-    async fn route(
-        &self,
-        request: Request<Incoming>,
-        requester: Requester,
-        lease: &Lease,
-    ) -> hyper::Response<Either<Full<Bytes>, snapshot::Download>> {
-        if let Pages::Admin(admin, _) = &self.pages
-            && shed::is_requested(&request, &admin.commands)
-        {
-            return shed::post(&self.port, request, requester)
-                .await
-                .map(Either::Left);
-        }
-        lease.on_request();
-        if let Pages::Admin(admin, _) = &self.pages
-            && snapshot::is_requested(&request, &admin.commands)
-        {
-            return match snapshot::get(&self.port, &request, requester, lease).await {
-                Ok(response) => response.map(Either::Right),
-                Err((status, reason)) => text(status, reason + "\n").map(Either::Left),
-            };
-        }
-        self.respond(request, requester).await.map(Either::Left)
-    }
-
-    async fn respond(&self, request: Request<Incoming>, requester: Requester) -> Response {
-        if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            let problem = "this page is read-only: use GET\n";
-            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, problem);
-            let allowed = HeaderValue::from_static("GET, HEAD");
-            response.headers_mut().insert(ALLOW, allowed);
-            return response;
-        }
-        let page = self.pages.get(&self.port, &request, requester).await;
-        page.unwrap_or_else(|| text(StatusCode::SERVICE_UNAVAILABLE, "stopping\n"))
-    }
+/// Describes the server's environment, with ZooKeeper's property names.
+fn environment() -> [(&'static str, String); 5] {
+    let host = keepright_platform::system::host_name().unwrap_or("unknown".into());
+    let directory = std::env::current_dir().unwrap_or_default();
+    [
+        ("zookeeper.version", VERSION.to_owned()),
+        ("host.name", host),
+        ("os.name", std::env::consts::OS.to_owned()),
+        ("os.arch", std::env::consts::ARCH.to_owned()),
+        ("user.dir", directory.display().to_string()),
+    ]
 }

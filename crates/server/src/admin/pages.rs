@@ -3,10 +3,11 @@
 //! Spec: `spec/server/monitoring.md`.
 
 use super::authorization::{Requester, is_own_host};
+use super::browser;
+use super::response::{Response, page, text};
 use super::status_page::{self, StatusPage};
-use super::{Response, browser, page, text};
+use crate::admin::Admin;
 use crate::config::{AdminServer, MetricsServer};
-use crate::port::ClientPort;
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
 use std::rc::Rc;
@@ -56,15 +57,15 @@ impl Pages {
     /// Returns the response to a request, or `None` if the server is shutting down.
     pub(super) async fn get(
         &self,
-        port: &ClientPort,
+        admin: &Admin,
         request: &Request<Incoming>,
         requester: Requester,
     ) -> Option<Response> {
         let path = request.uri().path();
-        let (admin, status) = match self {
-            Self::Admin(admin, status) => (admin, status),
+        let (site, status) = match self {
+            Self::Admin(site, status) => (site, status),
             Self::Metrics(site) if path == "/metrics" => {
-                let metrics = port.metrics(site.process).await?;
+                let metrics = admin.metrics(site.process).await?;
                 return Some(page(StatusCode::OK, EXPOSITION, metrics));
             }
             Self::Metrics(_) => return Some(not_found()),
@@ -73,30 +74,30 @@ impl Pages {
         // With TLS, a browser rejects the certificate under a foreign name.
         if REVEALING.contains(&name)
             && !requester.uses_tls
-            && !is_own_host(port.config(), request.headers())
+            && !is_own_host(admin.config(), request.headers())
         {
             let body = serde_json::json!({ "error": FOREIGN_HOST }).to_string();
             return Some(page(StatusCode::FORBIDDEN, "application/json", body));
         }
         Some(match path {
-            "/" => status_page::html(&status.values(port).await?),
-            "/status.json" => json(format!("{:#}", status.values(port).await?)),
+            "/" => status_page::html(&status.values(admin).await?),
+            "/status.json" => json(format!("{:#}", status.values(admin).await?)),
             "/znodes" => browser::html(),
             "/znodes.json" | "/sessions.json" => {
-                browser::json(port, request, requester.address).await?
+                browser::json(admin, request, requester.address).await?
             }
             // The liveness probe passes if the event loop responds at all.
             "/live" => {
-                port.readiness().await?;
+                admin.readiness().await?;
                 text(StatusCode::OK, "alive\n")
             }
-            "/ready" => match port.readiness().await {
+            "/ready" => match admin.readiness().await {
                 Some((true, _)) => text(StatusCode::OK, "ready\n"),
                 _ => text(StatusCode::SERVICE_UNAVAILABLE, NOT_READY),
             },
-            _ => match path.strip_prefix(&admin.commands) {
-                Some("" | "/") => list_of_commands(&admin.commands),
-                Some(name) if name.starts_with('/') => command(port, &name[1..]).await,
+            _ => match path.strip_prefix(&site.commands) {
+                Some("" | "/") => list_of_commands(&site.commands),
+                Some(name) if name.starts_with('/') => command(admin, &name[1..]).await,
                 _ => not_found(),
             },
         })
@@ -105,9 +106,9 @@ impl Pages {
 
 /// Runs a command. As in ZooKeeper, an unknown name or a missing quorum has status 200, and a
 /// disabled command has 503. With 200, a backup job would store the error as its snapshot.
-async fn command(port: &ClientPort, name: &str) -> Response {
+async fn command(admin: &Admin, name: &str) -> Response {
     let Some([name, _]) = UNSUPPORTED_COMMANDS.iter().find(|it| it.contains(&name)) else {
-        return json(port.command(name).await);
+        return json(admin.command(name).await);
     };
     let advice = match *name {
         "snapshot" => " without streaming=true",
@@ -125,7 +126,7 @@ async fn command(port: &ClientPort, name: &str) -> Response {
 
 fn list_of_commands(prefix: &str) -> Response {
     let link = |name| format!("<a href=\"{prefix}/{name}\">{name}</a><br/>\n");
-    let list: String = ClientPort::commands().map(link).collect();
+    let list: String = Admin::commands().map(link).collect();
     page(StatusCode::OK, "text/html; charset=utf-8", list)
 }
 

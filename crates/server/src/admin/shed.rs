@@ -6,7 +6,7 @@
 
 use super::authorization::{Rejection, Requester, authorize};
 use super::response::{Response, page};
-use crate::port::ClientPort;
+use crate::admin::Admin;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
@@ -26,11 +26,11 @@ pub(super) fn is_requested(request: &Request<Incoming>, prefix: &str) -> bool {
 
 /// Runs the command, and responds with its result.
 pub(super) async fn post(
-    port: &ClientPort,
+    admin: &Admin,
     request: Request<Incoming>,
     requester: Requester,
 ) -> Response {
-    let (status, mut body) = match run(port, request, requester).await {
+    let (status, mut body) = match run(admin, request, requester).await {
         Ok(fields) => (StatusCode::OK, fields),
         Err((status, reason)) => (status, json!({ "error": reason })),
     };
@@ -39,19 +39,19 @@ pub(super) async fn post(
 }
 
 async fn run(
-    port: &ClientPort,
+    admin: &Admin,
     request: Request<Incoming>,
     requester: Requester,
 ) -> Result<Value, Rejection> {
     // Closing a connection with an unread body could discard the response.
     let (head, body) = request.into_parts();
     let percentage = percentage(body).await;
-    authorize(port, &head.headers, requester, "shedConnections").await?;
+    authorize(admin, &head.headers, requester, "shedConnections").await?;
     let percentage = percentage.ok_or_else(|| {
         let problem = "the body must be a JSON object with a percentage from 0 to 100";
         (StatusCode::BAD_REQUEST, problem.to_owned())
     })?;
-    let count = port.shed_connections(percentage);
+    let count = admin.clients.shed_connections(percentage);
     Ok(json!({"connections_shed": count, "percentage_requested": percentage, "error": null}))
 }
 

@@ -6,8 +6,8 @@ use super::authorization::{Rejection, Requester, authorize};
 use super::browser::parameter;
 use super::connections::Lease;
 use super::response::page;
+use crate::admin::Admin;
 use crate::admin::operator::{catch_up, spawn_writer};
-use crate::port::ClientPort;
 use hyper::body::{Body, Bytes, Frame, Incoming};
 use hyper::{Method, Request, StatusCode};
 use keepright_client::operator::Failure;
@@ -33,26 +33,26 @@ pub(super) fn is_requested(request: &Request<Incoming>, prefix: &str) -> bool {
 
 /// Starts to send a snapshot of the committed tree.
 pub(super) async fn get(
-    port: &ClientPort,
+    admin: &Admin,
     request: &Request<Incoming>,
     requester: Requester,
     lease: &Lease,
 ) -> Result<hyper::Response<Download>, Rejection> {
     let unavailable = |problem: &str| (StatusCode::SERVICE_UNAVAILABLE, problem.to_owned());
-    if port.config().monitoring.backup_interval.is_none() {
+    if admin.config().monitoring.backup_interval.is_none() {
         return Err(unavailable(
             "admin.snapshot.enabled=false disables this command",
         ));
     }
-    authorize(port, request.headers(), requester, "snapshot").await?;
-    catch_up(port)
+    authorize(admin, request.headers(), requester, "snapshot").await?;
+    catch_up(admin)
         .await
         .map_err(|it| unavailable(&it.message))?;
-    let status = port.status().await;
+    let status = admin.status().await;
     let tree = status
         .ok_or_else(|| unavailable("this server is stopping"))?
         .tree;
-    let permit = port.admit_backup();
+    let permit = admin.admit_backup();
     let permit = permit.map_err(|it| (StatusCode::TOO_MANY_REQUESTS, it.to_owned()))?;
     let mut response = page(StatusCode::OK, "application/octet-stream", "");
     response
@@ -64,7 +64,11 @@ pub(super) async fn get(
         keepright_wire::jute::write_snapshot(&tree, true, out).map_err(Failure::other)
     });
     let (sender, parts) = mpsc::channel(1);
-    let relay = spawn_local(relay(written, sender, port.must_release.subscribe()));
+    let relay = spawn_local(relay(
+        written,
+        sender,
+        admin.clients.must_release.subscribe(),
+    ));
     let result = Box::pin(async {
         relay.await.map_err(Failure::other)??;
         writer.await

@@ -6,8 +6,9 @@
 //! Spec: `spec/server/monitoring.md`.
 
 use super::rates::{Rates, SAMPLE_INTERVAL};
-use super::{Response, template};
-use crate::port::ClientPort;
+use super::response::Response;
+use super::template;
+use crate::admin::Admin;
 use keepright_client::status::{EnsembleStatus, Member, ServerStatus};
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -35,13 +36,13 @@ pub(super) struct StatusPage {
 impl StatusPage {
     /// Creates the page, and starts a task that samples the request counts. Must be called within a
     /// `LocalSet`.
-    pub(super) fn start(port: &Arc<ClientPort>) -> Rc<Self> {
+    pub(super) fn start(admin: &Arc<Admin>) -> Rc<Self> {
         let page = Rc::<Self>::default();
         let weak = Rc::downgrade(&page);
-        let port = Arc::clone(port);
+        let admin = Arc::clone(admin);
         tokio::task::spawn_local(async move {
             while let Some(page) = weak.upgrade() {
-                let requests = port.request_counts();
+                let requests = admin.request_counts();
                 page.rates.borrow_mut().on_sample(Instant::now(), requests);
                 drop(page);
                 sleep(SAMPLE_INTERVAL).await;
@@ -51,11 +52,11 @@ impl StatusPage {
     }
 
     /// Returns the page's data, or `None` during shutdown.
-    pub(super) async fn values(&self, port: &ClientPort) -> Option<Value> {
-        let members = port.overview().await?.others;
+    pub(super) async fn values(&self, admin: &Admin) -> Option<Value> {
+        let members = admin.overview().await?.others;
         let mut servers = self.others(members).await;
         // Read the local state after the others, so that writes in between do not appear as lag.
-        let overview = port.overview().await?;
+        let overview = admin.overview().await?;
         let mut own = overview.own.clone();
         let goal = keepright_client::status::leader(&servers).and_then(|leader| leader.zxid);
         if let (None, Some(goal), Some(applied)) = (own.lag, goal, own.zxid) {

@@ -6,13 +6,13 @@
 //! if the loop stalls, so that it serves no old data. Its responses need the session's lease like
 //! all others, which the connection checks when it writes them.
 //!
-//! Lock order: the view slot; then the port's `connections`, `stats` and `scheduler`; then the
+//! Lock order: the view slot; then `connections`, `stats` and `scheduler`; then the
 //! locks of a [`Handle`].
 //!
 //! Spec: `spec/server/clients.md`.
 
 use super::scheduler::LARGE_RESPONSE_BYTES;
-use super::{ClientPort, ConnectionId};
+use super::{Clients, ConnectionId};
 use crate::port::connection::handle::{self, Handle, Outgoing};
 use crate::port::stats::operation::Operation;
 use keepright_service::capacity::REFUSED;
@@ -64,27 +64,44 @@ impl InputBatch {
             memory: None,
         }
     }
+
+    pub(super) fn restores_watches(&self) -> bool {
+        self.inputs.iter().any(|input| {
+            matches!(
+                input,
+                ClientInput::Request {
+                    request: jute::Request::SetWatches(_),
+                    ..
+                }
+            )
+        })
+    }
 }
 
 /// Client output that is buffered until the end of the current event loop iteration.
 #[derive(Default)]
-pub struct OutputBuffer {
+pub(crate) struct OutputBuffer {
     messages: Outgoing,
     /// The recipient of each output.
     recipients: Vec<ConnectionId>,
     size: usize,
 }
 
-impl ClientPort {
+impl Clients {
     /// Submits a batch. Leading reads are served from the view if possible, and the other inputs
     /// are queued for the event loop. Returns the number of response bytes served from the view.
-    pub(super) fn submit(&self, id: ConnectionId, handle: &Handle, batch: InputBatch) -> usize {
+    pub(super) fn submit(
+        &self,
+        id: ConnectionId,
+        handle: &Handle,
+        batch: InputBatch,
+        now: Instant,
+    ) -> usize {
         let InputBatch {
             mut inputs,
             size,
             memory,
         } = batch;
-        let now = Instant::now();
         {
             let mut server = self.stats.lock();
             let mut stats = handle.stats.lock();
@@ -146,7 +163,6 @@ impl ClientPort {
             }
             inputs.drain(..messages.outputs.len());
             let mut stats = self.stats.lock();
-            let now = Instant::now();
             stats.from_view += messages.outputs.len() as u64;
             let (_, size) = handle.deliver(&messages.outputs, &messages.bytes, &mut stats, now);
             drop(stats);
@@ -157,7 +173,7 @@ impl ClientPort {
     }
 
     /// Waits until a request is ready for the event loop.
-    pub async fn requests(&self) {
+    pub(crate) async fn requests(&self) {
         while !self.has_requests() {
             self.requested.notified().await;
         }
@@ -169,7 +185,7 @@ impl ClientPort {
     }
 
     /// Sets the time after which nothing may be written to a connection, or removes that limit.
-    pub fn set_lease(&self, id: ConnectionId, until: Option<Instant>) {
+    pub(crate) fn set_lease(&self, id: ConnectionId, until: Option<Instant>) {
         if let Some(handle) = self.connections.lock().get(&id) {
             handle.set_lease(until);
         }
@@ -183,7 +199,7 @@ impl ClientPort {
     }
 
     /// Returns the sessions that the event loop must renew.
-    pub fn take_renewals(&self) -> Vec<SessionId> {
+    pub(crate) fn take_renewals(&self) -> Vec<SessionId> {
         std::mem::take(&mut self.renewals.lock())
     }
 
@@ -191,7 +207,7 @@ impl ClientPort {
     ///
     /// `last` is the connection of the previous request and its processing time. `size` estimates
     /// the size of an input's response in bytes.
-    pub fn next_request(
+    pub(crate) fn next_request(
         &self,
         last: Option<(ConnectionId, Duration)>,
         size: impl Fn(&ClientInput) -> usize,
@@ -204,20 +220,26 @@ impl ClientPort {
     }
 
     /// Charges a connection for the processing time of the last request in an iteration.
-    pub fn on_served(&self, connection: ConnectionId, took: Duration) {
+    pub(crate) fn on_served(&self, connection: ConnectionId, took: Duration) {
         self.scheduler.lock().on_served(connection, took);
     }
 
     /// Buffers output for a connection until the iteration ends. If the buffer grows too large,
     /// sends it at once and withdraws the view for the rest of the iteration.
-    pub fn hold(&self, buffer: &mut OutputBuffer, to: ConnectionId, output: ClientOutput) {
+    pub(crate) fn hold(
+        &self,
+        buffer: &mut OutputBuffer,
+        to: ConnectionId,
+        output: ClientOutput,
+        now: Instant,
+    ) {
         let list = self.push_short_list(&mut buffer.messages, &output);
         let special = list.or_else(|| self.push_error_with_body(&mut buffer.messages, to, &output));
         buffer.size +=
             size_of_val(&output) + special.unwrap_or_else(|| buffer.messages.push(output));
         buffer.recipients.push(to);
         if buffer.size > MAX_BUFFERED_BYTES {
-            self.end_iteration(buffer, || None);
+            self.end_iteration(buffer, || None, now);
         }
     }
 
@@ -273,22 +295,28 @@ impl ClientPort {
     }
 
     /// Sends the buffered output and publishes the matching read view, as one atomic step.
-    pub fn end_iteration(&self, buffer: &mut OutputBuffer, view: impl FnOnce() -> Option<View>) {
+    pub(crate) fn end_iteration(
+        &self,
+        buffer: &mut OutputBuffer,
+        view: impl FnOnce() -> Option<View>,
+        now: Instant,
+    ) {
         let published = || {
-            let fresh = if self.dispatcher.has_threads() {
+            let fresh = if self.config.throttling.threads > 0 {
                 VIEW_TTL
             } else {
                 SHARED_THREAD_VIEW_TTL
             };
-            let until = Instant::now() + fresh;
+            let until = now + fresh;
             view().map(|view| Published { view, until })
         };
-        self.view_slot.publish(|| self.deliver(buffer), published);
+        self.view_slot
+            .publish(|| self.deliver(buffer, now), published);
         self.limit_events(true);
     }
 
     /// Sets the bytes that the memory allows for queued events.
-    pub fn set_event_limit(&self, bytes: usize) {
+    pub(crate) fn set_event_limit(&self, bytes: usize) {
         self.event_limit.store(bytes, Ordering::Relaxed);
     }
 
@@ -301,12 +329,11 @@ impl ClientPort {
         }
     }
 
-    fn deliver(&self, buffer: &mut OutputBuffer) {
+    fn deliver(&self, buffer: &mut OutputBuffer, now: Instant) {
         if buffer.recipients.is_empty() {
             return;
         }
         let connections = self.connections.lock();
-        let now = Instant::now();
         // Hold the scheduler lock, so that a task that a response wakes sees the updated counts.
         let mut stats = self.stats.lock();
         let mut scheduler = self.scheduler.lock();
@@ -330,6 +357,7 @@ impl ClientPort {
             }
             let (responses, size) = handle.deliver(run, bytes, &mut stats, now);
             scheduler.on_output(to, responses, size);
+            handle.waker.wake_by_ref();
         }
         buffer.recipients.clear();
         outputs.clear();
@@ -350,48 +378,27 @@ impl ClientPort {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Config;
+    use crate::port::tests::{CLIENT, clients, handshake};
     use keepright_service::{Env, Service};
     use keepright_types::{Epoch, ServerId, Zxid};
-    use keepright_wire::jute::{ConnectRequest, Request};
+    use keepright_wire::jute::Request;
     use keepright_wire::znode::Tree;
     use std::sync::Arc;
 
     const ID: ConnectionId = ConnectionId::FIRST;
 
     /// Returns a port with one connection, and a view of a service in which it has a session.
-    fn port() -> (Arc<ClientPort>, Arc<Handle>, impl Fn() -> Option<View>) {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("zoo.cfg");
-        let text = format!(
-            "clientPort=2181\ndataDir={}\n",
-            crate::config::escape_path(dir.path())
-        );
-        std::fs::write(&file, text).unwrap();
-        let (status_requests, _) = tokio::sync::mpsc::unbounded_channel();
-        let config = Config::load(&file).unwrap();
-        let port = ClientPort::new(config, status_requests, None, Default::default()).unwrap();
-        let handle = Arc::new(Handle::new(
-            ([10, 0, 0, 1], 7).into(),
-            false,
-            None,
-            None,
-            &port.event_memory,
-        ));
+    fn port() -> (Arc<Clients>, Arc<Handle>, impl Fn() -> Option<View>) {
+        let port = clients("");
+        let waker = std::task::Waker::noop().clone();
+        let handle = Arc::new(Handle::new(CLIENT, waker, &port.event_memory));
         port.connections.lock().insert(ID, Arc::clone(&handle));
 
         let config = keepright_service::Config::new(ServerId(1), 1, Duration::from_secs(1));
         let mut service = Service::new(Tree::default(), Zxid::ZERO);
         let env = &mut Env::new(&config);
         service.begin_leading(env, Epoch(1), std::iter::empty());
-        let request = ConnectRequest {
-            protocol_version: 0,
-            last_zxid_seen: Zxid::ZERO,
-            timeout_ms: 4000,
-            session: SessionId::default(),
-            password: vec![0; 16].into(),
-            read_only: None,
-        };
+        let request = handshake();
         let from = [10, 0, 0, 1].into();
         let auth_ids = Vec::new();
         let connect = ClientInput::Connect {
@@ -426,10 +433,10 @@ mod tests {
         };
         let start = Instant::now();
         assert_eq!(left(2, start), 2, "no view has been published yet");
-        port.end_iteration(&mut OutputBuffer::default(), &view);
+        port.end_iteration(&mut OutputBuffer::default(), &view, start);
         assert_eq!(left(2, start), 0);
         assert_eq!(
-            left(2, Instant::now() + SHARED_THREAD_VIEW_TTL),
+            left(2, start + SHARED_THREAD_VIEW_TTL),
             2,
             "the view has expired"
         );
@@ -447,7 +454,7 @@ mod tests {
         let (port, handle, view) = port();
         let mut buffer = OutputBuffer::default();
         port.view_slot.read(|_| ());
-        port.end_iteration(&mut buffer, &view);
+        port.end_iteration(&mut buffer, &view, Instant::now());
         let result = Ok(jute::Response::Path("a".repeat(MAX_BUFFERED_BYTES / 2)));
         let reply = jute::Reply {
             xid: 1,
@@ -457,7 +464,7 @@ mod tests {
         let session = SessionId(1);
         let output = ClientOutput::Reply { session, reply };
         for (sent, has_view) in [(0, true), (2, false)] {
-            port.hold(&mut buffer, ID, output.clone());
+            port.hold(&mut buffer, ID, output.clone(), Instant::now());
             assert_eq!(handle.stats.lock().sent, sent);
             assert_eq!(port.view_slot.read(|_| ()).is_some(), has_view);
         }

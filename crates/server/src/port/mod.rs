@@ -8,52 +8,47 @@
 //! The port preserves the order of each connection's requests and responses, bounds the memory that
 //! a client can use, and treats malformed input as an error.
 //!
+//! Only this file, `socket`, `threads`, `tls_records` and `turns` need a runtime. The simulator runs
+//! the rest: [`Clients`] and each [`connection`].
+//!
 //! Spec: `spec/server/clients.md`.
 
 pub mod auth;
+mod clients;
 pub mod connection;
 mod exchange;
-mod limits;
+pub(crate) mod limits;
 pub mod scheduler;
+pub(crate) mod socket;
 pub(crate) mod stats;
 mod threads;
+mod tls_records;
 mod trace_mask;
+mod turns;
 mod view_slot;
 
-pub use exchange::OutputBuffer;
-pub use threads::Threads;
+pub use clients::Clients;
+pub(crate) use exchange::OutputBuffer;
+pub(crate) use threads::Threads;
 
-use crate::admin::monitoring::{self, status::Status};
-use crate::admin::operator;
+use crate::admin::Admin;
 use crate::config::Config;
-use crate::traces::Traces;
-use connection::handle::Handle;
-use connection::turns::Turns;
-use exchange::Published;
 use keepright_security::tls::ReloadingAcceptor;
-use keepright_service::stats::Mode;
-use keepright_types::Zxid;
 use keepright_wire::members::{Endpoint, PortKind};
-use limits::log_limiter::LogLimiter;
-use limits::throttle::{SessionKind, Throttle};
 use parking_lot::{Mutex, MutexGuard};
-use scheduler::Scheduler;
 use stateright::actor::Id;
-use stats::Stats;
-use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, RwLock};
 use std::thread::available_parallelism;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use threads::Dispatcher;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use trace_mask::TraceMask;
-use view_slot::ViewSlot;
+use turns::Turns;
 
 /// Identifies a client connection. A process never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -76,90 +71,39 @@ impl From<ConnectionId> for Id {
     }
 }
 
-/// The version string. It starts with a ZooKeeper version, because scripts and clients parse it.
-pub(crate) const VERSION: &str = concat!(
-    "3.9.5-keepright-",
-    env!("CARGO_PKG_VERSION"),
-    ", built on ",
-    env!("KEEPRIGHT_BUILT")
-);
+/// The bytes of events that all connections may write between two polls of the sockets.
+const EVENT_BYTES_PER_POLL: usize = 8 * connection::EVENT_TURN_BYTES;
+/// The bytes of requests that all connections may decode between two polls of the sockets.
+const REQUEST_BYTES_PER_POLL: usize = 256 << 10;
 
-/// ZooKeeper's response to a command that needs a server that serves clients.
-pub(crate) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
-
-/// A request to the event loop for the server's current [`Status`].
-pub type StatusRequest = oneshot::Sender<Status>;
-
-/// The client port of one server.
-pub struct ClientPort {
-    pub(crate) config: Config,
+/// The listening sockets of one server, and the threads that serve their connections.
+pub(crate) struct ClientPort {
+    clients: Arc<Clients>,
+    /// Serves the connections that send a command instead of a handshake.
+    admin: Arc<Admin>,
     /// The TLS acceptor, if a port accepts TLS.
     tls: Option<Arc<ReloadingAcceptor>>,
-    /// The keys and the replay cache for Kerberos logins, if they are configured.
-    pub(crate) kerberos: Option<keepright_security::kerberos::Acceptor>,
-    /// Sends status requests to the event loop.
-    status_requests: mpsc::UnboundedSender<StatusRequest>,
-    /// The tracer, if tracing is enabled.
-    traces: Option<Arc<Traces>>,
     dispatcher: Dispatcher,
-    view_slot: ViewSlot<Published>,
-    next: AtomicU64,
-    pub(crate) created_at: Instant,
-    pub(crate) connections: Mutex<BTreeMap<ConnectionId, Arc<Handle>>>,
-    /// The connections that have not requested a session, such as four-letter commands.
-    pub(crate) sessionless: Mutex<BTreeMap<ConnectionId, SocketAddr>>,
-    /// The number of open sockets for each port and client address.
-    sockets: Mutex<HashMap<(PortKind, IpAddr), u32>>,
-    /// The total number of open sockets.
-    socket_count: AtomicU64,
-    /// The number of sockets that the file descriptor limit allows.
-    max_sockets: u64,
-    pub(crate) stats: Mutex<Stats>,
-    /// The requests that wait for the event loop.
-    pub(crate) scheduler: Mutex<Scheduler>,
-    /// Notified when a request may have become ready.
-    requested: Notify,
-    /// The sessions whose queued output has outlasted their leases.
-    renewals: Mutex<Vec<keepright_wire::znode::SessionId>>,
-    /// The remaining memory budget for large requests, with one permit per byte.
-    large_requests: Arc<Semaphore>,
-    /// Counts the connections that wait for `large_requests`: each holds a clone.
-    waiting: Arc<()>,
     /// Limits the deferred responses that are built concurrently to one per processor.
-    long_reads: Semaphore,
-    /// The remaining memory budget for deferred responses that are built but not yet written, with
-    /// one permit per byte.
-    deferred_memory: Semaphore,
-    pub(crate) lists: Arc<connection::list_cache::ListCache>,
-    event_memory: Arc<connection::event_queue::EventMemory>,
-    /// The bytes that those events may take.
-    event_limit: std::sync::atomic::AtomicUsize,
-    /// Whether the memory is so full that slow readers must lose their old versions of the tree.
-    pub(crate) must_release: tokio::sync::watch::Sender<bool>,
+    builders: Semaphore,
     /// Limits the connections that write many events between two polls of the sockets.
     event_turns: Turns,
     /// Likewise limits the connections that read and decode many bytes.
     request_turns: Turns,
-    throttle: Mutex<Throttle>,
-    rate_limits: limits::rate_limit::RateLimits,
-    pub(crate) sampler: monitoring::sample::Sampler,
-    pub(crate) log_limiter: LogLimiter,
-    pub(crate) mask: TraceMask,
     /// The plaintext port and the TLS port.
     bindings: [Mutex<Binding>; 2],
-    pub(crate) operator: operator::Operator,
 }
 
 /// The state of one of the two client ports.
 #[derive(Default)]
-pub(crate) struct Binding {
+struct Binding {
     /// The address, unless the port is closed. An empty host means all local addresses.
-    pub(crate) endpoint: Option<Endpoint>,
+    endpoint: Option<Endpoint>,
     accept_task: Option<JoinHandle<()>>,
 }
 
-/// A bound client port that does not accept connections until [`ClientPort::open`].
-pub struct Listener {
+/// A bound client port that does not accept connections until it is opened.
+pub(crate) struct Listener {
     port: PortKind,
     listener: TcpListener,
     /// The bound address. The operating system may have chosen the port number.
@@ -210,69 +154,41 @@ impl fmt::Display for Listener {
 }
 
 impl ClientPort {
-    /// Creates a port that sends its status requests to `status_requests`. It accepts no
-    /// connections before [`Self::open`].
+    /// Creates a port. It accepts no connections before [`Self::open`].
     ///
     /// # Errors
     /// Fails if the TLS key or certificate files cannot be used.
     pub fn new(
-        config: Config,
-        status_requests: mpsc::UnboundedSender<StatusRequest>,
-        traces: Option<Arc<Traces>>,
+        admin: &Arc<Admin>,
         dispatcher: Dispatcher,
     ) -> Result<Arc<Self>, keepright_security::tls::TlsError> {
+        let config = admin.config();
         let tls = config.security.tls.as_ref().map(ReloadingAcceptor::new);
-        let throttling = &config.throttling;
-        let scheduler = Scheduler::new(
-            throttling.outstanding,
-            throttling.max_concurrent_requests,
-            throttling.response_bytes,
-        );
-        let throttle = Throttle::new(throttling.connections.clone(), Instant::now());
         Ok(Arc::new(Self {
+            clients: Arc::clone(&admin.clients),
+            admin: Arc::clone(admin),
             tls: tls.transpose()?,
-            status_requests,
-            traces,
             dispatcher,
-            view_slot: ViewSlot::new(),
-            kerberos: auth::kerberos_acceptor(&config.security),
-            next: AtomicU64::new(ConnectionId::FIRST.0),
-            created_at: Instant::now(),
-            connections: Mutex::default(),
-            sessionless: Mutex::default(),
-            sockets: Mutex::default(),
-            socket_count: AtomicU64::new(0),
-            max_sockets: limits::descriptors::for_clients(),
-            stats: Mutex::default(),
-            scheduler: Mutex::new(scheduler),
-            requested: Notify::new(),
-            renewals: Mutex::default(),
-            large_requests: Arc::new(Semaphore::new(throttling.large_request_bytes)),
-            waiting: Arc::default(),
-            long_reads: Semaphore::new(available_parallelism().map_or(1, usize::from)),
-            deferred_memory: Semaphore::new(throttling.response_bytes),
-            lists: Arc::new(connection::list_cache::ListCache::new(
-                throttling.response_bytes,
-            )),
-            event_memory: Arc::default(),
-            event_limit: config.service.max_queued_event_bytes.into(),
-            must_release: tokio::sync::watch::Sender::new(false),
-            event_turns: Turns::new(connection::EVENT_BYTES_PER_POLL),
-            request_turns: Turns::new(connection::REQUEST_BYTES_PER_POLL),
-            throttle: Mutex::new(throttle),
-            rate_limits: limits::rate_limit::RateLimits::new(),
-            sampler: monitoring::sample::Sampler::default(),
-            log_limiter: LogLimiter::default(),
-            operator: operator::Operator::new(),
-            mask: TraceMask::default(),
+            builders: Semaphore::new(available_parallelism().map_or(1, usize::from)),
+            event_turns: Turns::new(EVENT_BYTES_PER_POLL),
+            request_turns: Turns::new(REQUEST_BYTES_PER_POLL),
             bindings: PortKind::ALL.map(|kind| {
                 Mutex::new(Binding {
                     endpoint: config.client_endpoint(kind),
                     accept_task: None,
                 })
             }),
-            config,
         }))
+    }
+
+    /// Returns the configuration of the server.
+    pub fn config(&self) -> &Config {
+        &self.clients.config
+    }
+
+    /// Returns the address of a port, unless it is closed. An empty host means all local addresses.
+    pub fn endpoint(&self, kind: PortKind) -> Option<Endpoint> {
+        self.binding(kind).endpoint.clone()
     }
 
     /// Binds the configured addresses. If `plaintext` is given, it replaces the plaintext port.
@@ -281,16 +197,22 @@ impl ClientPort {
     /// Fails if an address cannot be resolved or bound.
     pub async fn bind(&self, plaintext: Option<Listener>) -> Result<Vec<Listener>, BindError> {
         let mut listeners = Vec::from_iter(plaintext);
-        if let Some(port) = self.config.client_port.filter(|_| listeners.is_empty()) {
-            listeners
-                .push(bind(PortKind::Plain, port, self.config.client_address.as_deref()).await?);
+        if let Some(port) = self.config().client_port.filter(|_| listeners.is_empty()) {
+            listeners.push(
+                bind(
+                    PortKind::Plain,
+                    port,
+                    self.config().client_address.as_deref(),
+                )
+                .await?,
+            );
         }
-        let security = &self.config.security;
+        let security = &self.config().security;
         if let Some(port) = security.secure_port {
             listeners.push(bind(PortKind::Secure, port, security.secure_address.as_deref()).await?);
         }
         for listener in &listeners {
-            listener.set_backlog(self.config.listen_backlog);
+            listener.set_backlog(self.config().listen_backlog);
         }
         Ok(listeners)
     }
@@ -314,7 +236,7 @@ impl ClientPort {
         }
     }
 
-    pub(crate) fn binding(&self, kind: PortKind) -> MutexGuard<'_, Binding> {
+    fn binding(&self, kind: PortKind) -> MutexGuard<'_, Binding> {
         self.bindings[kind as usize].lock()
     }
 
@@ -324,7 +246,7 @@ impl ClientPort {
             return;
         };
         accept_task.abort();
-        for handle in self.connections.lock().values() {
+        for handle in self.clients.connections.lock().values() {
             if handle.is_secure == (kind == PortKind::Secure) {
                 handle.close();
             }
@@ -340,7 +262,7 @@ impl ClientPort {
             return;
         }
         if endpoint.host.is_empty() {
-            endpoint.host = self.config.client_host(kind);
+            endpoint.host = self.config().client_host(kind);
         }
         let former = self.binding(kind).endpoint.replace(endpoint.clone());
         if former.as_ref() == Some(&endpoint) {
@@ -379,7 +301,7 @@ impl ClientPort {
     ) -> Result<SocketAddr, BindError> {
         let host = Some(endpoint.host.as_str()).filter(|host| !host.is_empty());
         let listener = bind(kind, endpoint.port, host).await?;
-        listener.set_backlog(self.config.listen_backlog);
+        listener.set_backlog(self.config().listen_backlog);
         let address = listener.address;
         // The port may have been closed while its host was resolved.
         if self.binding(kind).endpoint.is_some() {
@@ -394,7 +316,7 @@ impl ClientPort {
                 Ok((stream, from)) => self.accept(bound.port, stream, from),
                 Err(error) => {
                     // The usual cause is a lack of file descriptors. Retrying at once would spin.
-                    warn_limited!(self, bound.address, "accept" => %error, "cannot accept a client");
+                    warn_limited!(self.clients, bound.address, "accept" => %error, "cannot accept a client");
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
@@ -404,210 +326,18 @@ impl ClientPort {
     fn accept(self: &Arc<Self>, port: PortKind, stream: TcpStream, from: SocketAddr) {
         // A dual-stack socket reports IPv4 clients as mapped IPv6 addresses. Convert them back.
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
-        let source = (port, from.ip());
-        if let Err(reason) = self.count_socket(source) {
-            self.stats.lock().connects.rejected += 1;
-            return warn_limited!(self, from, "rejected" => %reason, "rejected connection");
-        }
-        let id = ConnectionId(self.next.fetch_add(1, Relaxed));
-        self.sessionless.lock().insert(id, from);
+        let Some(id) = self.clients.on_accepted(port, from) else {
+            return;
+        };
         let own = Arc::clone(self);
         self.dispatcher.spawn(stream, async move |stream| {
             match stream {
-                Ok(stream) => connection::serve(&own, id, stream, from, port).await,
-                Err(error) => warn_limited!(own, from, "accept" => %error, "cannot assign the connection to a thread"),
+                Ok(stream) => socket::serve(&own, id, stream, from, port).await,
+                Err(error) => warn_limited!(own.clients, from, "accept" => %error, "cannot assign the connection to a thread"),
             }
-            own.forget(id, source);
+            own.clients.on_socket_closed(id, port, from);
         });
     }
-
-    /// Counts a new socket against the connection limits.
-    fn count_socket(&self, source: (PortKind, IpAddr)) -> Result<(), ConnectionLimit> {
-        let limit = self.config.max_client_cnxns;
-        let max = self.config.max_cnxns;
-        let count = self.socket_count.load(Relaxed);
-        if max > 0 && count >= max.into() {
-            return Err(ConnectionLimit::Total(max));
-        }
-        if count >= self.max_sockets {
-            return Err(ConnectionLimit::Descriptors(count));
-        }
-        let mut sockets = self.sockets.lock();
-        let own = sockets.entry(source).or_default();
-        if limit > 0 && *own >= limit {
-            return Err(ConnectionLimit::PerAddress(limit));
-        }
-        *own += 1;
-        self.socket_count.fetch_add(1, Relaxed);
-        Ok(())
-    }
-
-    fn forget(&self, id: ConnectionId, source: (PortKind, IpAddr)) {
-        if let Entry::Occupied(mut count) = self.sockets.lock().entry(source) {
-            *count.get_mut() -= 1;
-            if *count.get() == 0 {
-                count.remove();
-            }
-        }
-        self.socket_count.fetch_sub(1, Relaxed);
-        self.sessionless.lock().remove(&id);
-        let handle = self.connections.lock().remove(&id);
-        if let Some(handle) = handle {
-            self.operator
-                .writers
-                .on_closed(&handle, &self.config.security);
-            self.scheduler.lock().on_closed(id);
-            self.requested.notify_one();
-        }
-    }
-
-    /// Returns whether the connection throttle admits a connect request now.
-    fn admits(&self, session_kind: SessionKind) -> bool {
-        let mut throttle = self.throttle.lock();
-        let deficit = throttle.deficit(Instant::now(), session_kind);
-        let connects = &mut self.stats.lock().connects;
-        connects.sessions += 1;
-        connects.renewed += u64::from(session_kind == SessionKind::Renewed);
-        connects.deficit.add(deficit);
-        connects.throttled += u64::from(deficit > 0);
-        deficit == 0
-    }
-
-    /// Reserves `length` bytes of the budget for large requests, and waits if necessary.
-    async fn reserve_memory(&self, length: usize) -> Option<OwnedSemaphorePermit> {
-        let length = length.min(self.config.throttling.large_request_bytes);
-        // The semaphore is never closed.
-        let length = u32::try_from(length).unwrap_or(u32::MAX);
-        let _waiting = Arc::clone(&self.waiting);
-        let memory = Arc::clone(&self.large_requests);
-        memory.acquire_many_owned(length).await.ok()
-    }
-
-    /// Returns whether the server or other clients need the memory that a stalled client holds.
-    fn is_short_of_memory(&self) -> bool {
-        Arc::strong_count(&self.waiting) > 1
-            || self.scheduler.lock().is_full()
-            || *self.must_release.borrow()
-    }
-
-    /// Sets whether slow readers must lose their old versions of the tree.
-    pub(crate) fn set_must_release(&self, must_release: bool) {
-        (self.must_release).send_if_modified(|it| std::mem::replace(it, must_release) != *it);
-    }
-
-    /// Returns whether a rolling restart may continue with the next server, and the name of the
-    /// server's mode. A restart may continue if this server serves clients, possibly in read-only
-    /// mode, and its disk is not stalled. Returns `None` during shutdown.
-    pub async fn readiness(&self) -> Option<(bool, &'static str)> {
-        let status = self.status().await?;
-        let mode = status.stats.mode;
-        let is_ready = mode != Mode::Looking
-            && status.quorum.disk_health != keepright_zab::DiskHealth::Stalled;
-        Some((is_ready, mode.name()))
-    }
-
-    /// Returns the configuration of the server.
-    pub fn config(&self) -> &Config {
-        &self.config
-    }
-
-    /// Counts newly applied transactions, and adopts the rate limits in the resulting tree.
-    pub fn on_applied(
-        &self,
-        tree: &keepright_wire::znode::Tree,
-        bodies: &mut dyn Iterator<Item = &keepright_wire::znode::TxnBody>,
-    ) {
-        self.rate_limits.update(tree);
-        let usage = &mut self.stats.lock().usage;
-        bodies.for_each(|body| usage.on_applied(body));
-    }
-
-    /// Closes a percentage of the connections that have requested a session, and returns their
-    /// number. They are evenly spread over old and new connections.
-    pub fn shed_connections(&self, percentage: usize) -> usize {
-        let mut closed = 0;
-        for (seen, handle) in (1..).zip(self.connections.lock().values()) {
-            if closed < (seen * percentage + 50) / 100 {
-                handle.close();
-                closed += 1;
-            }
-        }
-        tracing::warn!(
-            percentage,
-            closed,
-            "closing connections at an operator's request"
-        );
-        closed
-    }
-
-    /// Counts a plaintext request to an AdminServer that also offers TLS.
-    pub fn on_plaintext_admin(&self) {
-        self.stats.lock().connects.plaintext_admin += 1;
-    }
-
-    /// Returns the metrics in Prometheus's text format, including process metrics if `with_process`
-    /// is set. Returns `None` during shutdown.
-    pub async fn metrics(&self, with_process: bool) -> Option<String> {
-        let mut metrics = monitoring::collector::collect_metrics(self, &self.status().await?);
-        if with_process {
-            metrics.add_process();
-        }
-        Some(metrics.prometheus())
-    }
-
-    /// Logs that a client was rejected because it has seen the zxid `seen`, while this server has
-    /// only reached `here`. This can happen if the server lags, or if it belongs to another
-    /// ensemble.
-    pub fn on_client_ahead(&self, id: ConnectionId, seen: Zxid, here: Zxid) {
-        if let Some(handle) = self.connections.lock().get(&id) {
-            warn_limited!(self, handle.address, "ahead" =>
-                client_zxid = %format_args!("{:#x}", seen.0),
-                server_zxid = %format_args!("{:#x}", here.0),
-                "rejected client that has seen a later zxid; this is temporary if the server lags; \
-            after a restore, or if the client uses the wrong ensemble, restart the client"
-            );
-        }
-    }
-
-    /// Returns the number of open connections, including those without a session.
-    pub(crate) fn connection_count(&self) -> u64 {
-        self.socket_count.load(Relaxed)
-    }
-
-    /// Requests the server's status from the event loop. Returns `None` during shutdown.
-    pub async fn status(&self) -> Option<Status> {
-        let (sender, status) = oneshot::channel();
-        // Sending fails only during shutdown.
-        let _ = self.status_requests.send(sender);
-        status.await.ok()
-    }
-}
-
-/// Describes the server's environment, with ZooKeeper's property names.
-pub(crate) fn environment() -> [(&'static str, String); 5] {
-    let host = keepright_platform::system::host_name().unwrap_or("unknown".into());
-    let directory = std::env::current_dir().unwrap_or_default();
-    [
-        ("zookeeper.version", VERSION.to_owned()),
-        ("host.name", host),
-        ("os.name", std::env::consts::OS.to_owned()),
-        ("os.arch", std::env::consts::ARCH.to_owned()),
-        ("user.dir", directory.display().to_string()),
-    ]
-}
-
-/// The limit that a new connection would exceed.
-#[derive(Debug, thiserror::Error)]
-enum ConnectionLimit {
-    #[error("the server has {0} connections (maxCnxns)")]
-    Total(u32),
-    #[error(
-        "the server has {0} connections and needs its remaining file descriptors for storage; \
-raise the limit (ulimit -Hn, or LimitNOFILE in systemd)"
-    )]
-    Descriptors(u64),
-    #[error("the client's address has {0} connections (maxClientCnxns)")]
-    PerAddress(u32),
 }
 
 /// A failure to listen for clients. The message includes a hint on how to fix it.
@@ -671,32 +401,34 @@ mod tests {
     mod interleavings;
 
     use super::*;
+    use keepright_wire::jute::ConnectRequest;
+    use std::net::IpAddr;
 
-    #[test]
-    fn a_closed_connection_no_longer_counts_toward_the_limits() {
+    pub(super) const CLIENT: SocketAddr =
+        SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 7);
+
+    /// Returns the configuration of a standalone server with these further lines.
+    pub(super) fn config(lines: &str) -> Config {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("zoo.cfg");
-        let text = "clientPort=2181\nmaxClientCnxns=2\nmaxCnxns=3\ndataDir=";
-        std::fs::write(&file, format!("{text}{}\n", dir.path().display())).unwrap();
-        let (status_requests, _) = mpsc::unbounded_channel();
-        let port = ClientPort::new(
-            Config::load(&file).unwrap(),
-            status_requests,
-            None,
-            Dispatcher::default(),
-        )
-        .unwrap();
-        let [one, other] = [1, 2].map(|last| (PortKind::Plain, IpAddr::from([10, 0, 0, last])));
-        for _ in 0..3 {
-            let count_socket =
-                [one, one, one, other, other].map(|source| port.count_socket(source).is_ok());
-            assert_eq!(count_socket, [true, true, false, true, false]);
-            for (id, source) in (0..).map(ConnectionId).zip([one, one, other]) {
-                let address = SocketAddr::new(source.1, 7);
-                port.sessionless.lock().insert(id, address);
-                port.forget(id, source);
-            }
-            assert!(port.sessionless.lock().is_empty() && port.sockets.lock().is_empty());
+        let data_dir = crate::config::escape_path(dir.path());
+        let text = format!("clientPort=2181\nclientThreads=0\ndataDir={data_dir}\n{lines}\n");
+        std::fs::write(&file, text).unwrap();
+        Config::load(&file).unwrap()
+    }
+
+    pub(super) fn clients(lines: &str) -> Arc<Clients> {
+        Clients::new(config(lines), u64::MAX, None, std::time::Instant::now())
+    }
+
+    pub(super) fn handshake() -> ConnectRequest {
+        ConnectRequest {
+            protocol_version: 0,
+            last_zxid_seen: keepright_types::Zxid::ZERO,
+            timeout_ms: 4000,
+            session: Default::default(),
+            password: vec![0; 16].into(),
+            read_only: None,
         }
     }
 }

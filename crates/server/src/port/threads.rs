@@ -53,11 +53,6 @@ impl Drop for Threads {
 }
 
 impl Dispatcher {
-    /// Returns whether connections are served outside the event loop's thread.
-    pub(super) fn has_threads(&self) -> bool {
-        !self.0.is_empty()
-    }
-
     /// Runs `serve` on the thread with the fewest connections. `serve` receives an error if the
     /// socket cannot be moved to that thread.
     pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(

@@ -6,7 +6,7 @@
 
 use super::Event;
 use super::machine::{Server, status};
-use crate::port::StatusRequest;
+use crate::admin::monitoring;
 use keepright_service::Input;
 use keepright_service::replica::Timer;
 use keepright_storage::StorageError;
@@ -25,7 +25,7 @@ pub(crate) type Controls = mpsc::UnboundedSender<Control>;
 /// A message to the event loop.
 pub(crate) enum Control {
     Event(Event),
-    Status(StatusRequest),
+    Status(oneshot::Sender<monitoring::status::Status>),
     LogStatus,
     /// Requests the current tree, for the scrubber.
     Tree(Sender<Tree>),
@@ -77,7 +77,7 @@ impl Server {
             Control::Event(event) => self.on_event(event),
             Control::Status(reply) => drop(reply.send(status(self))),
             Control::LogStatus => {
-                let report = self.io.port.report(&status(self));
+                let report = self.io.admin.report(&status(self));
                 tracing::info!("status report for SIGQUIT:\n{report}");
             }
             Control::Tree(reply) => drop(reply.send(self.state().service().tree().clone())),

@@ -63,7 +63,7 @@ pub(crate) async fn run(
         if let Some(exit) = server.poll_exit() {
             return Ok(Some(exit));
         }
-        let requests_paused = now < pause_until && server.io.port.has_requests();
+        let requests_paused = now < pause_until && server.clients.has_requests();
         let deadline = server.deadline();
         let is_due = deadline <= now;
         busy += now - woke_at;
@@ -86,7 +86,7 @@ pub(crate) async fn run(
         tokio::select! {
             () = network.wake.notified() => has_datagrams = true,
             // The requests are handled after this statement.
-            () = server.io.port.requests(), if !requests_paused => pause_until = now,
+            () = server.clients.requests(), if !requests_paused => pause_until = now,
             // This branch becomes ready when there is no other work.
             () = yield_now(), if requests_paused => pause_until = now,
             event = next_log_event => log_event = Some(event.ok_or(RunError::WriterGone)?),
@@ -108,7 +108,7 @@ pub(crate) async fn run(
         while let Some(event) = log_event.take().or_else(|| log_events.try_recv().ok()) {
             on_log_event(server, event)?;
         }
-        if server.io.port.has_requests()
+        if server.clients.has_requests()
             && let start = Instant::now()
             && start >= pause_until
         {

@@ -15,13 +15,13 @@ use crate::journal::Journal;
 use crate::metrics::DiskMonitor;
 use crate::peer::link_layer::{Event as LinkEvent, LinkLayer};
 use crate::peer::status::Shutdown;
-use crate::port::ConnectionId;
+use crate::port::{Clients, ConnectionId, OutputBuffer};
 use crate::shutdown::{DelayedShutdown, View};
 use crate::state_log::StateLogger;
 use keepright_service::capacity::{MemoryPressure, Resources};
 use keepright_service::clock::Time;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, Msg, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::{Save, Saves};
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::DiskSpace;
@@ -32,12 +32,15 @@ use keepright_wire::znode::Tree;
 use keepright_zab::{DiskHealth, DiskState, ElectionReason, Snapshot, Storage};
 use stateright::actor::{Command, Id, Out};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::Level;
 
 const HAS_STATE: &str = "every step restores the state";
 /// The time after which an iteration leaves the remaining peer messages to the next one.
 const MESSAGE_TIME_SLICE: Duration = Duration::from_millis(3);
+/// The time after which an iteration stops taking client requests.
+const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The longest time for which a leader that is stopping waits for its successor.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 /// The shortest interval between two reports of the round trips.
@@ -90,6 +93,14 @@ pub struct EventLoop<S> {
     pub io: S,
     /// The peer link layer, which carries messages between the actor and the other servers.
     pub link_layer: LinkLayer,
+    /// The queues and the read view that the loop shares with the client connections.
+    pub clients: Arc<Clients>,
+    /// The output of this iteration for those connections.
+    output: OutputBuffer,
+    /// The last transaction that was applied in an earlier iteration.
+    applied: Zxid,
+    /// The last transaction that was recovered, or counted in the metrics per namespace.
+    counted: Zxid,
     me: ServerId,
     replica: Replica,
     /// The actor's state. It is `None` only before and during a step.
@@ -129,12 +140,17 @@ impl<S: Io> EventLoop<S> {
         journal: Option<Journal>,
         storage: Storage<ZooKeeper>,
         link_layer: LinkLayer,
+        clients: Arc<Clients>,
         seed: u64,
         io: S,
     ) -> Self {
         let me = replica.config().sid;
         let mut server = Self {
             link_layer,
+            clients,
+            output: OutputBuffer::default(),
+            applied: Zxid::ZERO,
+            counted: storage.history.last_zxid(),
             timers: Timers::new(seed),
             deferred: BTreeSet::new(),
             pending_saves: Vec::new(),
@@ -254,6 +270,40 @@ impl<S: Io> EventLoop<S> {
         }
     }
 
+    /// Passes client requests to the actor until none is left or the time slice ends.
+    pub fn on_requests(&mut self) {
+        self.update_clock();
+        let clients = Arc::clone(&self.clients);
+        let sessions = clients.take_renewals();
+        if !sessions.is_empty() {
+            self.step(Input::Renew(sessions));
+        }
+        let start = self.io.now();
+        let mut before = start;
+        let mut last = None;
+        while before - start < REQUEST_TIME_SLICE
+            && let Some((connection, inputs)) =
+                clients.next_request(last.take(), |input| response_size(self.state(), input))
+        {
+            // A server that does not serve may have transactions that it has not applied yet.
+            let service = self.state().service();
+            if let [ClientInput::Connect { request, .. }] = &inputs[..]
+                && (service.is_serving() || service.is_read_only())
+                && service.is_behind(request)
+            {
+                clients.on_client_ahead(connection, request.last_zxid_seen, service.applied());
+            }
+            let id = usize::from(Id::from(connection)) as u64;
+            self.step(Input::from_client(id, inputs));
+            let now = self.io.now();
+            last = Some((connection, now - before));
+            before = now;
+        }
+        if let Some((connection, elapsed)) = last {
+            clients.on_served(connection, elapsed);
+        }
+    }
+
     /// Passes one slice of the messages that have been read to the actor.
     fn deliver_messages(&mut self) {
         let start = self.io.now();
@@ -329,6 +379,26 @@ impl<S: Io> EventLoop<S> {
         self.diagnosis
             .on_iteration(self.io.now(), self.me, zab, state.zab(), links);
         self.io.on_iteration_end(&self.replica, state);
+        self.deliver_to_clients();
+    }
+
+    /// Passes the output of this iteration to the connections, together with the matching read view.
+    fn deliver_to_clients(&mut self) {
+        let now = self.io.now();
+        let state = self.state.as_ref().expect(HAS_STATE);
+        let service = state.service();
+        let config = self.replica.config();
+        self.clients.set_event_limit(service.event_limit(config));
+        if std::mem::replace(&mut self.applied, service.applied()) != self.applied {
+            let history = &state.zab().storage().history;
+            let entries = crate::metrics::between(history, self.counted, self.applied);
+            let mut bodies = entries.map(|it| &it.txn.body);
+            self.clients.on_applied(service.tree(), &mut bodies, now);
+            self.counted = self.counted.max(self.applied);
+        }
+        // A journal must record every request, so no read may bypass the actor then.
+        let view = || self.journal.is_none().then(|| state.view(config))?;
+        self.clients.end_iteration(&mut self.output, view, now);
     }
 
     /// Returns the time at which to call [`Self::on_timers`], unless another event occurs first.
@@ -539,13 +609,14 @@ impl<S: Io> EventLoop<S> {
                 Command::Send(to, Msg::Peer(message)) => self.send_to_peer(to, &message),
                 Command::Send(to, Msg::ToClient(output)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
-                        self.io.send_to_client(connection, output);
+                        let now = self.time_read_at;
+                        self.clients.hold(&mut self.output, connection, output, now);
                     }
                 }
                 Command::Send(to, Msg::Lease(remaining)) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
                         let until = remaining.map(|it| self.time_read_at + it);
-                        self.io.set_lease(connection, until);
+                        self.clients.set_lease(connection, until);
                     }
                 }
                 Command::Send(_, Msg::Warning(warning)) => {
@@ -643,5 +714,12 @@ impl<S: Io> EventLoop<S> {
         let hosts = servers.iter().map(host).collect();
         self.link_layer.transport().set_members(hosts);
         self.servers = servers;
+    }
+}
+
+fn response_size(state: &State, input: &ClientInput) -> usize {
+    match input {
+        ClientInput::Request { request, .. } => state.service().response_size(request),
+        ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
     }
 }

@@ -1,9 +1,10 @@
-//! Connects the event loop to a real machine: its client port, its log and metrics.
+//! Connects the event loop to a real machine: its sockets, its log and its metrics.
 //!
 //! Spec: `spec/server/server.md`.
 
 use super::memory::{MemoryMonitor, Usage};
 use super::{Event, EventLoop, Io};
+use crate::admin::Admin;
 use crate::admin::monitoring::alarms::{AlarmInputs, AlarmLog};
 use crate::admin::monitoring::status::{StartupTimes, Status};
 use crate::clock::Clock;
@@ -12,8 +13,8 @@ use crate::member_files::MemberFiles;
 use crate::metrics::ProtocolTracker;
 use crate::peer::network::Network;
 use crate::peer::transport::Datagrams;
+use crate::port::ClientPort;
 use crate::port::auth::audit;
-use crate::port::{ClientPort, ConnectionId, OutputBuffer};
 use crate::traces::WriteTracer;
 use keepright_client::status::Alarm;
 use keepright_security::tls;
@@ -21,20 +22,18 @@ use keepright_service::capacity::MemoryPressure;
 use keepright_service::clock::Time;
 use keepright_service::quorum::QuorumStatus;
 use keepright_service::replica::State;
-use keepright_service::{ClientInput, ClientOutput, Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::{LogWriter, Save};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::{ClientPorts, PeerAddress, PortKind};
 use keepright_wire::znode::allocated_bytes;
 use keepright_zab::StepOutcome;
-use stateright::actor::Id;
+use stateright::actor::Out;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-/// The time after which an iteration stops taking client requests.
-const REQUEST_TIME_SLICE: Duration = Duration::from_millis(2);
 /// The processor time that one iteration of a leader may use with an empty tree.
 const ITERATION_CPU_LIMIT: Duration = Duration::from_secs(1);
 /// The additional time for each znode, because one transaction can delete all of them.
@@ -50,12 +49,10 @@ pub(crate) struct Machine {
     pub(crate) files: Option<MemberFiles>,
     pub(crate) client_ports: ClientPorts,
     pub(crate) port: Arc<ClientPort>,
+    pub(crate) admin: Arc<Admin>,
     /// See [`crate::process::Sockets::on_client_port`].
     pub(crate) on_client_port: Option<Box<dyn Fn(u16) + Send>>,
     pub(crate) admin_tls: crate::admin::Acceptors,
-    pub(crate) output: OutputBuffer,
-    /// Whether connections may serve reads from a published view, without the actor.
-    pub(crate) has_views: bool,
     pub(crate) log: LogWriter<ZooKeeper>,
     pub(crate) clock: Clock,
     pub(crate) flushes: FsyncMonitor,
@@ -65,8 +62,6 @@ pub(crate) struct Machine {
     pub(crate) start: StartupTimes,
     /// The zxid of the last transaction in the audit log, if that log is enabled.
     pub(crate) audited: Option<Zxid>,
-    /// The last transaction that was recovered, or counted in the metrics per namespace.
-    pub(crate) counted: Zxid,
     /// The last transaction that was applied in an earlier iteration.
     pub(crate) applied: Zxid,
     /// Whether the last iteration has queued a save with a single small transaction.
@@ -97,12 +92,14 @@ impl Io for Machine {
         self.network.send(datagrams);
     }
 
-    fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
-        self.port.hold(&mut self.output, client, output);
-    }
-
-    fn set_lease(&mut self, client: ConnectionId, until: Option<Instant>) {
-        self.port.set_lease(client, until);
+    fn run_actor(
+        &mut self,
+        input: Input,
+        replica: &Replica,
+        state: &mut Option<State>,
+        out: &mut Out<Replica>,
+    ) {
+        input.run(replica, state, out);
     }
 
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
@@ -133,19 +130,8 @@ impl Io for Machine {
         if state.zab().serving() {
             self.log.set_committed(state.zab().committed());
         }
-        self.port
-            .set_event_limit(state.service().event_limit(replica.config()));
         let applied = state.service().applied();
-        if std::mem::replace(&mut self.applied, applied) != applied {
-            let entries =
-                crate::metrics::between(&state.zab().storage().history, self.counted, applied);
-            self.port
-                .on_applied(state.service().tree(), &mut entries.map(|it| &it.txn.body));
-            self.counted = self.counted.max(applied);
-        }
-        let has_views = self.has_views;
-        let view = || has_views.then(|| state.view(replica.config()))?;
-        self.port.end_iteration(&mut self.output, view);
+        self.applied = applied;
         let now = Instant::now();
         let time = self.time_of_day();
         let advance = self.progress.on_iteration(now, time, replica, state);
@@ -192,40 +178,6 @@ impl Io for Machine {
 }
 
 impl Server {
-    /// Passes client requests to the actor until none is left or the time slice ends.
-    pub(super) fn on_requests(&mut self) {
-        self.update_clock();
-        let port = Arc::clone(&self.io.port);
-        let sessions = port.take_renewals();
-        if !sessions.is_empty() {
-            self.step(Input::Renew(sessions));
-        }
-        let start = Instant::now();
-        let mut before = start;
-        let mut last = None;
-        while before - start < REQUEST_TIME_SLICE
-            && let Some((connection, inputs)) =
-                port.next_request(last.take(), |input| response_size(self.state(), input))
-        {
-            // A server that does not serve may have transactions that it has not applied yet.
-            let service = self.state().service();
-            if let [ClientInput::Connect { request, .. }] = &inputs[..]
-                && (service.is_serving() || service.is_read_only())
-                && service.is_behind(request)
-            {
-                port.on_client_ahead(connection, request.last_zxid_seen, service.applied());
-            }
-            let id = usize::from(Id::from(connection)) as u64;
-            self.step(Input::from_client(id, inputs));
-            let now = Instant::now();
-            last = Some((connection, now - before));
-            before = now;
-        }
-        if let Some((connection, elapsed)) = last {
-            port.on_served(connection, elapsed);
-        }
-    }
-
     /// Warns about a slow disk, which is the most common cause of a slow ensemble.
     pub(super) fn on_flush(&mut self, at: Instant, count: usize) {
         if let Some(elapsed) = self.io.flushes.on_saved(at, count) {
@@ -281,7 +233,7 @@ impl Server {
             MemoryPressure::Normal
         };
         self.io.log.set_urgent(verdict.must_release);
-        self.io.port.set_must_release(verdict.must_release);
+        self.clients.set_must_release(verdict.must_release);
         if verdict.must_release {
             self.link_layer.assembly.release();
         }
@@ -317,13 +269,6 @@ impl Server {
         let znodes = u32::try_from(service.tree().znode_count()).unwrap_or(u32::MAX);
         let leads = service.proposed().is_some() && self.servers().len() > 1;
         leads.then(|| ITERATION_CPU_LIMIT + CPU_LIMIT_PER_ZNODE * znodes)
-    }
-}
-
-fn response_size(state: &State, input: &ClientInput) -> usize {
-    match input {
-        ClientInput::Request { request, .. } => state.service().response_size(request),
-        ClientInput::Connect { .. } | ClientInput::Auth { .. } | ClientInput::Disconnected => 0,
     }
 }
 
@@ -385,6 +330,7 @@ pub(super) fn status(server: &Server) -> Status {
         datagrams: transport.counters,
         peers: transport.status(),
         servers: server.servers().clone(),
+        client_endpoints: PortKind::ALL.map(|kind| server.io.port.endpoint(kind)),
         tree: state.service().tree().clone(),
         digests: state.service().digests().clone(),
         watches: state.service().watches().clone(),

@@ -3,7 +3,7 @@
 //! | module | job |
 //! | --- | --- |
 //! | [`event_loop`] | defines the work for each event and for the end of an iteration, without I/O |
-//! | `machine` | implements [`Io`] for a real machine, and handles its clients |
+//! | `machine` | implements [`Io`] for a real machine |
 //! | `control` | defines the messages from the other tasks and threads of a real machine |
 //! | `driver` | waits for the events of a real machine; the simulation takes its place |
 //! | [`setup`] | derives the settings of the actor and of the transport from the configuration |

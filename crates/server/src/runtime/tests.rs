@@ -6,15 +6,17 @@ use crate::config::{Config, escape_path};
 use crate::peer::link_layer::LinkLayer;
 use crate::peer::tests::{Packet, STEP, address, host_of, packets, receive};
 use crate::peer::transport::Datagrams;
-use crate::port::ConnectionId;
+use crate::port::Clients;
 use keepright_service::capacity::Resources;
 use keepright_service::clock::Time;
-use keepright_service::{ClientOutput, Replica, ZooKeeper};
+use keepright_service::replica::State;
+use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::Save;
 use keepright_types::ServerId;
 use keepright_types::storage::DiskSpace;
 use keepright_wire::members::PeerAddress;
-use keepright_zab::{Storage, Zab};
+use keepright_zab::{StepOutcome, Storage, Zab};
+use stateright::actor::Out;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::time::{Duration, Instant};
@@ -196,7 +198,8 @@ fn start(id: u8, now: Instant, seed: u8) -> EventLoop<Host> {
         unsaved: 0,
         has_hung_disk: false,
     };
-    let mut server = EventLoop::start(replica, None, storage, link_layer, random, host);
+    let clients = Clients::new(config, 0, None, now);
+    let mut server = EventLoop::start(replica, None, storage, link_layer, clients, random, host);
     server.end_iteration();
     for peer in (1..=3).filter(|peer| *peer != id) {
         let mut transport = server.link_layer.transport();
@@ -235,7 +238,25 @@ impl Io for Host {
         self.unsaved += saves.len();
     }
 
-    fn send_to_client(&mut self, _: ConnectionId, _: ClientOutput) {}
+    fn run_actor(
+        &mut self,
+        input: Input,
+        replica: &Replica,
+        state: &mut Option<State>,
+        out: &mut Out<Replica>,
+    ) {
+        input.run(replica, state, out);
+    }
+
+    fn can_restart(&self) -> bool {
+        true
+    }
+
+    fn on_step_outcome(&mut self, _: StepOutcome) {}
+
+    fn on_peer_message_sent(&mut self, _: ServerId, _: &PeerMsg) {}
+
+    fn on_iteration_end(&mut self, _: &Replica, _: &State) {}
 
     fn set_peers(&mut self, _: ServerId, _: &BTreeMap<ServerId, PeerAddress>) {}
 }

@@ -206,22 +206,6 @@ impl LongRead {
         }))
     }
 
-    /// Like [`Self::encode_children`], but returns the length of the response and its parts of about
-    /// `part_bytes`. `measured` is the result of [`Self::measure_names`].
-    pub fn encode_children_in_parts(
-        &self,
-        measured: (usize, usize),
-        part_bytes: usize,
-    ) -> Option<(usize, impl Iterator<Item = Vec<u8>>)> {
-        let (node, with_stat) = self.listed()?;
-        let stat = with_stat.then(|| visible::stat(&self.tree, &self.path, &node));
-        let names = visible::names(&self.tree, &self.path);
-        let header = (self.xid, self.zxid);
-        Some(jute::reply::encode_children_in_parts(
-            header, names, measured, stat, part_bytes,
-        ))
-    }
-
     /// Returns whether the encoded names of the children take at most `bytes`, both by the estimate
     /// and in fact.
     pub fn names_fit(&self, bytes: usize) -> bool {
@@ -245,6 +229,58 @@ impl LongRead {
             Query::Count => 0,
             Query::Any { size, .. } => size,
         }
+    }
+}
+
+/// The response to a getChildren, which is encoded one part at a time.
+pub struct ListParts {
+    read: Box<LongRead>,
+    /// The bytes before the names, until the first part has them.
+    head: Vec<u8>,
+    tail: Vec<u8>,
+    /// The first name of the next part, or `None` after the last part.
+    next: Option<Vec<u8>>,
+    total_bytes: usize,
+}
+
+impl ListParts {
+    /// Starts to encode a list. `measured` is the result of [`LongRead::measure_names`].
+    pub fn new(read: Box<LongRead>, measured: (usize, usize)) -> Self {
+        let listed = read.listed().filter(|(_, with_stat)| *with_stat);
+        let stat = listed.map(|(node, _)| visible::stat(&read.tree, &read.path, &node));
+        let (head, tail) = jute::reply::frame_children((read.xid, read.zxid), measured, stat);
+        Self {
+            read,
+            total_bytes: head.len() + measured.1 + tail.len(),
+            head,
+            tail,
+            next: Some(Vec::new()),
+        }
+    }
+
+    /// Returns the size of all parts together.
+    pub fn total_bytes(&self) -> usize {
+        self.total_bytes
+    }
+
+    /// Returns whether the last part has been taken.
+    pub fn is_complete(&self) -> bool {
+        self.next.is_none()
+    }
+
+    /// Encodes the next part, which has about `bytes`.
+    pub fn next_part(&mut self, bytes: usize) -> Vec<u8> {
+        let mut part = std::mem::take(&mut self.head);
+        let Some(first) = self.next.take() else {
+            return part;
+        };
+        let mut names = visible::names_from(&self.read.tree, &self.read.path, &first);
+        jute::reply::append_names(&mut part, &mut names, bytes);
+        self.next = names.next().map(<[u8]>::to_vec);
+        if self.next.is_none() {
+            part.append(&mut self.tail);
+        }
+        part
     }
 }
 
@@ -321,10 +357,13 @@ mod tests {
                 let expected = jute::encode_reply(&long.respond());
                 assert_eq!(long.encode_children().as_ref(), Some(&expected));
                 let measured = long.measure_names().expect("a listing");
-                let in_parts = long.encode_children_in_parts(measured, 100);
-                let (length, parts) = in_parts.expect("a listing");
-                assert_eq!(Vec::from_iter(parts.flatten()), expected);
-                assert_eq!(length, expected.len());
+                let mut parts = ListParts::new(Box::new(long), measured);
+                assert_eq!(parts.total_bytes(), expected.len());
+                let mut encoded = Vec::new();
+                while !parts.is_complete() {
+                    encoded.extend(parts.next_part(100));
+                }
+                assert_eq!(encoded, expected);
             }
         }
     }

@@ -105,8 +105,17 @@ pub fn children(tree: &Tree, path: &str) -> Option<Vec<String>> {
 
 /// Iterates over the same names without copying them. Yields nothing if the znode does not exist.
 pub fn names<'a>(tree: &'a Tree, path: &str) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+    tree.names(path).filter(is_shown_below(path))
+}
+
+/// Like [`names`], but starts at the name `first`.
+pub fn names_from<'a>(tree: &'a Tree, path: &str, first: &[u8]) -> impl Iterator<Item = &'a [u8]> {
+    tree.names_from(path, first).filter(is_shown_below(path))
+}
+
+fn is_shown_below(path: &str) -> impl Fn(&&[u8]) -> bool + use<> {
     let hidden = (path == PARENT).then(|| path::basename(SECRET_PATH).as_bytes());
-    tree.names(path).filter(move |name| Some(*name) != hidden)
+    move |name| Some(*name) != hidden
 }
 
 /// Returns the number of visible descendants of `path`.

@@ -108,15 +108,13 @@ pub fn encode_children<'a>(
     writer.into_message()
 }
 
-/// Returns the length of the message of [`encode_children`], and its parts of about `part_bytes`.
-/// `names` must have `count` items, which take `name_bytes` with their length prefixes.
-pub fn encode_children_in_parts<'a>(
+/// Returns the bytes before and after the names in the message of [`encode_children`]. There are
+/// `count` names, which take `name_bytes` with their length prefixes.
+pub fn frame_children(
     (xid, zxid): (i32, Zxid),
-    names: impl Iterator<Item = &'a [u8]>,
     (count, name_bytes): (usize, usize),
     stat: Option<Stat>,
-    part_bytes: usize,
-) -> (usize, impl Iterator<Item = Vec<u8>>) {
+) -> (Vec<u8>, Vec<u8>) {
     let mut tail = Writer::new();
     if let Some(stat) = stat {
         tail.stat(&stat);
@@ -127,20 +125,18 @@ pub fn encode_children_in_parts<'a>(
     let mut prefix = Writer::new();
     prefix.length(length);
     let head = [prefix.as_bytes(), header.as_bytes()].concat();
-    let mut names = names.peekable();
-    let body = std::iter::from_fn(move || {
-        names.peek()?;
-        let mut part = Writer::new();
-        while part.as_bytes().len() < part_bytes
-            && let Some(name) = names.next()
-        {
-            part.buffer(name);
+    (head, tail.into_bytes())
+}
+
+/// Appends at least one of `names` to a list of children, and further ones up to about `bytes`.
+pub fn append_names<'a>(list: &mut Vec<u8>, names: impl Iterator<Item = &'a [u8]>, bytes: usize) {
+    let mut part = Writer::new();
+    for name in names {
+        if part.buffer(name).as_bytes().len() >= bytes {
+            break;
         }
-        Some(part.into_bytes())
-    });
-    let tail = Some(tail.into_bytes()).filter(|it| !it.is_empty());
-    let parts = std::iter::once(head).chain(body).chain(tail);
-    (prefix.as_bytes().len() + length, parts)
+    }
+    list.extend(part.as_bytes());
 }
 
 fn encode_response<'w>(response: &Response, writer: &'w mut Writer) -> &'w mut Writer {

@@ -129,6 +129,11 @@ impl Tree {
         self.nodes.below(path).map(|child| child.name)
     }
 
+    /// Like [`Self::names`], but starts at the name `first`.
+    pub fn names_from(&self, path: &str, first: &[u8]) -> impl Iterator<Item = &[u8]> {
+        self.nodes.below_from(path, first).map(|child| child.name)
+    }
+
     /// Returns the open sessions, each with its timeout in milliseconds.
     pub fn sessions(&self) -> &OrdMap<SessionId, i32> {
         &self.sessions

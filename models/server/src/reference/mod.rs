@@ -97,7 +97,8 @@ pub struct Features {
 
 /// Returns the identity of a privileged client.
 pub fn privileged_id() -> AuthId {
-    AuthId::new("digest", "insider:hash")
+    // The digest of `insider:password`.
+    AuthId::new("digest", "insider:PoxdVQLdo8180SKIENbVazwGetQ=")
 }
 
 impl Caller {

@@ -161,6 +161,8 @@ pub struct Client {
     pub max_value_bytes: u64,
     /// Whether the last response acknowledged a reconfiguration.
     pub has_reconfigured: bool,
+    /// The number of further times that it sends requests as soon as it has all responses.
+    pub follow_ups: u64,
     /// The requests that it generates.
     pub workload: Workload,
 }
@@ -202,6 +204,7 @@ impl Client {
             burst: Vec::new(),
             max_value_bytes: 100_000,
             has_reconfigured: false,
+            follow_ups: 0,
             workload: Workload::Anything,
             lock_attempts: Vec::new(),
         }
@@ -250,15 +253,12 @@ impl Client {
         } else if !self.burst.is_empty() {
             std::mem::take(&mut self.burst)
         } else if is_greedy {
-            let read = |_| Request::GetData {
-                path: format!("/k{}", rng.below(SHARED_ZNODES)),
-                watch: false,
-            };
-            (0..GREEDY_BATCH).map(read).collect()
+            (0..GREEDY_BATCH).map(|_| plain_read(rng)).collect()
         } else {
             (0..=rng.below(WINDOW - 1))
                 .map(|_| match self.wanted.take() {
                     Some(members) => Request::Reconfig(members),
+                    None if self.follow_ups > 0 && !rng.one_in(4) => plain_read(rng),
                     None => self.next_request(rng),
                 })
                 .collect()
@@ -270,6 +270,13 @@ impl Client {
         }
         let encode = |request: Request| self.encode_request(now, oracle, request);
         Step::Send(requests.into_iter().map(encode).collect())
+    }
+
+    /// Returns whether the client has all its responses, and sends its next requests at once.
+    pub fn take_follow_up(&mut self) -> bool {
+        let is_due = self.follow_ups > 0 && self.opened && self.waiting.is_empty();
+        self.follow_ups -= u64::from(is_due);
+        is_due
     }
 
     /// Runs the timers of the library. Returns the action, and the time until the next call.
@@ -781,6 +788,14 @@ pub fn persistent_create(path: String, bytes: u64) -> Request {
         acl: acl::open_unsafe().to_vec(),
         mode: CreateMode::Persistent,
         with_stat: false,
+    }
+}
+
+/// Returns a read that a server can serve in parallel with its event loop.
+fn plain_read(rng: &mut Rng) -> Request {
+    Request::GetData {
+        path: format!("/k{}", rng.below(SHARED_ZNODES)),
+        watch: false,
     }
 }
 

@@ -206,6 +206,8 @@ pub enum Trigger {
     Write,
     /// A server accepts or adopts an epoch, and has not saved it yet.
     Epoch,
+    /// A whole server has queued output for a client, and has not written it yet.
+    Response,
 }
 
 /// The servers that a fault affects. Each occurrence selects them again.
@@ -354,6 +356,7 @@ impl FromStr for Fault {
                 Trigger::Status,
                 Trigger::Write,
                 Trigger::Epoch,
+                Trigger::Response,
             ];
             let mut number = |most: u64| fields.next()?.parse().ok().filter(|it| *it <= most);
             let fault = Self {
@@ -430,6 +433,9 @@ impl Generator<'_> {
                 0 | 4 | 8 | 12 => Trigger::Status,
                 1 | 2 => Trigger::Write,
                 3 | 5 => Trigger::Epoch,
+                6 => Trigger::Response,
+                // Only a pause can separate the event loop from the connections for long.
+                9.. if kind == FaultKind::Pause => Trigger::Response,
                 _ => Trigger::Time,
             },
             aim: Aim::Any,

@@ -81,9 +81,10 @@ impl Directory {
             members.lines(),
         );
         text += &format!(
-            "tickTime={}\nsyncLimit={}\n",
+            "tickTime={}\nsyncLimit={}\nclientThreads={}\n",
             setup.settings.tick.as_millis(),
-            setup.settings.sync_limit
+            setup.settings.sync_limit,
+            setup.servers.client_threads
         );
         if let Some(timeout_ms) = setup.servers.failure_timeout_ms {
             text += &format!("peerFailureTimeoutMs={timeout_ms}\n");

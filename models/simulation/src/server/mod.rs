@@ -1,4 +1,4 @@
-//! A whole server: the production event loop, transport, request scheduler and storage.
+//! A whole server: the production event loop, transport, client connections and storage.
 //!
 //! Spec: `spec/verification/simulation.md`.
 
@@ -15,22 +15,22 @@ use keepright_server::config::Config;
 use keepright_server::peer::encoding::Encoding;
 use keepright_server::peer::link_layer::LinkLayer;
 use keepright_server::peer::transport::Datagrams;
-use keepright_server::port::ConnectionId;
-use keepright_server::port::scheduler::Scheduler;
+use keepright_server::port::Clients;
 use keepright_server::runtime::{EventLoop, Io, setup};
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
-use keepright_service::{ClientOutput, Input, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::testing::{Fault, Log, Plan};
 use keepright_storage::{DataDir, Save, ZooKeeperCodec};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
 use keepright_wire::members::PeerAddress;
+use keepright_zab::StepOutcome;
 use port::Port;
 use routes::Route;
 use sockets::Sockets;
-use stateright::actor::{Command, Id, Out};
+use stateright::actor::{Command, Out};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -40,6 +40,8 @@ pub struct Server {
     pub log: Log,
     /// The time of the next iteration.
     pub wakes_at: Duration,
+    /// The time at which the client connections run next.
+    pub polls_at: Duration,
     /// The time at which the loop notices the datagrams that have arrived, if any have.
     pub receives_at: Option<Duration>,
     /// The size of the datagrams that wait for the end of a pause.
@@ -56,6 +58,8 @@ pub struct Server {
 pub enum ServerEvent {
     /// The deadline of the loop may have passed.
     Wake,
+    /// A client connection may have work.
+    Poll,
     Datagram(Route, Vec<u8>),
     /// A background thread has encoded a large message.
     Encoded(Box<Encoding>),
@@ -70,7 +74,6 @@ pub struct SimulatedIo {
     pub now: Instant,
     pub time: Time,
     pub sockets: Sockets,
-    pub outputs: Vec<(Id, ClientOutput)>,
     /// The saves that are not durable, oldest first.
     pub saves: VecDeque<Save<ZooKeeper>>,
     /// The result of each save of the current iteration.
@@ -94,18 +97,21 @@ impl Server {
         let mut link_layer = LinkLayer::new(transport.expect("the keys are valid"));
         // An encoding runs on this thread, so it must not wait for the stream.
         link_layer.max_encoded_chunks = 1 << 20;
-        let mut event_loop = EventLoop::start(replica, None, disk, link_layer, rng.next_u64(), io);
+        let config = Config {
+            service: replica.config().clone(),
+            ..config.clone()
+        };
+        let clients = Clients::new(config, u64::MAX, None, io.now);
+        let port = Port::new(clients.clone(), rng.next_u64());
+        let mut event_loop =
+            EventLoop::start(replica, None, disk, link_layer, clients, rng.next_u64(), io);
         event_loop.set_recovered_state(dir.take_final_state());
-        let limits = &config.throttling;
         Self {
             event_loop,
-            port: Port::new(Scheduler::new(
-                limits.outstanding,
-                limits.max_concurrent_requests,
-                limits.response_bytes,
-            )),
+            port,
             log: Log::new(dir),
             wakes_at: Duration::MAX,
+            polls_at: Duration::MAX,
             receives_at: None,
             buffered_bytes: 0,
             encodes_for: ServerSet::EMPTY,
@@ -139,7 +145,6 @@ impl SimulatedIo {
             now,
             time,
             sockets: Sockets::new(rng.next_u64() as u16),
-            outputs: Vec::new(),
             saves: VecDeque::new(),
             disks: Vec::new(),
             observer,
@@ -165,9 +170,15 @@ impl Io for SimulatedIo {
         self.sockets.send(&datagrams);
     }
 
-    fn send_to_client(&mut self, client: ConnectionId, output: ClientOutput) {
-        self.outputs.push((client.into(), output));
+    fn can_restart(&self) -> bool {
+        true
     }
+
+    fn on_step_outcome(&mut self, _: StepOutcome) {}
+
+    fn on_peer_message_sent(&mut self, _: ServerId, _: &PeerMsg) {}
+
+    fn on_iteration_end(&mut self, _: &Replica, _: &State) {}
 
     fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
         self.saves.extend(saves);

@@ -1,7 +1,7 @@
 //! Connects the simulated clients to the servers, through a network with faults.
 
 use super::{Event, ProcessEvent, World, millis};
-use crate::promises::client::Step;
+use crate::promises::client::{Step, Workload};
 use crate::promises::faults::FaultKind;
 use crate::user::Direction::{self, ToClient, ToServer};
 use crate::user::{ADMINISTRATOR, Connection, FromClient, User};
@@ -17,6 +17,8 @@ use std::time::Duration;
 const LATE_EFFECTS: Duration = Duration::from_secs(1);
 /// The longest time between two actions of a client that has no connection, or of a probe.
 const RETRY_MS: u64 = 200;
+/// The longest sequence of requests that a client sends without a break.
+const MAX_FOLLOW_UPS: u64 = 12;
 /// The first connection id, as in a real server.
 const CONNECTIONS: u64 = 1 << 32;
 
@@ -39,6 +41,14 @@ impl World<'_> {
             if user.client.library.is_some() && user.client.is_open() && user.rng.one_in(12) {
                 let idle = user.client.timeout * user.rng.pick(&[1, 2, 4]) / 2;
                 user.idle_until = self.now + idle;
+            }
+            // A server uses its read view only for a client that reads often.
+            let reads = matches!(
+                user.client.workload,
+                Workload::Anything | Workload::Complete
+            );
+            if self.setup.runs_servers && reads && user.rng.one_in(8) {
+                user.client.follow_ups = user.rng.below(MAX_FOLLOW_UPS);
             }
             self.let_client_act(number);
         }
@@ -198,6 +208,9 @@ impl World<'_> {
         match received {
             Ok(messages) => self.take_step(user, Step::Send(messages)),
             Err(violation) => self.fail(violation),
+        }
+        if self.users[user].client.take_follow_up() {
+            self.let_client_act(user);
         }
     }
 

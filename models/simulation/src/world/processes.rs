@@ -195,7 +195,7 @@ impl World<'_> {
             ProcessEvent::Message(envelope) => self.deliver(index, *envelope),
             ProcessEvent::Server(event) => self.on_server_event(index, event),
             ProcessEvent::Client(id, data) if self.setup.runs_servers => {
-                self.iterate(index, |it| it.port.receive(id, data.decode()))
+                self.receive_from_client(index, id, data)
             }
             ProcessEvent::Client(id, data) => {
                 self.step(index, Input::from_client(id, data.decode()))
@@ -235,7 +235,7 @@ impl World<'_> {
         let ranks = [(); 3].map(|()| machine.rng.below(3));
         backlog.sort_by_key(|event| match event {
             ProcessEvent::Message(_) | ProcessEvent::Server(ServerEvent::Datagram(..)) => ranks[0],
-            ProcessEvent::Client(..) => ranks[1],
+            ProcessEvent::Client(..) | ProcessEvent::Server(ServerEvent::Poll) => ranks[1],
             _ => ranks[2],
         });
         self.note(Some(index), Mark::Step, |it| {

@@ -9,8 +9,8 @@
 mod access;
 mod contents;
 
-use super::{Response, page};
-use crate::port::ClientPort;
+use super::response::{Response, page};
+use crate::admin::Admin;
 use contents::Contents;
 use hyper::body::Incoming;
 use hyper::{Request, StatusCode};
@@ -37,15 +37,15 @@ pub(super) fn html() -> Response {
 
 /// Responds to a request for `/znodes.json` or `/sessions.json`. Returns `None` during shutdown.
 pub(super) async fn json(
-    port: &ClientPort,
+    admin: &Admin,
     request: &Request<Incoming>,
     peer: IpAddr,
 ) -> Option<Response> {
-    let auth = match access::identities(port.config(), request.headers(), peer) {
+    let auth = match access::identities(admin.config(), request.headers(), peer) {
         Ok(auth) => auth,
         Err(rejection) => return Some(respond(Err(rejection))),
     };
-    let status = port.status().await?;
+    let status = admin.status().await?;
     // A server in this mode rejects clients too, because its tree may be stale or corrupt.
     if status.stats.mode == Mode::Looking {
         let reason = "This server does not serve clients at the moment. See its status page.";
@@ -54,7 +54,7 @@ pub(super) async fn json(
     }
     let contents = Contents {
         status,
-        connections: port.session_connections(),
+        connections: admin.session_connections(),
         auth,
     };
     let uri = request.uri().clone();

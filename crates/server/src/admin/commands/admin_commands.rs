@@ -8,13 +8,14 @@
 //!
 //! Departs from ZooKeeper: D54 in `spec/deviations.toml`.
 
+use crate::admin::Admin;
 use crate::admin::commands::listings::{Fields, elapsed_ms, off_loop};
 use crate::admin::commands::watch_listing::WatchListing;
 use crate::admin::monitoring::collector::collect_metrics;
 use crate::admin::monitoring::status::Status;
+use crate::admin::{NOT_SERVING, VERSION, environment};
 use crate::metrics::Sizes;
 use crate::port::connection::handle::Handle;
-use crate::port::{ClientPort, NOT_SERVING, VERSION, environment};
 use keepright_service::quorum::ServerRole;
 use keepright_service::stats::Mode;
 use keepright_storage::Layout;
@@ -78,7 +79,7 @@ struct CommandResponse {
     error: Option<String>,
 }
 
-impl ClientPort {
+impl Admin {
     /// Returns the primary name of each AdminServer command.
     pub fn commands() -> impl Iterator<Item = &'static str> {
         COMMANDS.iter().map(|names| names[0])
@@ -104,7 +105,7 @@ impl ClientPort {
         let status = self.status().await.ok_or(CommandError::NotServing)?;
         Ok(Fields::Json(match command {
             "environment" => json!(BTreeMap::from(environment())),
-            "get_trace_mask" => json!({"tracemask": self.mask.get()}),
+            "get_trace_mask" => json!({"tracemask": self.clients.mask.get()}),
             "zabstate" => zab_state(&status),
             _ if status.stats.mode == Mode::Looking => return Err(CommandError::NotServing),
             "configuration" => self.configuration(),
@@ -138,7 +139,7 @@ impl ClientPort {
     }
 
     fn configuration(&self) -> Value {
-        let config = &self.config;
+        let config = &self.clients.config;
         json!({
             "client_port": config.client_port.map_or(-1, i32::from),
             "data_dir": config.data_dir.join("version-2"),
@@ -174,7 +175,7 @@ impl ClientPort {
 
     /// Returns the connections that have requested a session.
     pub(crate) fn handles(&self) -> Vec<Arc<Handle>> {
-        self.connections.lock().values().cloned().collect()
+        self.clients.connections.lock().values().cloned().collect()
     }
 
     fn connection(handle: &Handle, created_at: Instant, is_detailed: bool) -> Value {
@@ -207,12 +208,12 @@ impl ClientPort {
 
     /// Returns the total file sizes of `dataDir` and `dataLogDir`, in bytes.
     pub(crate) async fn sizes(&self) -> [u64; 2] {
-        let layout = Layout::from(&self.config);
+        let layout = Layout::from(&self.clients.config);
         off_loop(move || layout.sizes()).await
     }
 
     async fn last_snapshot(&self) -> Result<Value, CommandError> {
-        let layout = Layout::from(&self.config);
+        let layout = Layout::from(&self.clients.config);
         let newest = off_loop(move || layout.newest_snapshot()).await;
         let (zxid, seconds) = newest.ok_or(CommandError::NoSnapshot)?;
         Ok(json!({"zxid": format!("{:x}", zxid.0), "timestamp": seconds}))
@@ -220,7 +221,7 @@ impl ClientPort {
 
     async fn server_stats(&self, status: &Status) -> Value {
         let [data, log] = self.sizes().await;
-        let stats = self.stats.lock();
+        let stats = self.clients.stats.lock();
         let connects = &stats.connects;
         let latency = stats.latency;
         let responses = buffer(&stats.response_sizes);
@@ -258,7 +259,7 @@ impl ClientPort {
     /// Groups the watches by session or by path, depending on `command`.
     fn watches(&self, command: &str, status: Status) -> Fields {
         let mut sessions = BTreeMap::new();
-        for (id, handle) in self.connections.lock().iter() {
+        for (id, handle) in self.clients.connections.lock().iter() {
             sessions.insert(Id::from(*id), handle.stats.lock().session.0);
         }
         Fields::Watches(Box::new(WatchListing {

@@ -7,13 +7,15 @@
 //!
 //! Departs from ZooKeeper: D24 and D53 in `spec/deviations.toml`.
 
+use crate::admin::Admin;
 use crate::admin::commands::listings::{elapsed_ms, off_loop};
 use crate::admin::commands::quorum::quor;
 use crate::admin::monitoring::collector::collect_metrics;
 use crate::admin::monitoring::status::Status;
+use crate::admin::{NOT_SERVING, VERSION, environment};
 use crate::config::{LISTING_COMMANDS, all_commands};
+use crate::port::ConnectionId;
 use crate::port::connection::handle::Handle;
-use crate::port::{ClientPort, ConnectionId, NOT_SERVING, VERSION, environment};
 use keepright_wire::members;
 
 use keepright_service::stats::Mode;
@@ -32,17 +34,17 @@ pub(crate) fn word(first: [u8; 4]) -> Option<&'static str> {
 }
 
 /// Returns whether `4lw.commands.whitelist` allows a command.
-pub(crate) fn is_allowed(port: &ClientPort, word: &str) -> bool {
-    let allowed = &port.config.four_letter_commands;
+pub(crate) fn is_allowed(admin: &Admin, word: &str) -> bool {
+    let allowed = &admin.clients.config.four_letter_commands;
     allowed.contains("*") || allowed.contains(word)
 }
 
 /// Runs a command for the connection `requester` and returns its output.
-pub(crate) async fn run(port: &ClientPort, requester: ConnectionId, word: &str) -> String {
-    port.stats.lock().on_command();
+pub(crate) async fn run(admin: &Admin, requester: ConnectionId, word: &str) -> String {
+    admin.clients.stats.lock().on_command();
     let text = match word {
         // Keep ZooKeeper's exact text, because scripts match on it.
-        _ if !is_allowed(port, word) => {
+        _ if !is_allowed(admin, word) => {
             format!("{word} is not executed because it is not in the whitelist.\n")
         }
         _ if UNSUPPORTED.contains(&word) => {
@@ -52,34 +54,34 @@ pub(crate) async fn run(port: &ClientPort, requester: ConnectionId, word: &str) 
         "ruok" => "imok".to_owned(),
         "busy" => {
             // `dump` reveals paths too.
-            let report = port.sampler.report(port, is_allowed(port, "dump")).await;
+            let report = admin.sampler.report(admin, is_allowed(admin, "dump")).await;
             report.unwrap_or_else(|| NOT_SERVING.to_owned())
         }
         "envi" => envi(),
-        "gtmk" | "stmk" => port.mask.get().to_string(),
+        "gtmk" | "stmk" => admin.clients.mask.get().to_string(),
         _ => {
-            let text = run_with_status(port, requester, word).await;
+            let text = run_with_status(admin, requester, word).await;
             text.unwrap_or_else(|| NOT_SERVING.to_owned())
         }
     };
-    port.stats.lock().sent += 1;
+    admin.clients.stats.lock().sent += 1;
     text
 }
 
 /// Runs a command that depends on the server's status. Returns `None` if the server is shutting
 /// down, or if the command needs a server that serves clients and this one does not.
-async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str) -> Option<String> {
+async fn run_with_status(admin: &Admin, requester: ConnectionId, word: &str) -> Option<String> {
     if LISTING_COMMANDS.contains(&word) {
-        let fields = port.command_fields(word).await.ok()?;
-        let handles = (word == "dump").then(|| port.handles());
+        let fields = admin.command_fields(word).await.ok()?;
+        let handles = (word == "dump").then(|| admin.handles());
         let word = word.to_owned();
         let connections = || handles.map(|it| dump_connections(&it)).unwrap_or_default();
         return Some(off_loop(move || fields.text(&word) + &connections()).await);
     }
-    let status = port.status().await?;
+    let status = admin.status().await?;
     let serves = status.stats.mode != Mode::Looking;
     Some(match word {
-        "conf" => conf(port, &status, port.sizes().await),
+        "conf" => conf(admin, &status, admin.sizes().await),
         // This command shows the server's view of the quorum. ZooKeeper does not have it.
         "quor" => {
             quor(&status.quorum, &status.peers) + &history_line(&status) + &status.alarm_lines()
@@ -91,38 +93,38 @@ async fn run_with_status(port: &ClientPort, requester: ConnectionId, word: &str)
         },
         // After a digest mismatch, the metrics show why the server has stopped serving.
         "mntr" if serves || status.stats.digest_mismatches > 0 => {
-            collect_metrics(port, &status).mntr()
+            collect_metrics(admin, &status).mntr()
         }
         _ if !serves => return None,
         "crst" => {
-            for handle in port.connections.lock().values() {
+            for handle in admin.clients.connections.lock().values() {
                 handle.stats.lock().reset();
             }
             "Connection stats reset.\n".to_owned()
         }
         "srst" => {
-            port.stats.lock().reset();
+            admin.clients.stats.lock().reset();
             "Server stats reset.\n".to_owned()
         }
         "cons" => {
-            let handles = port.handles();
-            let created_at = port.created_at;
-            sessionless(port, requester) + &off_loop(move || cons(&handles, created_at)).await
+            let handles = admin.handles();
+            let created_at = admin.created_at;
+            sessionless(admin, requester) + &off_loop(move || cons(&handles, created_at)).await
         }
         "stat" => {
-            let handles = port.handles();
-            let lines = sessionless(port, requester) + &off_loop(move || clients(&handles)).await;
-            stat(port, &status, &format!("Clients:\n{lines}\n"))
+            let handles = admin.handles();
+            let lines = sessionless(admin, requester) + &off_loop(move || clients(&handles)).await;
+            stat(admin, &status, &format!("Clients:\n{lines}\n"))
         }
-        "srvr" => stat(port, &status, ""),
+        "srvr" => stat(admin, &status, ""),
         _ => return None,
     })
 }
 
-impl ClientPort {
+impl Admin {
     /// Returns a diagnostic report for the log: quorum state, queues, threads and metrics.
     pub fn report(&self, status: &Status) -> String {
-        let waiting = self.scheduler.lock().waiting();
+        let waiting = self.clients.scheduler.lock().waiting();
         let unsaved = status.unsaved;
         let queues = format!("Queued requests: {waiting}\nPending saves: {unsaved}\n");
         let metrics = collect_metrics(self, status).mntr();
@@ -177,9 +179,9 @@ fn clients(handles: &[Arc<Handle>]) -> String {
     text
 }
 
-fn stat(port: &ClientPort, status: &Status, clients: &str) -> String {
+fn stat(admin: &Admin, status: &Status, clients: &str) -> String {
     let mut text = format!("Zookeeper version: {VERSION}\n{clients}");
-    let stats = port.stats.lock();
+    let stats = admin.clients.stats.lock();
     let latency = &stats.latency;
     text += &format!(
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\n\
@@ -189,7 +191,7 @@ fn stat(port: &ClientPort, status: &Status, clients: &str) -> String {
         latency.max,
         stats.received,
         stats.sent,
-        port.connection_count(),
+        admin.connection_count(),
         stats.outstanding,
         status.stats.applied.0,
         status.stats.mode.name(),
@@ -204,9 +206,9 @@ fn stat(port: &ClientPort, status: &Status, clients: &str) -> String {
 
 /// Lists the connections without a session. The requesting connection has interest set `[0]`,
 /// because the server is not reading from it.
-fn sessionless(port: &ClientPort, requester: ConnectionId) -> String {
-    let sessionless = port.sessionless.lock();
-    let lines = sessionless.iter().map(|(id, address)| {
+fn sessionless(admin: &Admin, requester: ConnectionId) -> String {
+    let sockets = admin.clients.sockets.lock();
+    let lines = sockets.sessionless.iter().map(|(id, address)| {
         let received = u8::from(*id == requester);
         let listens = 1 - received;
         format!(" /{address}[{listens}](queued=0,recved={received},sent=0)\n")
@@ -215,13 +217,12 @@ fn sessionless(port: &ClientPort, requester: ConnectionId) -> String {
 }
 
 /// Formats the active configuration, with the sizes of both data directories.
-fn conf(port: &ClientPort, status: &Status, [data_size, log_size]: [u64; 2]) -> String {
-    let config = &port.config;
+fn conf(admin: &Admin, status: &Status, [data_size, log_size]: [u64; 2]) -> String {
+    let config = &admin.clients.config;
     let servers = &status.servers;
     let shown = |kind| {
-        port.binding(kind)
-            .endpoint
-            .as_ref()
+        status
+            .client_endpoint(kind)
             .map_or(-1, |it| i32::from(it.port))
     };
     let mut text = format!(

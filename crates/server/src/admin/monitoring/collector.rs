@@ -4,28 +4,29 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+use crate::admin::Admin;
+use crate::admin::VERSION;
 use crate::admin::monitoring::status::{Status, links};
 use crate::metrics::{Distribution, Metrics, Value, max_files, open_files};
-use crate::port::{ClientPort, VERSION};
 use keepright_client::status::{AlarmKind, Link};
 use keepright_service::quorum::{QuorumStatus, ServerRole};
 use keepright_service::stats::Mode;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// Returns all metrics, in a stable order.
-pub(crate) fn collect_metrics(port: &ClientPort, status: &Status) -> Metrics {
+pub(crate) fn collect_metrics(admin: &Admin, status: &Status) -> Metrics {
     let mut metrics = Metrics::default();
     add_role(&mut metrics, status);
-    add_requests(&mut metrics, port);
-    add_connections(&mut metrics, port);
-    add_data(&mut metrics, port, status);
+    add_requests(&mut metrics, admin);
+    add_connections(&mut metrics, admin);
+    add_data(&mut metrics, admin, status);
     add_protocol(&mut metrics, status);
     add_storage(&mut metrics, status);
     if status.stats.mode == Mode::Leader {
-        add_leader(&mut metrics, port, status);
+        add_leader(&mut metrics, admin, status);
     }
-    add_extensions(&mut metrics, port, status);
-    let usage = port.stats.lock().usage.clone();
+    add_extensions(&mut metrics, admin, status);
+    let usage = admin.clients.stats.lock().usage.clone();
     crate::admin::monitoring::namespaces::add_metrics(&mut metrics, &usage, &status.tree);
     metrics
 }
@@ -48,16 +49,16 @@ fn add_role(out: &mut Metrics, status: &Status) {
     out.optional_gauge("uptime", status.uptime());
 }
 
-fn add_requests(out: &mut Metrics, port: &ClientPort) {
-    let stats = port.stats.lock();
-    let scheduler = port.scheduler.lock();
+fn add_requests(out: &mut Metrics, admin: &Admin) {
+    let stats = admin.clients.stats.lock();
+    let scheduler = admin.clients.scheduler.lock();
     let [last, min, max] = stats.response_sizes.shown();
     out.add("avg_latency", Value::Decimal(stats.latency.average()));
     out.gauge("min_latency", stats.latency.min);
     out.gauge("max_latency", stats.latency.max);
     out.gauge("packets_received", stats.received);
     out.gauge("packets_sent", stats.sent);
-    out.gauge("num_alive_connections", port.connection_count());
+    out.gauge("num_alive_connections", admin.connection_count());
     out.gauge("outstanding_requests", stats.outstanding);
     out.percentiles("readlatency", &stats.reads);
     out.percentiles("updatelatency", &stats.updates);
@@ -70,18 +71,18 @@ fn add_requests(out: &mut Metrics, port: &ClientPort) {
     out.counter("request_throttle_wait_count", stats.read_pauses);
     out.counter(
         "response_packet_get_children_cache_hits",
-        port.lists.hits.load(Relaxed),
+        admin.clients.lists.hits.load(Relaxed),
     );
     out.counter(
         "response_packet_get_children_cache_misses",
-        port.lists.misses.load(Relaxed),
+        admin.clients.lists.misses.load(Relaxed),
     );
     out.counter("stale_requests", scheduler.stale);
     out.counter("stale_requests_dropped", scheduler.dropped);
 }
 
-fn add_connections(out: &mut Metrics, port: &ClientPort) {
-    let stats = &port.stats.lock().connects;
+fn add_connections(out: &mut Metrics, admin: &Admin) {
+    let stats = &admin.clients.stats.lock().connects;
     out.counter("connection_request_count", stats.sessions);
     out.counter("connection_revalidate_count", stats.renewed);
     out.counter("connection_rejected", stats.rejected);
@@ -99,9 +100,9 @@ fn add_connections(out: &mut Metrics, port: &ClientPort) {
     out.counter("insecure_admin_count", stats.plaintext_admin);
 }
 
-fn add_data(out: &mut Metrics, port: &ClientPort, status: &Status) {
+fn add_data(out: &mut Metrics, admin: &Admin, status: &Status) {
     let stats = &status.stats;
-    let clients = port.stats.lock();
+    let clients = admin.clients.stats.lock();
     out.gauge("znode_count", stats.znodes);
     out.gauge("ephemerals_count", stats.ephemerals);
     out.gauge("approximate_data_size", stats.data_size);
@@ -200,7 +201,7 @@ fn add_storage(out: &mut Metrics, status: &Status) {
 }
 
 /// Adds the metrics that only a leader reports.
-fn add_leader(out: &mut Metrics, port: &ClientPort, status: &Status) {
+fn add_leader(out: &mut Metrics, admin: &Admin, status: &Status) {
     let stats = &status.stats;
     let [last, min, max] = status.protocol.proposals.shown();
     let learners = stats.synced_learners.len();
@@ -210,7 +211,7 @@ fn add_leader(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.gauge("synced_followers", stats.synced_followers);
     out.gauge("synced_non_voting_followers", non_voting);
     out.gauge("synced_observers", observers);
-    out.gauge("pending_syncs", port.stats.lock().syncs);
+    out.gauge("pending_syncs", admin.clients.stats.lock().syncs);
     out.gauge("last_proposal_size", last);
     out.gauge("min_proposal_size", min);
     out.gauge("max_proposal_size", max);
@@ -231,7 +232,7 @@ fn max_lag(quorum: &QuorumStatus) -> u64 {
 }
 
 /// Adds the metrics that ZooKeeper does not have.
-fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
+fn add_extensions(out: &mut Metrics, admin: &Admin, status: &Status) {
     let applied = status.stats.applied;
     out.counter("peer_datagrams_refused", status.datagrams.garbage);
     out.counter("peer_messages_dropped", status.datagrams.dropped);
@@ -247,8 +248,8 @@ fn add_extensions(out: &mut Metrics, port: &ClientPort, status: &Status) {
     out.add("peer_rtt_ms", per_peer(|link| link.rtt_ms));
     out.add("peer_loss_percent", per_peer(|link| link.loss_percent));
     out.add("peer_path_mtu", per_peer(|link| link.mtu.into()));
-    out.counter("reads_from_view", port.stats.lock().from_view);
-    out.gauge("peers_in_clear", port.config.peers.is_exposed);
+    out.counter("reads_from_view", admin.clients.stats.lock().from_view);
+    out.gauge("peers_in_clear", admin.clients.config.peers.is_exposed);
     out.gauge("current_epoch", status.epoch.0);
     out.gauge("zxid_counter", applied.counter());
     out.add("current_zxid", Value::Text(applied.0.to_string()));

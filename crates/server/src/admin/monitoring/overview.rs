@@ -3,10 +3,11 @@
 //! Spec: `spec/server/monitoring.md`.
 
 use super::status::Status;
+use crate::admin::Admin;
+use crate::admin::VERSION;
 use crate::admin::monitoring::alarms::duration;
 use crate::admin::monitoring::status::links;
 use crate::metrics::Distribution;
-use crate::port::{ClientPort, VERSION};
 use keepright_client::status::{Member, Role, ServerStatus};
 use keepright_service::quorum::ServerRole;
 use keepright_service::stats::Mode;
@@ -97,10 +98,10 @@ impl Overview {
     }
 }
 
-impl ClientPort {
+impl Admin {
     /// Returns the number of reads and writes that the server has completed.
     pub fn request_counts(&self) -> RequestCounts {
-        let stats = self.stats.lock();
+        let stats = self.clients.stats.lock();
         RequestCounts {
             reads: stats.reads.all.count,
             writes: stats.updates.all.count,
@@ -109,7 +110,7 @@ impl ClientPort {
 
     /// Returns the connections that have a session, by the ids that the watch table uses.
     pub fn session_connections(&self) -> BTreeMap<Id, SessionConnection> {
-        let connections = self.connections.lock();
+        let connections = self.clients.connections.lock();
         let with_session = connections.iter().filter_map(|(id, handle)| {
             let stats = handle.stats.lock();
             let connection = SessionConnection {
@@ -128,11 +129,8 @@ impl ClientPort {
         let mut others = status.servers.clone();
         others.remove(&status.quorum.sid);
         let others = others.into_iter().map(|(id, line)| (id.0, line));
-        let usual_port = self
-            .binding(members::PortKind::Plain)
-            .endpoint
-            .as_ref()
-            .map_or(2181, |own| own.port);
+        let own = status.client_endpoint(members::PortKind::Plain);
+        let usual_port = own.map_or(2181, |it| it.port);
         Some(Overview {
             own: self.own(&status),
             others: keepright_client::status::locate_members(others, usual_port),
@@ -143,7 +141,7 @@ impl ClientPort {
 
     fn own(&self, status: &Status) -> ServerStatus {
         let quorum = &status.quorum;
-        let stats = self.stats.lock();
+        let stats = self.clients.stats.lock();
         let mut own = ServerStatus {
             id: Some(quorum.sid.0),
             address: self.client_address(status),
@@ -182,7 +180,7 @@ impl ClientPort {
 
     /// Returns the address at which clients reach this server.
     fn client_address(&self, status: &Status) -> Option<Endpoint> {
-        let mut endpoint = self.binding(members::PortKind::Plain).endpoint.clone()?;
+        let mut endpoint = status.client_endpoint(members::PortKind::Plain)?.clone();
         if ["", "0.0.0.0", "::"].contains(&endpoint.host.as_str()) {
             endpoint.host = match status.servers.get(&status.quorum.sid) {
                 Some(own) => own.peer().host.clone(),
@@ -195,7 +193,7 @@ impl ClientPort {
     fn page_metrics(&self, status: &Status) -> Value {
         const MEBIBYTE: f64 = 1_048_576.0;
         let stats = &status.stats;
-        let clients = self.stats.lock();
+        let clients = self.clients.stats.lock();
         let p99 = |samples: &Distribution| samples.quantiles([990]).map(|[p99]| p99);
         json!({
             "sessions": stats.sessions,

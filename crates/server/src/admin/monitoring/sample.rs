@@ -1,9 +1,10 @@
 //! The four-letter command `busy`, which measures the load of sessions and subtrees for one second.
 
+use crate::admin::Admin;
 use crate::admin::monitoring::status::Status;
+use crate::port::ConnectionId;
 use crate::port::connection::handle::Handle;
 use crate::port::stats::usage::Sample;
-use crate::port::{ClientPort, ConnectionId};
 use keepright_client::status::top::{Load, MAX_ROWS, Order, Report, Row, SAMPLE_TIME};
 use keepright_wire::znode;
 use keepright_wire::znode::AuthId;
@@ -26,19 +27,19 @@ pub(crate) struct Sampler(Mutex<Option<(Instant, String)>>);
 impl Sampler {
     /// Returns a [`Report`] as JSON, or `None` during shutdown. Unless `is_detailed` is set, it has
     /// no identities and no paths below the namespaces.
-    pub(crate) async fn report(&self, port: &ClientPort, is_detailed: bool) -> Option<String> {
+    pub(crate) async fn report(&self, admin: &Admin, is_detailed: bool) -> Option<String> {
         let requested = Instant::now();
         let mut last = self.0.lock().await;
         if let Some((_, report)) = last.as_ref().filter(|(at, _)| *at >= requested) {
             return Some(report.clone());
         }
         let start = Instant::now();
-        port.stats.lock().usage.sample = Some(Box::default());
+        admin.clients.stats.lock().usage.sample = Some(Box::default());
         tokio::time::sleep(SAMPLE_TIME).await;
-        let sample = port.stats.lock().usage.sample.take()?;
+        let sample = admin.clients.stats.lock().usage.sample.take()?;
         let seconds = start.elapsed().as_secs_f64();
-        let status = port.status().await?;
-        let connections = port.connections.lock().clone();
+        let status = admin.status().await?;
+        let connections = admin.clients.connections.lock().clone();
         let build = move || {
             let mut report = Report {
                 subtrees: subtrees(&sample, is_detailed),

@@ -15,7 +15,7 @@ use keepright_service::watches::Watches;
 use keepright_storage::{LoadStats, ScrubReport};
 use keepright_types::persistent::Vector;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::PeerAddress;
+use keepright_wire::members::{Endpoint, PeerAddress, PortKind};
 use keepright_wire::znode::Tree;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,6 +60,8 @@ pub struct Status {
     /// The active and the proposed members of the ensemble. The map is empty on a standalone
     /// server.
     pub servers: BTreeMap<ServerId, PeerAddress>,
+    /// The addresses of the plaintext port and of the TLS port.
+    pub client_endpoints: [Option<Endpoint>; 2],
     /// The data tree.
     pub tree: Tree,
     /// The tree digests that the server records at every 128th zxid.
@@ -69,6 +71,11 @@ pub struct Status {
 }
 
 impl Status {
+    /// Returns the address of a client port, unless it is closed.
+    pub fn client_endpoint(&self, kind: PortKind) -> Option<&Endpoint> {
+        self.client_endpoints[kind as usize].as_ref()
+    }
+
     /// Returns how long the server has served in its current role, in milliseconds.
     pub(crate) fn uptime(&self) -> Option<i64> {
         Some(self.protocol.serving_since?.elapsed().as_millis() as i64)

@@ -5,7 +5,7 @@
 //! Spec: `spec/server/history.md`.
 
 use super::output::{Parts, spawn_writer};
-use crate::port::ClientPort;
+use crate::admin::Admin;
 use crate::runtime::control::Control;
 use keepright_client::operator::{Failure, FailureKind};
 use keepright_service::stats::Mode;
@@ -42,7 +42,7 @@ pub(super) fn scope(path: String, depth: &str) -> Result<Scope, Failure> {
 
 /// Sends batches of changes for [`RESPONSE_DURATION`]. Stops at the present, unless it `follows`.
 pub(super) async fn changes(
-    port: &ClientPort,
+    admin: &Admin,
     scope: &Scope,
     from: Option<&str>,
     follows: bool,
@@ -50,10 +50,10 @@ pub(super) async fn changes(
 ) -> Result<(), Failure> {
     let point = from.map(str::parse).transpose().map_err(Failure::other)?;
     let send = async |lines: String| parts.send(lines.into()).await.map_err(Failure::other);
-    let permit = admit_reader(port)?;
-    let requested_end = readable_end(port).await?;
+    let permit = admit_reader(admin)?;
+    let requested_end = readable_end(admin).await?;
     let resolve = move |past: Past| point.map_or(Ok(past.start.zxid), |it| past.resolve(it));
-    let from = with_past(port, &permit, requested_end, resolve).await?;
+    let from = with_past(admin, &permit, requested_end, resolve).await?;
     // A client that continues elsewhere needs a zxid, because `now` would have moved.
     send(format!("{}\n", position(from))).await?;
     let mut cursor = Cursor::after(from);
@@ -65,12 +65,12 @@ pub(super) async fn changes(
                 break;
             }
             sleep(POLL_INTERVAL).await;
-            end = readable_end(port).await?;
+            end = readable_end(admin).await?;
             continue;
         }
         let scope = scope.clone();
         let mut next = cursor;
-        let (lines, next, read) = with_past(port, &permit, end, move |past| {
+        let (lines, next, read) = with_past(admin, &permit, end, move |past| {
             let mut lines = String::new();
             let mut count = 0;
             let read = past.read(&mut next, end, &mut |zxid, txn| {
@@ -97,15 +97,15 @@ pub(super) async fn changes(
 
 /// Sends an earlier state of a subtree.
 pub(super) async fn subtree(
-    port: &ClientPort,
+    admin: &Admin,
     Scope { path, depth }: Scope,
     at: &str,
     parts: &Parts,
 ) -> Result<(), Failure> {
     let at = at.parse().map_err(Failure::other)?;
-    let permit = admit_reader(port)?;
-    let end = readable_end(port).await?;
-    let layout = Layout::from(port.config());
+    let permit = admit_reader(admin)?;
+    let end = readable_end(admin).await?;
+    let layout = Layout::from(admin.config());
     let sent = spawn_writer(parts, move |out| {
         let _permit = permit;
         let past = Past::open(&layout, end).map_err(failure)?;
@@ -115,20 +115,20 @@ pub(super) async fn subtree(
 }
 
 /// Purges all history after this server has applied `at_least`. Returns the last purged zxid.
-pub(super) async fn purge(port: &ClientPort, at_least: Zxid) -> Result<Zxid, Failure> {
-    catch_up(port).await?;
-    let mut through = readable_end(port).await?;
+pub(super) async fn purge(admin: &Admin, at_least: Zxid) -> Result<Zxid, Failure> {
+    catch_up(admin).await?;
+    let mut through = readable_end(admin).await?;
     // The snapshot of a lagging server would still contain the deleted data.
     let mut polls = 0..MAX_POLLS;
     while at_least > through {
         let lags = || Failure::other("this server lags behind; try again");
         polls.next().ok_or_else(lags)?;
         sleep(POLL_INTERVAL).await;
-        through = readable_end(port).await?;
+        through = readable_end(admin).await?;
     }
     // A log that continues after one snapshot becomes obsolete only with the next one.
     for _ in 0..MAX_POLLS {
-        let purged = port.control(|reply| Control::PurgeHistory(through, reply));
+        let purged = admin.control(|reply| Control::PurgeHistory(through, reply));
         let purged = purged.await.unwrap_or(Ok(false));
         if purged.map_err(Failure::other)? {
             return Ok(through);
@@ -139,8 +139,8 @@ pub(super) async fn purge(port: &ClientPort, at_least: Zxid) -> Result<Zxid, Fai
 }
 
 /// Returns the permit of a reader. A blocking thread shares it, because it outlives its client.
-fn admit_reader(port: &ClientPort) -> Result<Arc<OwnedSemaphorePermit>, Failure> {
-    let permit = Arc::clone(&port.operator.readers).try_acquire_owned();
+fn admit_reader(admin: &Admin) -> Result<Arc<OwnedSemaphorePermit>, Failure> {
+    let permit = Arc::clone(&admin.operator.readers).try_acquire_owned();
     permit.map(Arc::new).map_err(|_| {
         Failure::other(format!(
             "{MAX_READERS} clients are reading the history; use another server"
@@ -154,12 +154,15 @@ fn position(zxid: Zxid) -> Value {
 }
 
 /// Waits until this server has applied every write that was acknowledged before the call.
-pub(crate) async fn catch_up(port: &ClientPort) -> Result<(), Failure> {
-    let has_leader = port.status().await.is_some_and(|it| it.quorum.has_quorum());
+pub(crate) async fn catch_up(admin: &Admin) -> Result<(), Failure> {
+    let has_leader = admin
+        .status()
+        .await
+        .is_some_and(|it| it.quorum.has_quorum());
     has_leader.then_some(()).ok_or_else(not_serving)?;
-    let round = port.control(Control::Sync).await.ok_or_else(not_serving)?;
+    let round = admin.control(Control::Sync).await.ok_or_else(not_serving)?;
     for _ in 0..MAX_POLLS {
-        let status = port.status().await.ok_or_else(not_serving)?;
+        let status = admin.status().await.ok_or_else(not_serving)?;
         if status.quorum.synced_round >= round {
             return Ok(());
         }
@@ -171,10 +174,10 @@ pub(crate) async fn catch_up(port: &ClientPort) -> Result<(), Failure> {
 }
 
 /// Returns the last applied zxid, as soon as it is also in this server's files.
-pub(super) async fn readable_end(port: &ClientPort) -> Result<Zxid, Failure> {
+pub(super) async fn readable_end(admin: &Admin) -> Result<Zxid, Failure> {
     let mut applied = None;
     for _ in 0..MAX_POLLS {
-        let status = port.status().await.ok_or_else(not_serving)?;
+        let status = admin.status().await.ok_or_else(not_serving)?;
         // Until a server is synchronized, its files may have transactions that will be discarded.
         if status.quorum.has_quorum() && status.stats.mode != Mode::ReadOnly {
             let end = *applied.get_or_insert(status.quorum.applied.min(status.quorum.committed));
@@ -190,12 +193,12 @@ pub(super) async fn readable_end(port: &ClientPort) -> Result<Zxid, Failure> {
 
 /// Runs `work` with the history up to `end` on a blocking thread.
 async fn with_past<T: Send + 'static>(
-    port: &ClientPort,
+    admin: &Admin,
     permit: &Arc<OwnedSemaphorePermit>,
     end: Zxid,
     work: impl FnOnce(Past) -> Result<T, PastError> + Send + 'static,
 ) -> Result<T, Failure> {
-    let layout = Layout::from(port.config());
+    let layout = Layout::from(admin.config());
     let permit = Arc::clone(permit);
     let result = spawn_blocking(move || {
         let _permit = permit;

@@ -12,10 +12,10 @@ mod writers;
 pub(crate) use history::catch_up;
 pub(crate) use output::{Parts, spawn_writer};
 
-use crate::port::ClientPort;
+use crate::admin::Admin;
 use crate::port::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMatch, audit};
-use crate::port::connection::frames::Frames;
-use crate::runtime::control::{Control, Controls};
+use crate::port::socket::Messages;
+use crate::runtime::control::Control;
 use keepright_client::operator::{Command, Failure, FailureKind, Greeting, frame};
 use keepright_storage::Layout;
 use keepright_storage::backup::{self, Source};
@@ -25,7 +25,7 @@ use keepright_wire::znode::{AuthId, ErrorCode, Identities};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -38,8 +38,6 @@ const MAX_LOGIN_REQUESTS: usize = 8;
 
 /// The state that the commands of one server share.
 pub(crate) struct Operator {
-    /// The queue of the event loop. It is set before the port opens.
-    pub(crate) controls: OnceLock<Controls>,
     /// Has one permit for each concurrent reader of the history.
     readers: Arc<Semaphore>,
     /// Has one permit, so that backups cannot occupy the disk and all blocking threads.
@@ -51,7 +49,6 @@ pub(crate) struct Operator {
 impl Operator {
     pub(crate) fn new() -> Self {
         Self {
-            controls: OnceLock::new(),
             readers: Arc::new(Semaphore::new(history::MAX_READERS)),
             backup: Arc::new(Semaphore::new(1)),
             last_backup: Mutex::default(),
@@ -62,31 +59,31 @@ impl Operator {
 
 /// Serves a connection that starts with the magic bytes. `ids` are the identities of its certificate.
 pub(crate) async fn serve(
-    port: &ClientPort,
+    admin: &Admin,
     from: SocketAddr,
     mut ids: Vec<AuthId>,
-    frames: &mut Frames<impl AsyncRead + Unpin>,
+    messages: &mut Messages<impl AsyncRead + Unpin>,
     write: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<()> {
     // The magic bytes are in the place of a length, so they are consumed like an empty message.
-    frames.take(0).await?;
-    let status = port.status().await.ok_or(ErrorKind::Interrupted)?;
+    messages.take(0).await?;
+    let status = admin.status().await.ok_or(ErrorKind::Interrupted)?;
     let greeting = Greeting {
-        server: port.config.my_id.0,
+        server: admin.clients.config.my_id.0,
         ensemble: status.quorum.ensemble.map(|it| it.to_string()),
     };
     drop(status);
-    let command = timeout(port.config.sessionless_timeout, async {
+    let command = timeout(admin.clients.config.sessionless_timeout, async {
         send(write, &frame(&[&serde_json::to_vec(&greeting)?])).await?;
-        log_in(port, from, &mut ids, frames, write).await?;
-        next_message(frames).await
+        log_in(admin, from, &mut ids, messages, write).await?;
+        next_message(messages).await
     });
     let command = serde_json::from_slice(&command.await??);
     let (parts, receiver) = mpsc::channel(output::MAX_QUEUED_PARTS);
     let work = async move {
         let command = command.map_err(|it| Failure::other(format!("unknown command: {it}")))?;
-        authorize(port, from, &ids, &command).await?;
-        run(port, from.ip(), command, &parts).await
+        authorize(admin, from, &ids, &command).await?;
+        run(admin, from.ip(), command, &parts).await
     };
     output::respond(write, work, receiver).await
 }
@@ -96,25 +93,29 @@ async fn send(write: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result
     write.flush().await
 }
 
-async fn next_message(frames: &mut Frames<impl AsyncRead + Unpin>) -> io::Result<bytes::BytesMut> {
-    match u32::from_be_bytes(frames.peek().await?) as usize {
-        length @ ..=MAX_MESSAGE_BYTES => frames.take(length).await,
+async fn next_message(
+    messages: &mut Messages<impl AsyncRead + Unpin>,
+) -> io::Result<bytes::BytesMut> {
+    match u32::from_be_bytes(messages.peek().await?) as usize {
+        length @ ..=MAX_MESSAGE_BYTES => messages.take(length).await,
         _ => Err(ErrorKind::InvalidData.into()),
     }
 }
 
 /// Handles requests up to the first that is no authentication, and adds the identities to `ids`.
 async fn log_in(
-    port: &ClientPort,
+    admin: &Admin,
     from: SocketAddr,
     ids: &mut Vec<AuthId>,
-    frames: &mut Frames<impl AsyncRead + Unpin>,
+    messages: &mut Messages<impl AsyncRead + Unpin>,
     write: &mut (impl AsyncWrite + Unpin),
 ) -> io::Result<()> {
-    let security = &port.config.security;
-    let mut authenticator = Authenticator::new(security, port.kerberos.as_ref(), from, ids);
+    let mut authenticator = Authenticator::new(&admin.clients.auth, from, ids);
     for _ in 0..MAX_LOGIN_REQUESTS {
-        let request = jute::decode_request_in(port.config.dialect(), &next_message(frames).await?);
+        let request = jute::decode_request_in(
+            admin.clients.config.dialect(),
+            &next_message(messages).await?,
+        );
         let (xid, request) = request.map_err(io::Error::other)?;
         let admission = authenticator.admit(request);
         let is_last = matches!(admission, Admission::Request(_));
@@ -128,7 +129,7 @@ async fn log_in(
         };
         let has_failed = result.is_err();
         if has_failed {
-            on_denied(port).await;
+            on_denied(admin).await;
         }
         let zxid = Zxid::ZERO;
         send(write, &jute::encode_reply(&Reply { xid, zxid, result })).await?;
@@ -141,14 +142,14 @@ async fn log_in(
     Err(ErrorKind::PermissionDenied.into())
 }
 
-async fn on_denied(port: &ClientPort) {
-    port.stats.lock().connects.auth_failures += 1;
+async fn on_denied(admin: &Admin) {
+    admin.clients.stats.lock().connects.auth_failures += 1;
     sleep(AUTH_FAILURE_DELAY).await;
 }
 
 /// Checks that the client may run the command, and logs the decision before it has any effect.
 async fn authorize(
-    port: &ClientPort,
+    admin: &Admin,
     from: SocketAddr,
     ids: &[AuthId],
     command: &Command,
@@ -164,25 +165,25 @@ async fn authorize(
     };
     let ids = Identities::from_iter(ids.iter().cloned());
     let result = if !ids.is_superuser() {
-        on_denied(port).await;
+        on_denied(admin).await;
         Err(Failure {
             kind: FailureKind::Denied,
             message: "this command needs a superuser; use --auth, --tls-cert or --kerberos. On \
                       the server's host, pass the file keepright.auth in its dataDir to --auth"
                 .to_owned(),
         })
-    } else if reads_data && port.config.monitoring.backup_interval.is_none() {
+    } else if reads_data && admin.clients.config.monitoring.backup_interval.is_none() {
         let problem = "admin.snapshot.enabled=false disables backups and reads of the history";
         Err(Failure::other(problem))
     } else {
         Ok(())
     };
-    let user = writers::names(&ids, &port.config.security).join(",");
-    if port.config.audit {
+    let user = writers::names(&ids, &admin.clients.config.security).join(",");
+    if admin.clients.config.audit {
         let user = result.is_ok().then_some(&*user);
         audit::on_command(from.ip(), user, operation, path);
     } else if let Err(reason) = &result {
-        warn_limited!(port, from, "operator" => operation, %reason, "rejected an operator's command");
+        warn_limited!(admin.clients, from, "operator" => operation, %reason, "rejected an operator's command");
     } else {
         tracing::info!(client = %from, user, operation, path, "accepted an operator's command");
     }
@@ -190,7 +191,7 @@ async fn authorize(
 }
 
 async fn run(
-    port: &ClientPort,
+    admin: &Admin,
     client: IpAddr,
     command: Command,
     parts: &Parts,
@@ -202,10 +203,10 @@ async fn run(
         } => {
             let mut committed = Zxid::ZERO;
             if !may_be_stale {
-                catch_up(port).await?;
-                committed = history::readable_end(port).await?;
+                catch_up(admin).await?;
+                committed = history::readable_end(admin).await?;
             }
-            return send_backup(port, client, has_history, committed, parts).await;
+            return send_backup(admin, client, has_history, committed, parts).await;
         }
         Command::Changes {
             path,
@@ -214,18 +215,18 @@ async fn run(
             follows,
         } => {
             let scope = history::scope(path, &depth)?;
-            return history::changes(port, &scope, from.as_deref(), follows, parts).await;
+            return history::changes(admin, &scope, from.as_deref(), follows, parts).await;
         }
         Command::Subtree { path, depth, at } => {
-            return history::subtree(port, history::scope(path, &depth)?, &at, parts).await;
+            return history::subtree(admin, history::scope(path, &depth)?, &at, parts).await;
         }
-        Command::Writers => serde_json::to_vec(&writers::all(port)),
-        Command::Members => serde_json::to_vec(&members(port).await?),
+        Command::Writers => serde_json::to_vec(&writers::all(admin)),
+        Command::Members => serde_json::to_vec(&members(admin).await?),
         Command::Purge { through } => {
-            serde_json::to_vec(&history::purge(port, Zxid(through)).await?.0)
+            serde_json::to_vec(&history::purge(admin, Zxid(through)).await?.0)
         }
         Command::Shed { percentage } => {
-            serde_json::to_vec(&port.shed_connections(percentage.into()))
+            serde_json::to_vec(&admin.clients.shed_connections(percentage.into()))
         }
     };
     let sent = parts.send(response.map_err(Failure::other)?.into()).await;
@@ -235,14 +236,14 @@ async fn run(
 /// Sends a backup that reaches at least the zxid `committed`. The server does not load the tree, so
 /// the client verifies the digests.
 async fn send_backup(
-    port: &ClientPort,
+    admin: &Admin,
     client: IpAddr,
     has_history: bool,
     committed: Zxid,
     parts: &Parts,
 ) -> Result<(), Failure> {
-    let permit = port.admit_backup().map_err(Failure::other)?;
-    let layout = Layout::from(&port.config);
+    let permit = admin.admit_backup().map_err(Failure::other)?;
+    let layout = Layout::from(&admin.clients.config);
     let sent = spawn_writer(parts, move |out| {
         let _permit = permit;
         let layout = &layout;
@@ -260,8 +261,12 @@ async fn send_backup(
 }
 
 /// Returns the ids of all members, including those of a reconfiguration in progress.
-async fn members(port: &ClientPort) -> Result<Vec<u64>, Failure> {
-    let quorum = port.status().await.ok_or_else(history::not_serving)?.quorum;
+async fn members(admin: &Admin) -> Result<Vec<u64>, Failure> {
+    let quorum = admin
+        .status()
+        .await
+        .ok_or_else(history::not_serving)?
+        .quorum;
     let lists = [&quorum.membership]
         .into_iter()
         .chain(&quorum.next_membership);
@@ -269,11 +274,14 @@ async fn members(port: &ClientPort) -> Result<Vec<u64>, Failure> {
     Ok(members.map(|it| it.0).collect())
 }
 
-impl ClientPort {
+impl Admin {
     /// Sends a request to the event loop, and returns its reply. Returns `None` if it has ended.
-    async fn control<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Control) -> Option<T> {
+    pub(super) async fn control<T>(
+        &self,
+        request: impl FnOnce(oneshot::Sender<T>) -> Control,
+    ) -> Option<T> {
         let (reply, response) = oneshot::channel();
-        self.operator.controls.get()?.send(request(reply)).ok()?;
+        self.controls.send(request(reply)).ok()?;
         response.await.ok()
     }
 
@@ -281,7 +289,12 @@ impl ClientPort {
     pub(crate) fn admit_backup(&self) -> Result<OwnedSemaphorePermit, &'static str> {
         let permit = Arc::clone(&self.operator.backup).try_acquire_owned();
         let permit = permit.or(Err("another backup is in progress; try again later"))?;
-        let interval = self.config.monitoring.backup_interval.unwrap_or_default();
+        let interval = self
+            .clients
+            .config
+            .monitoring
+            .backup_interval
+            .unwrap_or_default();
         let mut last = self.operator.last_backup.lock();
         if last.is_some_and(|it| it.elapsed() < interval) {
             return Err("admin.rateLimiterIntervalInMS has not passed; try again later");

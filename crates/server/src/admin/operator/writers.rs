@@ -1,8 +1,8 @@
 //! Remembers the clients that have sent writes, because a transaction names only its session.
 
+use crate::admin::Admin;
 use crate::admin::monitoring::sample::identity;
 use crate::config::Security;
-use crate::port::ClientPort;
 use crate::port::connection::handle::Handle;
 use keepright_client::operator::Writer;
 use keepright_wire::znode::{AuthId, Identities};
@@ -31,12 +31,12 @@ impl Writers {
 }
 
 /// Returns the writers of the closed connections, oldest first, and then those of the open ones.
-pub(super) fn all(port: &ClientPort) -> Vec<Writer> {
-    let open = Vec::from_iter(port.connections.lock().values().cloned());
-    let mut all = Vec::from(port.operator.writers.0.lock().clone());
+pub(super) fn all(admin: &Admin) -> Vec<Writer> {
+    let open = Vec::from_iter(admin.clients.connections.lock().values().cloned());
+    let mut all = Vec::from(admin.operator.writers.0.lock().clone());
     all.extend(
         open.iter()
-            .filter_map(|it| writer_of(it, &port.config.security)),
+            .filter_map(|it| writer_of(it, &admin.clients.config.security)),
     );
     all
 }

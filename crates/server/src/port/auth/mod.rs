@@ -10,7 +10,6 @@ pub mod audit;
 pub(crate) mod digest_md5;
 pub(crate) mod owner;
 
-use crate::config::jaas::Users;
 use crate::config::{Mechanism, Security};
 use crate::port::auth::digest_md5::{DigestMd5, TokenOutcome, hex};
 use keepright_security::kerberos::{Acceptor, Exchange, Step};
@@ -19,59 +18,72 @@ use keepright_wire::znode::{AuthId, Data, ErrorCode};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 /// The delay before a failed authentication is reported. It slows down password guessing.
 pub(crate) const AUTH_FAILURE_DELAY: Duration = Duration::from_millis(250);
 
+/// The settings and keys with which one server verifies credentials.
+pub(crate) struct Verifier {
+    security: Security,
+    /// The keys and the replay cache for Kerberos logins, if they are configured.
+    kerberos: Option<Acceptor>,
+}
+
 /// The authentication state of one connection.
-pub(crate) struct Authenticator<'a> {
-    security: &'a Security,
+pub(crate) struct Authenticator {
+    verifier: Arc<Verifier>,
     from: SocketAddr,
     /// The schemes under which the client has an identity.
     schemes: BTreeSet<String>,
-    sasl: Sasl<'a>,
+    sasl: Sasl,
 }
 
 /// The state of the SASL exchange on one connection.
-enum Sasl<'a> {
-    Disabled,
-    DigestMd5(&'a Users, DigestMd5),
+enum Sasl {
+    DigestMd5(DigestMd5),
     /// The state is boxed, because it is large and each connection has an authenticator.
-    Gssapi(&'a Acceptor, Box<Exchange>),
+    Gssapi(Box<Exchange>),
 }
 
 /// The result of accepting a SASL token: the server's token, and the user if the login is complete.
 type SaslStep = (Data, Option<String>);
 
-impl Sasl<'_> {
-    fn step(&mut self, token: &[u8]) -> Result<SaslStep, Box<dyn Error>> {
-        Ok(match self {
-            // ZooKeeper sends a null token if SASL is not configured. Clients treat it as a
-            // failure.
-            Self::Disabled => (Data::NULL, None),
-            Self::DigestMd5(users, exchange) => match exchange.step(users, token, nonce)? {
-                TokenOutcome::Challenge(token) => (token.into(), None),
-                TokenOutcome::Authenticated { user, token } => (token.into(), Some(user)),
-                TokenOutcome::Nothing => (Data::NULL, None),
-            },
-            Self::Gssapi(acceptor, exchange) => {
-                match acceptor.step(exchange, token, SystemTime::now())? {
-                    Step::Challenge(token) => (token.into(), None),
-                    // The Java client waits for a null token before it sends other requests.
-                    Step::Authenticated(user) => (Data::NULL, Some(user)),
-                    Step::Nothing => (Data::NULL, None),
+impl Sasl {
+    fn step(&mut self, verifier: &Verifier, token: &[u8]) -> Result<SaslStep, Box<dyn Error>> {
+        Ok(
+            match (self, &verifier.security.mechanism, &verifier.kerberos) {
+                (Self::DigestMd5(exchange), Some(Mechanism::DigestMd5(users)), _) => {
+                    match exchange.step(users, token, nonce)? {
+                        TokenOutcome::Challenge(token) => (token.into(), None),
+                        TokenOutcome::Authenticated { user, token } => (token.into(), Some(user)),
+                        TokenOutcome::Nothing => (Data::NULL, None),
+                    }
                 }
-            }
-        })
+                (Self::Gssapi(exchange), _, Some(acceptor)) => {
+                    match acceptor.step(exchange, token, SystemTime::now())? {
+                        Step::Challenge(token) => (token.into(), None),
+                        // The Java client waits for a null token before it sends other requests.
+                        Step::Authenticated(user) => (Data::NULL, Some(user)),
+                        Step::Nothing => (Data::NULL, None),
+                    }
+                }
+                // ZooKeeper sends a null token if SASL is not configured. Clients treat it as a
+                // failure.
+                _ => (Data::NULL, None),
+            },
+        )
     }
 }
 
-/// Creates the state that all Kerberos logins share, if the server uses Kerberos.
-pub(crate) fn kerberos_acceptor(security: &Security) -> Option<Acceptor> {
-    match security.mechanism.as_ref()? {
-        Mechanism::Gssapi(settings) => Some(Acceptor::new(settings.clone())),
-        Mechanism::DigestMd5(_) => None,
+impl Verifier {
+    pub(crate) fn new(security: Security) -> Arc<Self> {
+        let kerberos = match &security.mechanism {
+            Some(Mechanism::Gssapi(settings)) => Some(Acceptor::new(settings.clone())),
+            Some(Mechanism::DigestMd5(_)) | None => None,
+        };
+        Arc::new(Self { security, kerberos })
     }
 }
 
@@ -103,32 +115,26 @@ pub(crate) enum Admission {
     },
 }
 
-impl<'a> Authenticator<'a> {
+impl Authenticator {
     /// Creates the authenticator of a connection whose TLS certificate established `ids`.
-    /// `kerberos` is the result of [`kerberos_acceptor`].
-    pub(crate) fn new(
-        security: &'a Security,
-        kerberos: Option<&'a Acceptor>,
-        from: SocketAddr,
-        ids: &[AuthId],
-    ) -> Self {
+    pub(crate) fn new(verifier: &Arc<Verifier>, from: SocketAddr, ids: &[AuthId]) -> Self {
         // Every client has an identity of the scheme `ip`.
         let schemes = ids.iter().map(|id| id.scheme.clone());
         Self {
-            security,
+            verifier: Arc::clone(verifier),
             from,
             schemes: schemes.chain(["ip".to_owned()]).collect(),
-            sasl: match (kerberos, &security.mechanism) {
-                (Some(acceptor), _) => Sasl::Gssapi(acceptor, Box::default()),
-                (_, Some(Mechanism::DigestMd5(users))) => Sasl::DigestMd5(users, DigestMd5::Fresh),
-                _ => Sasl::Disabled,
+            sasl: match verifier.kerberos {
+                Some(_) => Sasl::Gssapi(Box::default()),
+                None => Sasl::DigestMd5(DigestMd5::Fresh),
             },
         }
     }
 
     /// Handles the connection's next request.
     pub(crate) fn admit(&mut self, request: Request) -> Admission {
-        if let (Request::Auth { scheme, auth }, Some(names)) = (&request, &self.security.ensemble)
+        if let (Request::Auth { scheme, auth }, Some(names)) =
+            (&request, &self.verifier.security.ensemble)
             && scheme == "ensemble"
         {
             return Admission::Ensemble(if names.is_empty() || auth.is_empty() {
@@ -144,7 +150,7 @@ impl<'a> Authenticator<'a> {
             Request::Sasl { token } => self.on_sasl(&token),
             request if self.is_authenticated() => return Admission::Request(request),
             _ => {
-                let schemes = Vec::from_iter(self.security.enforced.clone()).join(", ");
+                let schemes = Vec::from_iter(self.verifier.security.enforced.clone()).join(", ");
                 tracing::warn!(client = %self.from, %schemes, "closing connection: client has not authenticated as enforce.auth.schemes requires");
                 (Vec::new(), Err(ErrorCode::SessionClosedRequireSaslAuth))
             }
@@ -155,7 +161,7 @@ impl<'a> Authenticator<'a> {
     }
 
     fn is_authenticated(&self) -> bool {
-        let enforced = &self.security.enforced;
+        let enforced = &self.verifier.security.enforced;
         enforced.is_empty()
             || !enforced.is_disjoint(&self.schemes)
             || self.schemes.contains(owner::SCHEME)
@@ -163,11 +169,11 @@ impl<'a> Authenticator<'a> {
 
     fn on_auth(&self, scheme: &str, auth: &Data) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
         let auth_ids = match scheme {
-            "digest" if !auth.is_null() && !self.security.no_digest => {
-                let id = self.security.digest.identify(auth);
-                self.security.identities(id)
+            "digest" if !auth.is_null() && !self.verifier.security.no_digest => {
+                let id = self.verifier.security.digest.identify(auth);
+                self.verifier.security.identities(id)
             }
-            owner::SCHEME if owner::accepts(self.security, self.from.ip(), auth) => {
+            owner::SCHEME if owner::accepts(&self.verifier.security, self.from.ip(), auth) => {
                 vec![AuthId::superuser(), AuthId::new(scheme, "dataDir")]
             }
             // These identities come from the connection itself, so the client's claim is ignored.
@@ -183,16 +189,16 @@ impl<'a> Authenticator<'a> {
 
     fn on_sasl(&mut self, token: &[u8]) -> (Vec<AuthId>, Result<Response, ErrorCode>) {
         let respond = |token: Data| Ok(Response::Sasl(token));
-        match self.sasl.step(token) {
+        match self.sasl.step(&self.verifier, token) {
             Ok((token, None)) => (Vec::new(), respond(token)),
             Ok((token, Some(user))) => {
                 tracing::debug!(client = %self.from, ?user, "SASL authentication succeeded");
-                let ids = self.security.identities(AuthId::new("sasl", user));
+                let ids = self.verifier.security.identities(AuthId::new("sasl", user));
                 (ids, respond(token))
             }
             Err(error) => {
-                let required = self.security.enforced.contains("sasl");
-                let stays = self.security.allow_sasl_failed && !required;
+                let required = self.verifier.security.enforced.contains("sasl");
+                let stays = self.verifier.security.allow_sasl_failed && !required;
                 tracing::warn!(client = %self.from, %error, closed = !stays, "SASL authentication failed");
                 let result = match (stays, required) {
                     (true, _) => respond(Data::NULL),
@@ -219,8 +225,12 @@ mod tests {
     use crate::config::jaas::Password;
     use bytes::Bytes;
 
-    fn authenticator(security: &Security) -> Authenticator<'_> {
-        Authenticator::new(security, None, ([10, 0, 0, 1], 7).into(), &[])
+    fn authenticator(security: &Security) -> Authenticator {
+        Authenticator::new(
+            &Verifier::new(security.clone()),
+            ([10, 0, 0, 1], 7).into(),
+            &[],
+        )
     }
 
     fn auth(scheme: &str, auth: &'static str) -> Request {
@@ -295,8 +305,11 @@ mod tests {
             );
         }
         let subject = [AuthId::new("x509", "CN=ann")];
-        let mut authenticator =
-            Authenticator::new(&security, None, ([10, 0, 0, 1], 7).into(), &subject);
+        let mut authenticator = Authenticator::new(
+            &Verifier::new(security.clone()),
+            ([10, 0, 0, 1], 7).into(),
+            &subject,
+        );
         assert_eq!(authenticator.admit(auth("x509", "")), success(&[]));
     }
 
@@ -353,8 +366,11 @@ mod tests {
         late.admit(auth("digest", "a:b"));
         assert_eq!(late.admit(Request::Ping), served());
         let subject = [AuthId::new("x509", "CN=ann")];
-        let mut authenticator =
-            Authenticator::new(&security, None, ([10, 0, 0, 1], 7).into(), &subject);
+        let mut authenticator = Authenticator::new(
+            &Verifier::new(security.clone()),
+            ([10, 0, 0, 1], 7).into(),
+            &subject,
+        );
         assert_eq!(authenticator.admit(Request::Ping), served());
     }
 

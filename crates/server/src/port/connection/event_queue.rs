@@ -10,6 +10,7 @@
 //! Spec: `spec/server/clients.md`. Deviations from ZooKeeper: D183 in `spec/deviations.toml`.
 
 use keepright_service::watches::{Event, EventMeter, Events};
+use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -121,16 +122,17 @@ impl EventQueue {
     }
 
     /// Returns the next bytes for the socket, which end with a whole message. `responses` are the
-    /// next unwritten responses. If events are among them, the result is a copy in `buffer`.
-    pub(crate) fn gather<'a>(&self, responses: &'a [u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+    /// next unwritten responses. If events are among them, the result is a copy.
+    pub(crate) fn gather<'a>(&self, responses: &'a [u8]) -> Cow<'a, [u8]> {
         let first = self
             .entries
             .front()
             .map_or(usize::MAX, |it| self.distance(it));
         if first > responses.len().min(GATHER_BYTES) {
-            return &responses[..first.min(responses.len())];
+            return Cow::Borrowed(&responses[..first.min(responses.len())]);
         }
-        buffer.reserve((responses.len() + self.unshared_bytes).min(2 * GATHER_BYTES));
+        let capacity = (responses.len() + self.unshared_bytes).min(2 * GATHER_BYTES);
+        let mut buffer = Vec::with_capacity(capacity);
         let mut copied = 0;
         let mut skipped_events = self.written_events;
         let mut skipped_bytes = self.written_bytes;
@@ -146,11 +148,11 @@ impl EventQueue {
             for event in &entry.events.as_slice()[std::mem::take(&mut skipped_events)..] {
                 buffer.extend_from_slice(&event.message[std::mem::take(&mut skipped_bytes)..]);
                 if buffer.len() >= GATHER_BYTES {
-                    return buffer;
+                    return Cow::Owned(buffer);
                 }
             }
         }
-        buffer
+        Cow::Owned(buffer)
     }
 
     /// Records that the socket has accepted `count` of the gathered bytes. Returns how many of them

@@ -11,7 +11,7 @@ use crate::port::stats::LENGTH_PREFIX_BYTES;
 use bytes::Bytes;
 use foldhash::HashMap;
 use keepright_service::LongRead;
-use keepright_service::requests::long_read::ListVersion;
+use keepright_service::requests::long_read::{ListParts, ListVersion};
 use keepright_wire::jute;
 use keepright_wire::jute::{Reply, Response};
 use keepright_wire::znode::ErrorCode;
@@ -29,8 +29,8 @@ const MAX_BYTES_PER_ESTIMATE: usize = 4;
 /// The body of a deferred response.
 pub(crate) enum Built {
     Whole(Vec<u8>),
-    /// A list that must be encoded in parts. It has the result of [`LongRead::measure_names`].
-    Parts(Box<LongRead>, (usize, usize)),
+    /// A list that must be encoded in parts.
+    Parts(ListParts),
 }
 
 /// Encoded responses, which all threads share.
@@ -105,7 +105,7 @@ impl ListCache {
             }
             Some(measured @ (_, bytes)) if bytes > reserved.min(self.max_bytes) => {
                 self.misses.fetch_add(1, Relaxed);
-                return (Built::Parts(read, measured), bare);
+                return (Built::Parts(ListParts::new(read, measured)), bare);
             }
             Some(_) | None => {}
         }

@@ -75,7 +75,7 @@ impl WrongProtocol {
     "ClickHouse Keeper's protocol with {feature} is not supported; remove {setting} from the \
      <zookeeper> section of the client's configuration"
 )]
-pub(crate) struct KeeperHandshake {
+pub struct KeeperHandshake {
     feature: &'static str,
     setting: &'static str,
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A bucket holds the tokens for this time.
 const BURST: Duration = Duration::from_secs(1);
@@ -38,7 +38,7 @@ pub(crate) struct RateLimits {
     buckets: Mutex<Vec<Arc<Bucket>>>,
     /// The latest tree, while there are buckets.
     tree: Mutex<Option<Tree>>,
-    long_read_aheads: Semaphore,
+    long_read_aheads: Arc<Semaphore>,
 }
 
 impl RateLimits {
@@ -47,15 +47,15 @@ impl RateLimits {
             version: AtomicU64::new(0),
             buckets: Mutex::default(),
             tree: Mutex::default(),
-            long_read_aheads: Semaphore::new(MAX_LONG_READ_AHEADS),
+            long_read_aheads: Arc::new(Semaphore::new(MAX_LONG_READ_AHEADS)),
         }
     }
 
     /// Adopts the limits in `tree` if they have changed.
-    pub(crate) fn update(&self, tree: &Tree) {
+    pub(crate) fn update(&self, tree: &Tree, now: Instant) {
         let version = Limits::version(tree).0;
         if version != self.version.load(Ordering::Relaxed) {
-            self.replace(version, &Limits::of(tree), Instant::now());
+            self.replace(version, &Limits::of(tree), now);
             *self.tree.lock() = (!self.buckets.lock().is_empty()).then(|| tree.clone());
         } else if let Some(latest) = self.tree.lock().as_mut() {
             latest.clone_from(tree);
@@ -136,13 +136,13 @@ impl Bucket {
 }
 
 /// Applies the limits to one connection.
-pub(crate) struct Limiter<'a> {
-    limits: &'a RateLimits,
+pub(crate) struct Limiter {
+    limits: Arc<RateLimits>,
     /// The version from which `buckets` was selected, or `None` after a change of identities.
     version: Option<u64>,
     /// The buckets of the client's identities and of all subtrees.
     buckets: Vec<Arc<Bucket>>,
-    long_read_ahead: Option<SemaphorePermit<'a>>,
+    long_read_ahead: Option<OwnedSemaphorePermit>,
 }
 
 /// The facts about a client that a [`Limiter`] needs. It requests them only if there are limits.
@@ -150,13 +150,12 @@ pub(crate) trait Client {
     fn identities(&self) -> Identities;
     fn checks_acls(&self) -> bool;
     fn session_timeout(&self) -> Duration;
-    fn now(&self) -> Instant;
 }
 
-impl<'a> Limiter<'a> {
-    pub(crate) fn new(limits: &'a RateLimits) -> Self {
+impl Limiter {
+    pub(crate) fn new(limits: &Arc<RateLimits>) -> Self {
         Self {
-            limits,
+            limits: Arc::clone(limits),
             version: None,
             buckets: Vec::new(),
             long_read_ahead: None,
@@ -170,7 +169,12 @@ impl<'a> Limiter<'a> {
 
     /// Charges an input to its buckets, and returns the pause that must precede it.
     #[inline]
-    pub(crate) fn charge(&mut self, input: &ClientInput, client: &dyn Client) -> Duration {
+    pub(crate) fn charge(
+        &mut self,
+        input: &ClientInput,
+        client: &dyn Client,
+        now: Instant,
+    ) -> Duration {
         let version = Some(self.limits.version.load(Ordering::Relaxed));
         let mut pause = Duration::ZERO;
         let ClientInput::Request { request, .. } = input else {
@@ -187,7 +191,7 @@ impl<'a> Limiter<'a> {
         for bucket in &self.buckets {
             if let tokens @ 1.. = bucket.cost(request, permits) {
                 let max_pause = client.session_timeout() / PAUSES_PER_TIMEOUT;
-                pause = pause.max(bucket.take(tokens, client.now(), max_pause));
+                pause = pause.max(bucket.take(tokens, now, max_pause));
             }
         }
         pause
@@ -208,7 +212,9 @@ impl<'a> Limiter<'a> {
     /// Returns whether a paused connection that has buffered `bytes` may read more.
     pub(crate) fn may_read_ahead(&mut self, bytes: usize) -> bool {
         if bytes >= READ_AHEAD_BYTES && self.long_read_ahead.is_none() {
-            self.long_read_ahead = self.limits.long_read_aheads.try_acquire().ok();
+            self.long_read_ahead = Arc::clone(&self.limits.long_read_aheads)
+                .try_acquire_owned()
+                .ok();
         }
         bytes < READ_AHEAD_BYTES || self.long_read_ahead.is_some() && bytes < LONG_READ_AHEAD_BYTES
     }
@@ -225,8 +231,9 @@ mod tests {
     use super::*;
     use keepright_client::requests::{get_data, set_data};
 
-    /// The user `anna` at some time.
-    impl Client for Instant {
+    struct Anna;
+
+    impl Client for Anna {
         fn identities(&self) -> Identities {
             [keepright_wire::znode::AuthId::digest(b"anna:secret")].into()
         }
@@ -238,22 +245,18 @@ mod tests {
         fn session_timeout(&self) -> Duration {
             Duration::from_secs(4)
         }
-
-        fn now(&self) -> Instant {
-            *self
-        }
     }
 
     /// Returns the requests that two connections complete in nine simulated seconds, up to 1,000.
     fn completed(text: &str, request: Request) -> usize {
         let start = Instant::now();
-        let limits = RateLimits::new();
+        let limits = Arc::new(RateLimits::new());
         let mut connections = [(); 2].map(|()| (start, Limiter::new(&limits)));
         limits.replace(1, &Limits::parse(text.as_bytes()).unwrap(), start);
         let input = ClientInput::Request { xid: 1, request };
         let in_time = (0..1000).take_while(|_| {
             let (now, limiter) = connections.iter_mut().min_by_key(|it| it.0).unwrap();
-            let pause = limiter.charge(&input, now);
+            let pause = limiter.charge(&input, &Anna, *now);
             *now += pause;
             *now <= start + Duration::from_secs(9)
         });

@@ -84,7 +84,7 @@ impl World<'_> {
                 && let kept = [
                     service.connections().count(),
                     service.watch_count(),
-                    server.port.scheduler.count(),
+                    server.event_loop.clients.tracked_connections(),
                 ]
                 && kept != [0; 3]
             {

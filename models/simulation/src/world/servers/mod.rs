@@ -10,9 +10,11 @@ pub use udp::Udp;
 use super::limits::LIMITS;
 use super::{ProcessEvent, World, millis};
 use crate::machine::{Machine, Runtime, real_time};
+use crate::promises::faults::Trigger;
 use crate::promises::{Promise, Violation};
 use crate::server::port::Readiness;
 use crate::server::{Server, ServerEvent, SimulatedIo};
+use crate::user::FromClient;
 use crate::witness::Witness;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_properties::refinement;
@@ -92,6 +94,8 @@ impl World<'_> {
                 server.receives_at = None;
                 self.iterate(index, |it| it.event_loop.on_timers());
             }
+            ServerEvent::Poll if self.now < server.polls_at => {}
+            ServerEvent::Poll => self.poll_port(index),
             ServerEvent::Datagram(route, bytes) => self.receive_datagram(route, &bytes),
             ServerEvent::Encoded(encoding) => {
                 server.encodes_for.remove(encoding.to());
@@ -156,7 +160,6 @@ impl World<'_> {
     }
 
     fn end_iteration(&mut self, index: usize) {
-        self.poll_port(index);
         let process = self.machines[index]
             .process
             .as_mut()
@@ -165,9 +168,8 @@ impl World<'_> {
             return;
         };
         let event_loop = &mut server.event_loop;
-        if let Some(input) = server.port.next(self.now, event_loop.state()) {
-            event_loop.update_clock();
-            event_loop.step(input);
+        if event_loop.clients.has_requests() {
+            event_loop.on_requests();
         }
         event_loop.end_iteration();
         let exit = event_loop.poll_exit();
@@ -186,10 +188,14 @@ impl World<'_> {
                 .into_iter()
                 .for_each(|it| world.send_datagram(index, it));
             world.start_encodings(index);
-            world.write_responses(index);
         });
         match exit {
-            None => self.schedule_wake(index),
+            None => {
+                self.schedule_wake(index);
+                if self.schedule_poll(index) {
+                    self.trigger(index, Trigger::Response);
+                }
+            }
             Some(exit) => self.on_exit(index, &exit),
         }
     }
@@ -214,42 +220,77 @@ impl World<'_> {
         }
     }
 
-    fn write_responses(&mut self, index: usize) {
-        for (to, output) in std::mem::take(&mut self.server(index).event_loop.io.outputs) {
-            for message in output.into_messages() {
-                let bytes = self
-                    .server(index)
-                    .port
-                    .send(usize::from(to) as u64, &message);
-                if bytes > MAX_UNREAD_BYTES {
-                    let id = self.setup.ids[index];
-                    self.fail(Violation::new(
-                        LIMITS,
-                        format!("server {id} holds {bytes} unread bytes for a client"),
-                    ));
-                }
-                self.respond(to, message);
-            }
-        }
+    /// Adds data to a client socket.
+    pub(super) fn receive_from_client(&mut self, index: usize, id: u64, data: FromClient) {
+        self.server(index).port.receive(id, data);
         self.poll_port(index);
     }
 
-    /// Moves data through the client sockets, as far as the faults of their clients allow.
+    /// Runs the client connections between two iterations of the event loop. They move data as far
+    /// as the faults of their clients allow.
     fn poll_port(&mut self, index: usize) {
         let now = self.instant();
+        let local_now = self.local_instant(index);
         let Some(server) = self.machines[index].server_mut() else {
             return;
         };
-        let accepts = server.lacks_descriptors_until <= self.now;
-        server.port.poll(|id| {
+        server.polls_at = Duration::MAX;
+        let queued_bytes = server.port.max_queued_bytes();
+        let from_view = server.event_loop.clients.reads_from_view();
+        let is_acceptable = server.lacks_descriptors_until <= self.now;
+        let sent = server.port.poll(local_now, |id| {
             let user = self.connections.get(&id).map(|it| &self.users[it.user]);
             let client = user.filter(|it| it.probes.is_none()).map(|it| &it.client);
             Readiness {
-                is_readable: client
-                    .is_none_or(|it| it.stalled_until <= now && (accepts || it.is_open())),
+                is_acceptable: is_acceptable || client.is_none(),
+                is_readable: client.is_none_or(|it| it.stalled_until <= now),
                 is_writable: client.is_none_or(|it| it.not_reading_until <= now),
             }
         });
+        let clients = &server.event_loop.clients;
+        let has_requests = clients.has_requests();
+        let wakes_at = server.wakes_at;
+        for _ in from_view..clients.reads_from_view() {
+            self.count(Witness::ParallelRead);
+        }
+        for (id, message) in sent {
+            self.send_to_client(id, message);
+        }
+        if queued_bytes > MAX_UNREAD_BYTES {
+            let id = self.setup.ids[index];
+            self.fail(Violation::new(
+                LIMITS,
+                format!("server {id} holds {queued_bytes} unread bytes for a client"),
+            ));
+        }
+        if has_requests {
+            let at = self.now + self.draw_wake_up(index);
+            self.wake_at(index, at.min(wakes_at).max(self.now));
+        }
+        self.schedule_poll(index);
+    }
+
+    /// Schedules the next run of the client connections. Returns whether one has work already.
+    fn schedule_poll(&mut self, index: usize) -> bool {
+        let now = self.local_instant(index);
+        let Some(deadline) = self.server(index).port.deadline(now) else {
+            return false;
+        };
+        let wait = deadline.saturating_duration_since(now);
+        let after = real_time(wait, self.machines[index].clock_rate) + self.draw_wake_up(index);
+        let at = self.now + after;
+        if at < self.server(index).polls_at {
+            self.server(index).polls_at = at;
+            self.post(after, index, ProcessEvent::Server(ServerEvent::Poll));
+        }
+        wait.is_zero()
+    }
+
+    /// Draws the time after which a task or a thread runs that another one has woken.
+    fn draw_wake_up(&mut self, index: usize) -> Duration {
+        let rng = &mut self.machines[index].rng;
+        let is_preempted = self.setup.servers.client_threads > 0 && rng.one_in(8);
+        MIN_SLEEP + Duration::from_micros(rng.below(if is_preempted { 2000 } else { 40 }))
     }
 
     fn schedule_wake(&mut self, index: usize) {
@@ -260,9 +301,9 @@ impl World<'_> {
         let timers = (server.event_loop.deadline() - origin)
             .as_nanos()
             .div_ceil(1_000_000);
-        let others = server
-            .port
-            .deadline(now)
+        let has_requests = server.event_loop.clients.has_requests();
+        let others = has_requests
+            .then_some(now)
             .into_iter()
             .chain(server.receives_at);
         self.wake_at(
