@@ -3,6 +3,7 @@
 //! Half of the runs vary a plan that was kept, and the others draw a new one. The runs of one
 //! generation are independent, so the result does not depend on the number of threads.
 
+use crate::checks::Exemption;
 use crate::features::Selection;
 use crate::promises::faults::FaultKind;
 use crate::witness::Witness;
@@ -31,6 +32,8 @@ pub struct Stats {
     pub witnesses: VecMap<Witness, u64>,
     /// For each `PROMISE: CHECK`, the time for which it has applied.
     pub checked_ms: VecMap<String, u64>,
+    /// The time for which each exemption has applied.
+    pub exempted_ms: VecMap<Exemption, u64>,
     /// The plan of each failed run, as text.
     pub failures: Vec<String>,
 }
@@ -45,6 +48,7 @@ impl Stats {
         add_counts(&mut self.faults, other.faults);
         add_counts(&mut self.witnesses, other.witnesses);
         add_counts(&mut self.checked_ms, other.checked_ms);
+        add_counts(&mut self.exempted_ms, other.exempted_ms);
         self.failures.extend(other.failures);
     }
 }
@@ -95,10 +99,14 @@ impl Campaign<'_> {
                         violation.id
                     );
                 }
+                let to_ms = |samples: &u64| samples * world::SAMPLE_INTERVAL.as_millis() as u64;
                 let checked_ms = outcome.checked.iter().map(|((promise, check), samples)| {
-                    let time_ms = samples * world::SAMPLE_INTERVAL.as_millis() as u64;
-                    (format!("{}: {check}", promise.id()), time_ms)
+                    (format!("{}: {check}", promise.id()), to_ms(samples))
                 });
+                let exempted_ms = outcome
+                    .exempted
+                    .iter()
+                    .map(|(it, samples)| (*it, to_ms(samples)));
                 stats.add(Stats {
                     runs: 1,
                     steps: outcome.steps,
@@ -108,6 +116,7 @@ impl Campaign<'_> {
                     faults: outcome.faults,
                     witnesses: outcome.witnesses,
                     checked_ms: checked_ms.collect(),
+                    exempted_ms: exempted_ms.collect(),
                     failures: Vec::from_iter(outcome.violation.map(|_| plan.to_string())),
                 });
                 if stats.failures.len() >= self.max_failures {

@@ -10,6 +10,7 @@
 //! Spec: `spec/promises.md`.
 
 mod campaign;
+mod checks;
 mod export;
 mod features;
 mod machine;
@@ -215,7 +216,7 @@ impl RunOptions {
         }
         if let Some(name) = &self.only {
             let ids = Promise::ALL.map(Promise::id).into_iter().chain([
-                world::LIMITS,
+                checks::LIMITS,
                 refinement::ID,
                 search::panics::NO_PANIC,
             ]);

@@ -66,6 +66,13 @@ impl Plan {
         if self.has(Feature::Sites) {
             setup.spread(self.seed);
         }
+        if self
+            .faults
+            .iter()
+            .any(|it| it.kind == FaultKind::NarrowLinks)
+        {
+            setup.avoid_short_epochs();
+        }
         if self.has(Feature::Drift) {
             setup.max_drift_ppm = MAX_DRIFT_PPM;
         }

@@ -1,6 +1,7 @@
 //! Prints the result of a simulation, and combines the results of its shards.
 
 use crate::campaign::Stats;
+use crate::checks::{Exemption, QUORUM_CHECK};
 use crate::features::Selection;
 use crate::promises::Promise;
 use crate::promises::faults::{CLIENT_KINDS, KINDS};
@@ -149,19 +150,37 @@ impl Report {
         }
     }
 
-    /// Prints the share of the simulated time for which each check has applied.
+    /// Prints the share of the simulated time for which each check and each exemption has applied.
     fn print_shares(&self, subject: &Subject) {
-        let mut table = table_of(&["check", "share of the time"]);
-        for id in Promise::ALL
-            .map(Promise::id)
+        let stats = &self.stats;
+        let share = |time_ms: u64, total_ms: u64| {
+            let percent = 100.0 * time_ms as f64 / total_ms.max(1) as f64;
+            format!("{percent:.1} %")
+        };
+        let quorum_check = format!("{}: {}", QUORUM_CHECK.0.id(), QUORUM_CHECK.1);
+        let quorum_ms = stats.checked_ms.get(&quorum_check).copied().unwrap_or(0);
+        let mut table = table_of(&[
+            "check",
+            "share of the time",
+            "of that with a healthy quorum",
+        ]);
+        for promise in Promise::ALL
             .into_iter()
-            .filter(|id| subject.checks(id))
+            .filter(|it| subject.checks(it.id()))
         {
-            let checks = self.stats.checked_ms.iter();
-            for (check, time_ms) in checks.filter(|it| it.0.split(':').next() == Some(id)) {
-                let percent = 100.0 * *time_ms as f64 / self.stats.simulated_ms.max(1) as f64;
-                table.add_row([check, &format!("{:.0} %", percent.min(100.0))]);
+            let is_own = |check: &str| check.split(':').next() == Some(promise.id());
+            for (check, &time_ms) in stats.checked_ms.iter().filter(|it| is_own(it.0)) {
+                let overall = share(time_ms.min(stats.simulated_ms), stats.simulated_ms);
+                let needs_quorum = time_ms <= quorum_ms && promise != Promise::Capacity;
+                let with_quorum = needs_quorum.then(|| share(time_ms, quorum_ms));
+                table.add_row([check, &overall, &with_quorum.unwrap_or_default()]);
             }
+        }
+        outln!("{}\n", table.trim_fmt());
+        let mut table = table_of(&["exemption", "share of the time"]);
+        for exemption in Exemption::ALL {
+            let time_ms = stats.exempted_ms.get(exemption).copied().unwrap_or(0);
+            table.add_row([exemption.title(), &share(time_ms, stats.simulated_ms)]);
         }
         outln!("{}\n", table.trim_fmt());
     }
@@ -185,9 +204,9 @@ pub fn print_run(plan: &Plan, subject: &Subject, files: &OutputFiles) -> Result<
 }
 
 fn print_differences() {
-    let text = "each run draws its own limits, timeouts and options. Unless a plan has the feature \
-                servers, simple models replace the event loop, the transport, the client port \
-                and the storage.";
+    let text = "disks, sockets and threads are simulated. A plan with the feature tuned draws its \
+                own limits and options. In one without the feature servers, simple models also \
+                replace the event loop, the transport, the client port and the storage.";
     outln!("{}\n", wrapped("Differences from a server: ", 4, text));
 }
 

@@ -165,6 +165,12 @@ impl Setup {
         };
     }
 
+    /// Leaves room for writes in each epoch. Over congested links, the handshakes of the clients alone
+    /// could use up an epoch of a few transactions.
+    pub fn avoid_short_epochs(&mut self) {
+        self.max_counter = self.max_counter.max(200);
+    }
+
     /// Gives every server the limits and the options that it has by default.
     pub fn use_defaults(&mut self) {
         self.adjust = Some(|_, _| ());

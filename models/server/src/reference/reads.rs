@@ -236,7 +236,9 @@ impl ReferenceTree {
         let mut acl = znode.acl.clone();
         if !caller.may(Perms::ADMIN, znode) {
             for entry in acl.iter_mut().filter(|entry| entry.who.scheme == "digest") {
-                entry.who.id = entry.who.id.replace(":hash", ":x");
+                if let Some((user, _hash)) = entry.who.id.split_once(':') {
+                    entry.who.id = format!("{user}:x");
+                }
             }
         }
         Ok(Response::Acl(acl, znode.stat))

@@ -541,47 +541,24 @@ impl Client {
         }
     }
 
-    /// Checks the imminent loss of the connection to `server`, which is part of a healthy quorum.
-    ///
-    /// # Errors
-    ///
-    /// Fails unless a fault of the client explains the loss. An abandoned handshake is such a fault
-    /// for `max_delay`, because it can still move the session, as in ZooKeeper.
-    pub fn check_loss_on_healthy_server(
-        &self,
-        now: Instant,
-        server: ServerId,
-        max_delay: Duration,
-    ) -> Result<(), Violation> {
-        let may_move = (self.abandoned_handshake).is_some_and(|at| now < at + max_delay);
-        if !self.is_responsive() || may_move {
-            return Ok(());
-        }
-        Err(Promise::Sessions.violation(format!(
-            "client {} loses its connection, although it is responsive and server {server} is part \
-             of a healthy quorum",
-            self.number
-        )))
+    /// Returns the time at which the client sent the last request that has a response.
+    pub fn confirmed_at(&self) -> Instant {
+        self.confirmed_at
     }
 
-    /// Checks the client of a running server, after a healthy quorum has existed for `limit`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the server has neither responded nor closed the connection in that time.
-    pub fn check_wait(
-        &self,
-        now: Instant,
-        limit: Duration,
-        server: ServerId,
-    ) -> Result<(), Violation> {
-        if !self.is_responsive() || self.waiting.front().is_none_or(|it| now - it.at < limit) {
-            return Ok(());
-        }
-        Err(Promise::Availability.violation(format!(
-            "server {server} keeps client {} waiting for {limit:?}, although a healthy quorum exists",
-            self.number
-        )))
+    /// Returns the last time at which a server could read a handshake that the client has given up.
+    pub fn abandoned_handshake(&self) -> Option<Instant> {
+        self.abandoned_handshake
+    }
+
+    /// Returns the time at which the client sent its oldest outstanding request.
+    pub fn waiting_since(&self) -> Option<Instant> {
+        Some(self.waiting.front()?.at)
+    }
+
+    /// Returns whether that request is a reconfiguration.
+    pub fn awaits_reconfiguration(&self) -> bool {
+        (self.waiting.front()).is_some_and(|it| matches!(it.request, Request::Reconfig(_)))
     }
 
     /// Checks a responsive client of `server`, which has served in a healthy quorum for `limit`.

@@ -66,6 +66,11 @@ impl Progress {
     /// `at`. `was_ready` is whether all voters reported that they serve.
     pub fn on_failure(&mut self, server: ServerId, at: Duration, was_ready: bool) {
         self.quorums.retain(|quorum, _| !quorum.contains(server));
+        self.on_disturbance(at, was_ready);
+    }
+
+    /// Records a failure that leaves the quorums intact. Only the longer limit applies to it.
+    pub fn on_disturbance(&mut self, at: Duration, was_ready: bool) {
         self.stable_since = self.stable_since.max(at);
         self.was_ready = was_ready;
     }

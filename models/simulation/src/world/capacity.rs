@@ -66,8 +66,8 @@ impl World<'_> {
         let Some(mut overload) = self.overload.take() else {
             return;
         };
-        self.on_checked(Promise::Capacity, "the data fits");
-        let membership = self.members().membership();
+        self.checks.on_checked(Promise::Capacity, "the data fits");
+        let membership = self.view().members().membership();
         if !overload.memberships.contains(membership) {
             overload.memberships.push(membership.clone());
         }

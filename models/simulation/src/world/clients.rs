@@ -135,11 +135,12 @@ impl World<'_> {
             if !is_close {
                 let session = self.users[number].client.session();
                 let server = self.setup.ids[connection.machine];
-                self.sessions
+                self.checks
+                    .sessions
                     .silences
                     .on_request(self.now + delay, session, server);
                 if self.users[number].client.is_readable(self.instant()) {
-                    (self.sessions.last_messages).on_request(id, self.now, self.now + delay);
+                    (self.checks.sessions.last_messages).on_request(id, self.now, self.now + delay);
                 }
             }
             self.post(delay, connection.machine, ProcessEvent::Client(id, data));
@@ -156,8 +157,10 @@ impl World<'_> {
     /// Sends a message that a server writes to a connection. `None` closes the connection.
     pub(super) fn send_to_client(&mut self, id: u64, message: Option<Vec<u8>>) {
         match &message {
-            Some(message) => self.on_message_for_client(id, &message[4..]),
-            None => self.on_close_for_client(id),
+            Some(message) => {
+                self.inspect(|checks, view| checks.on_message_for_client(view, id, &message[4..]))
+            }
+            None => self.inspect(|checks, view| checks.on_close_for_client(view, id)),
         }
         if let Some(delay) = self.client_delay(id, ToClient, message.is_none()) {
             self.schedule(delay, Event::ToClient(id, message));
@@ -220,9 +223,7 @@ impl World<'_> {
         if let Some(id) = client.stream.filter(|_| client.is_open()) {
             let machine = self.connections[&id].machine;
             self.note_client(number, machine, how);
-            if !self.connections[&id].spans_snapshot {
-                self.check_lost_connection(number, machine);
-            }
+            self.inspect(|checks, view| checks.check_lost_connection(view, &view.connections[&id]));
         }
         self.disconnect(number);
     }
@@ -248,7 +249,7 @@ impl World<'_> {
             if path.loses_closes_until <= self.now
                 && path.wait(self.now, machine, ToClient).is_zero()
             {
-                self.on_close_for_client(id);
+                self.inspect(|checks, view| checks.on_close_for_client(view, id));
                 self.disconnect(user);
                 continue;
             }

@@ -60,32 +60,6 @@ impl World<'_> {
         text
     }
 
-    /// Returns whether the members that a server reaches have a copy of everything that it lacks.
-    /// Such a server counts as healthy, so its repair must fit within the limits on a stall.
-    pub(super) fn can_complete_history(&self, index: usize) -> bool {
-        let Machine { disk, process, .. } = &self.machines[index];
-        let (Some(process), Some(_)) = (process, &disk.corruption) else {
-            return disk.corruption.is_none();
-        };
-        let reached = self
-            .indices()
-            .filter(|it| !self.network.is_cut(self.now, index, *it));
-        let sources = reached.map(|it| &self.machines[it]).filter(|it| {
-            it.has_data
-                && it.is_responsive(self.now)
-                && process.peers.contains(&it.id)
-                && self.members().servers().contains_key(&it.id)
-        });
-        let mut copies = Vec::new();
-        for source in sources.map(|it| &it.disk).chain([disk]) {
-            copies.push((Zxid::ZERO, source.history.snapshot().zxid));
-            copies.extend(source.intact_runs().map(|run| (run.after, run.last_zxid())));
-        }
-        copies.sort_unstable();
-        let extend = |end: Zxid, (after, last)| if after <= end { end.max(last) } else { end };
-        copies.into_iter().fold(Zxid::ZERO, extend) >= disk.end()
-    }
-
     /// Returns whether a quorum of stopped servers has never logged a transaction. Running servers
     /// do not count, because they may still receive it.
     fn is_unknown_to_a_quorum(&self, zxid: Zxid) -> bool {
@@ -99,6 +73,7 @@ impl World<'_> {
             .collect();
         zxid > self.oracle.last()
             && self
+                .view()
                 .deciding_memberships()
                 .iter()
                 .all(|it| it.is_quorum(&behind))

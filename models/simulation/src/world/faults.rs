@@ -68,7 +68,7 @@ impl World<'_> {
             (Aim::Any, _) | (_, None) => {}
             (Aim::Leader, Some(leader)) => return vec![leader],
             (Aim::Follower, Some(leader)) => {
-                targets.sort_by_key(|it| (*it == leader, !self.needs_snapshot(*it)))
+                targets.sort_by_key(|it| (*it == leader, !self.view().needs_snapshot(*it)))
             }
             (Aim::Farthest, Some(leader)) => {
                 targets.sort_by_key(|it| (*it == leader, Reverse(sites.path(leader, *it).latency)))
@@ -87,7 +87,7 @@ impl World<'_> {
             || fault.kind == FaultKind::EmptyQuorum
                 && !self.outcome.faults.contains_key(&fault.kind);
         if self.begin_fault(fault.kind, index, millis(fault.lasts_ms), &mut rng) {
-            self.on_fault(index, fault);
+            self.inspect(|checks, view| checks.on_fault(view, index, fault));
         } else if may_wait && self.now < self.faults_end {
             // Their conditions rarely hold at a given moment, so the operator waits.
             let again = Fault {

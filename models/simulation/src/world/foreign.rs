@@ -23,7 +23,7 @@ impl World<'_> {
         rng: &mut Rng,
     ) -> Option<String> {
         let id = self.setup.ids[index];
-        let members = with_server(self.members(), id, false);
+        let members = with_server(self.view().members(), id, false);
         // Only a transaction binds a server to its ensemble.
         let mut installed = self.machines.iter().filter(|it| it.is_installed);
         let is_complete = installed.all(|it| it.has_data && it.disk.end() > Zxid::ZERO);

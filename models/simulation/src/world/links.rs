@@ -159,7 +159,7 @@ impl World<'_> {
     /// Like the transport, a replica drops the chunks of its last snapshot when it serves.
     fn drop_kept_chunks(&mut self, index: usize) {
         if self.machines[index].serves()
-            && !self.needs_snapshot(index)
+            && !self.view().needs_snapshot(index)
             && let Some(process) = &mut self.machines[index].process
         {
             process.kept_bytes = 0;

@@ -43,7 +43,7 @@ impl World<'_> {
     ) -> Option<String> {
         let other = self.draw_other_machine(index, rng)?;
         let [own, id] = [index, other].map(|it| self.setup.ids[it]);
-        let members = with_server(self.members(), id, false);
+        let members = with_server(self.view().members(), id, false);
         // The server may mark its disk as wiped, because that disk is not recorded for the id.
         (self.may_lose_data(index) && !self.could_bootstrap(index, &members)).then_some(())?;
         self.begin_mistake(index, lasts)?;
@@ -137,7 +137,7 @@ impl World<'_> {
     /// Restarts a server with its own id and the current member list.
     pub(super) fn correct(&mut self, index: usize) {
         self.operator.has_wrong_file = false;
-        let members = with_server(self.members(), self.setup.ids[index], false);
+        let members = with_server(self.view().members(), self.setup.ids[index], false);
         if self.machines[index].wrong_id.is_none() {
             return self.restart_with(index, members);
         }
@@ -156,7 +156,7 @@ impl World<'_> {
         let is_quorum = |it: &Membership| it.is_quorum(&ServerSet::of(machine.id));
         if self.operator.has_wrong_file
             || !self.is_membership_settled()
-            || self.deciding_memberships().iter().any(is_quorum)
+            || self.view().deciding_memberships().iter().any(is_quorum)
             || !machine.has_data
             || machine.disk.corruption.is_some()
         {

@@ -5,15 +5,11 @@
 
 mod bare;
 mod capacity;
-mod catch_up;
-mod checks;
+mod checking;
 mod clients;
 mod corruption;
-mod durability;
 mod faults;
 mod foreign;
-mod leadership;
-mod limits;
 mod links;
 mod mistakes;
 mod operator;
@@ -21,10 +17,10 @@ mod procedures;
 mod processes;
 mod script;
 mod servers;
-mod sessions;
 mod tenants;
 
 use crate::Subject;
+use crate::checks::{Checks, Exemption};
 use crate::features::Feature;
 use crate::machine::{Machine, ProcessEvent};
 use crate::network::Network;
@@ -38,7 +34,6 @@ use crate::server::routes::Route;
 use crate::setup::{Setup, describe_setup};
 use crate::user::{Connection, User};
 use crate::witness::Witness;
-use checks::Checks;
 use keepright_engine::explore::display::svg::{LaneState, Mark};
 use keepright_engine::search::panics::{NO_PANIC, catch};
 use keepright_types::ServerId;
@@ -49,7 +44,6 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
 use std::time::{Duration, Instant};
 
-pub use limits::LIMITS;
 pub use script::{Script, Settings};
 
 /// The interval at which links are updated and progress is checked.
@@ -71,6 +65,8 @@ pub struct Outcome {
     pub witnesses: VecMap<Witness, u64>,
     /// For each check, the number of samples at which it has applied.
     pub checked: VecMap<(Promise, &'static str), u64>,
+    /// For each exemption, the number of samples at which it has applied.
+    pub exempted: VecMap<Exemption, u64>,
     /// The notable steps, if the run was recorded.
     pub trace: Option<Vec<Step>>,
 }
@@ -96,6 +92,8 @@ pub fn run(plan: &Plan, subject: &Subject, is_recorded: bool) -> Outcome {
         world.fail(Violation::new(NO_PANIC, panic.to_string()));
     }
     world.outcome.simulated = world.now;
+    world.outcome.checked = world.checks.checked;
+    world.outcome.exempted = world.checks.exempted;
     world.outcome
 }
 
@@ -134,7 +132,6 @@ struct World<'a> {
     udp: servers::Udp,
     users: Vec<User>,
     connections: VecMap<u64, Connection>,
-    sessions: sessions::Sessions,
     operator: Operator,
     procedure: procedures::Procedure,
     overload: Option<Overload>,
@@ -145,7 +142,7 @@ struct World<'a> {
     faults_end: Duration,
     oracle: Oracle,
     checks: Checks,
-    limits: limits::Limits,
+    has_ended: bool,
     outcome: Outcome,
 }
 
@@ -166,11 +163,10 @@ impl<'a> World<'a> {
             network: Network::new(setup.sites.clone(), setup.ids.len(), rng.next_u64()),
             users: User::all(&setup, plan.clients as usize, origin, &mut rng),
             connections: VecMap::new(),
-            sessions: Default::default(),
             udp: servers::Udp::new(&setup),
             operator: Operator::new(&setup),
             procedure: Default::default(),
-            limits: Default::default(),
+            has_ended: false,
             overload: None,
             tenants: None,
             waiting: Vec::new(),
@@ -222,7 +218,7 @@ impl<'a> World<'a> {
             self.schedule(millis(fault.at_ms), Event::Fault(fault));
         }
         self.schedule(Duration::ZERO, Event::Sample);
-        while !self.checks.has_ended {
+        while !self.has_ended {
             self.run_for(SAMPLE_INTERVAL);
         }
         if self.setup.runs_servers && self.outcome.violation.is_none() {
@@ -233,7 +229,7 @@ impl<'a> World<'a> {
     /// Advances the time, unless the run ends first.
     fn run_for(&mut self, time: Duration) {
         let end = self.instant() + time;
-        while !self.checks.has_ended {
+        while !self.has_ended {
             let next = self.events.next().filter(|at| *at <= end);
             self.now = next.unwrap_or(end) - self.origin;
             self.oracle.now = self.now;
@@ -251,7 +247,7 @@ impl<'a> World<'a> {
     /// Advances the time until a condition holds. Returns false if that takes longer than `limit`.
     fn run_until(&mut self, limit: Duration, holds: impl Fn(&Self) -> bool) -> bool {
         let end = self.now + limit;
-        while !self.checks.has_ended && self.now < end {
+        while !self.has_ended && self.now < end {
             if holds(self) {
                 return true;
             }
@@ -271,9 +267,7 @@ impl<'a> World<'a> {
                 self.continue_procedure();
                 self.restrict_tenants();
                 self.check_capacity();
-                self.check_limits();
-                self.check_progress();
-                self.check_clients();
+                self.sample();
             }
             Event::Fault(fault) if fault.trigger != Trigger::Time => {
                 self.waiting.push(fault);
@@ -339,10 +333,7 @@ impl<'a> World<'a> {
         mark: Mark,
         text: impl FnOnce(&Self) -> String,
     ) -> Option<&mut Step> {
-        self.outcome
-            .trace
-            .as_ref()
-            .filter(|_| !self.checks.has_ended)?;
+        self.outcome.trace.as_ref().filter(|_| !self.has_ended)?;
         let step = Step {
             at: self.now,
             text: text(self),
@@ -361,6 +352,6 @@ impl<'a> World<'a> {
     }
 }
 
-fn millis(count: u64) -> Duration {
+pub fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
 }

@@ -5,6 +5,7 @@
 
 use super::procedures::Action;
 use super::{Event, ProcessEvent, World, millis};
+use crate::checks::Checks;
 use crate::machine::{Disk, empty_disk};
 use crate::promises::faults::FaultKind;
 use crate::server::ServerEvent;
@@ -77,19 +78,6 @@ pub struct Data {
 }
 
 impl World<'_> {
-    /// Returns the last committed member list.
-    pub(super) fn members(&self) -> &Members {
-        self.oracle.memberships[0]
-            .as_ref()
-            .unwrap_or(&self.setup.initial)
-    }
-
-    pub(super) fn is_member(&self, index: usize) -> bool {
-        self.members()
-            .servers()
-            .contains_key(&self.setup.ids[index])
-    }
-
     /// Returns whether no reconfiguration is in progress or may still commit.
     pub(super) fn is_membership_settled(&self) -> bool {
         self.operator.requested.is_empty() && self.oracle.is_membership_active()
@@ -107,40 +95,13 @@ impl World<'_> {
                 .all(|end| *end <= self.now)
     }
 
-    /// Returns the memberships of which a commit may need a quorum.
-    pub(super) fn deciding_memberships(&self) -> Vec<Membership> {
-        let histories = self.machines.iter().map(|machine| match &machine.process {
-            Some(process) => &process.state().zab().storage().history,
-            None => &machine.disk.history,
-        });
-        self.oracle
-            .deciding_memberships(&self.setup.initial, histories)
-    }
-
-    /// Returns the list in the file of each voter that is a quorum by itself. Such a voter starts an
-    /// epoch only with a quorum of that list, unless the file may be outdated.
-    pub(super) fn awaited_memberships(&self) -> Vec<Membership> {
-        let active = self.members();
-        let has_requests = !self.setup.reconfigures || active.version().is_none();
-        let machines = self.machines.iter().filter(|_| has_requests);
-        let alone = machines.filter(|it| active.membership().is_quorum(&ServerSet::of(it.id)));
-        alone
-            .map(|it| it.file.members.membership().clone())
-            .collect()
-    }
-
-    pub(super) fn servers_with_data(&self) -> ServerSet {
-        self.machines
-            .iter()
-            .filter(|it| it.has_data)
-            .map(|it| it.id)
-            .collect()
-    }
-
     /// Continues the operator's work, ends clean shutdowns, and rewrites configuration files.
     pub(super) fn operate(&mut self) {
-        self.operator.lost = self.operator.lost.difference(&self.servers_with_data());
-        let version = self.members().version();
+        self.operator.lost = self
+            .operator
+            .lost
+            .difference(&self.view().servers_with_data());
+        let version = self.view().members().version();
         if std::mem::replace(&mut self.operator.version, version) != version {
             self.operator.requested.clear();
             self.operator.change = None;
@@ -155,7 +116,7 @@ impl World<'_> {
             *earlier = earlier.intersection(&joiners);
         }
         // A voter that has lost its disk is not running until it has synchronized.
-        let joiners = joiners.difference(&self.members().membership().voters);
+        let joiners = joiners.difference(&self.view().members().membership().voters);
         let client = &mut self.users[ADMINISTRATOR].client;
         match &mut self.operator.change {
             Some(change) if change.next_attempt <= self.now => {
@@ -179,11 +140,11 @@ impl World<'_> {
                 && machine.serves()
                 && machine.wrong_id.is_none()
                 && machine.file.members.version() != version
-                && self.members().servers().contains_key(&machine.id)
+                && self.view().members().servers().contains_key(&machine.id)
                 && self.oracle.is_membership_active()
                 && zab.committed().min(zab.durable().last_zxid) >= self.oracle.last()
             {
-                self.machines[index].file.members = self.members().clone();
+                self.machines[index].file.members = self.view().members().clone();
             }
         }
     }
@@ -192,7 +153,7 @@ impl World<'_> {
     /// running. The operator makes sure to have a copy of the directories first.
     pub(super) fn reconfigure(&mut self, patience: Duration, rng: &mut Rng) -> Option<String> {
         let tree = self.oracle.tree(self.oracle.last())?;
-        let current = self.members().clone();
+        let current = self.view().members().clone();
         let version = current.version().unwrap_or(tree.node(znode::CONFIG)?.mzxid);
         let leaving = rng.pick(&self.setup.ids).to_string();
         let joining = line(rng.pick(&self.setup.ids), rng.one_in(4));
@@ -209,7 +170,7 @@ impl World<'_> {
             return None;
         }
         // An empty member could not join a leader that its new file omits.
-        let has_joined = |it: usize| self.machines[it].has_data || !self.is_member(it);
+        let has_joined = |it: usize| self.machines[it].has_data || !self.view().is_member(it);
         let is_idle = self.is_membership_settled()
             && !self.operator.has_wrong_file
             && self.indices().all(has_joined);
@@ -282,6 +243,7 @@ impl World<'_> {
     /// Returns the servers without data that the leader counts as active.
     fn joiners(&self) -> ServerSet {
         let leader = self
+            .view()
             .leader()
             .and_then(|it| self.machines[it].process.as_ref());
         let leader = leader
@@ -300,13 +262,14 @@ impl World<'_> {
     /// Handles the acknowledgement of a reconfiguration. From now on, the ensemble must survive the
     /// loss of its leader, so a new voter that is needed for that must count.
     pub(super) fn on_reconfigured(&mut self) {
-        let Some((leader, outage)) = self.leader().zip(self.operator.leader_outage.take()) else {
+        let Some((leader, outage)) = self.view().leader().zip(self.operator.leader_outage.take())
+        else {
             return;
         };
         let joiners = self.operator.joiners.take().unwrap_or_default();
-        let mut others = self.servers_with_data();
+        let mut others = self.view().servers_with_data();
         others.remove(self.setup.ids[leader]);
-        let membership = self.members().membership();
+        let membership = self.view().members().membership();
         if joiners.len() == 1
             && !membership.is_quorum(&others)
             && membership.is_quorum(&others.union(&joiners))
@@ -327,7 +290,7 @@ impl World<'_> {
         client.burst = vec![Request::MoveLeader { to }];
         self.let_client_act(ADMINISTRATOR);
         self.users[ADMINISTRATOR].client.burst.clear();
-        self.on_planned_change();
+        self.inspect(Checks::on_planned_change);
         let to = to.map_or("another server".to_owned(), |id| format!("server {id}"));
         Some(format!("the operator moves the leadership to {to}"))
     }
@@ -343,7 +306,7 @@ impl World<'_> {
         let (members, which) = if machine.has_data && rng.one_in(2) {
             (&self.setup.initial, "first")
         } else {
-            (self.members(), "current")
+            (self.view().members(), "current")
         };
         let id = machine.id;
         let members = with_server(members, id, false);
@@ -378,7 +341,7 @@ impl World<'_> {
 
     /// Records the member lists that a quorum of the files requests, because each may commit.
     fn record_file_requests(&mut self) {
-        let current = self.members();
+        let current = self.view().members();
         if self.setup.reconfigures && current.version().is_some() {
             return;
         }
@@ -406,7 +369,7 @@ impl World<'_> {
     ) -> Option<String> {
         let id = self.setup.ids[index];
         let members = if renews_file {
-            self.members()
+            self.view().members()
         } else {
             &self.setup.initial
         };
@@ -416,7 +379,7 @@ impl World<'_> {
         }
         let mut downtime = downtime / 4;
         if self.could_bootstrap(index, &members) {
-            (self.is_member(index) && self.protect_search()).then_some(())?;
+            (self.view().is_member(index) && self.protect_search()).then_some(())?;
             downtime = downtime.min(millis(1000));
         }
         let mut data = self.empty_data(index);
@@ -458,7 +421,7 @@ impl World<'_> {
             self.copy_directories();
             return Some("the operator copies the directories".to_owned());
         };
-        let members = self.members().servers();
+        let members = self.view().members().servers();
         let mut machines = self
             .machines
             .iter()
@@ -471,7 +434,7 @@ impl World<'_> {
         });
 
         // Only a member that responds within the second of the consultation can expose old copies.
-        let is_near = self.round_trip() <= millis(100);
+        let is_near = self.checks.round_trip() <= millis(100);
         // The members do not dial a removed server, and its copy may list none of them.
         let is_member = members.contains_key(&self.setup.ids[index]);
         if !are_up_to_date
@@ -509,7 +472,7 @@ impl World<'_> {
     /// copy must list a member that serves, because its server could not reach the ensemble
     /// otherwise.
     fn restore_removed_servers(&mut self) {
-        let members: ServerSet = self.members().servers().keys().copied().collect();
+        let members: ServerSet = self.view().members().servers().keys().copied().collect();
         let serving = self
             .machines
             .iter()
@@ -592,9 +555,9 @@ impl World<'_> {
     /// Returns whether the other servers with data are a quorum of every membership that is or may
     /// become active.
     pub(super) fn may_lose_data(&self, index: usize) -> bool {
-        let mut others = self.servers_with_data();
+        let mut others = self.view().servers_with_data();
         others.remove(self.setup.ids[index]);
-        let mut memberships = self.deciding_memberships();
+        let mut memberships = self.view().deciding_memberships();
         memberships.extend(self.operator.requested.iter().cloned());
         // With more than three servers, a discovery phase must not outlive the replacement.
         let mut processes = self.machines.iter().filter_map(|it| it.process.as_ref());
@@ -618,7 +581,7 @@ impl World<'_> {
     /// Returns whether every quorum consists of the same two voters. Each of them then has every
     /// commit, so the other may lose its data.
     fn is_intact_pair(&self) -> bool {
-        let membership = self.members().membership();
+        let membership = self.view().members().membership();
         let mut installed = self.machines.iter().filter(|it| it.is_installed);
         membership.voters.len() == 2
             && membership

@@ -61,7 +61,7 @@ pub enum Action {
 impl World<'_> {
     /// Restarts each member after the previous one serves again.
     pub(super) fn restart_in_turn(&mut self, downtime: Duration) -> Option<String> {
-        let members = self.indices().filter(|it| self.is_member(*it));
+        let members = self.indices().filter(|it| self.view().is_member(*it));
         let restart = |it| Step::Act(Action::Inject(FaultKind::Restart, it, downtime));
         self.begin(
             members
@@ -117,7 +117,7 @@ impl World<'_> {
     /// Restarts a quorum with empty disks, while a voter keeps its data. The ensemble must wait
     /// until the operator mounts the original disks again.
     pub(super) fn wipe_quorum(&mut self, rng: &mut Rng) -> Option<String> {
-        let membership = self.members().membership().clone();
+        let membership = self.view().members().membership().clone();
         let mut others = Vec::from_iter(membership.voters.iter());
         let mut victims = ServerSet::EMPTY;
         while !membership.is_quorum(&victims) {
@@ -145,7 +145,7 @@ impl World<'_> {
             !machine.is_installed
                 || machine.has_data
                     && machine.is_healthy(self.now)
-                    && (machine.serves() || !self.is_member(index))
+                    && (machine.serves() || !self.view().is_member(index))
         };
         let is_possible = self.indices().all(is_sound)
             && self.is_connected()
@@ -230,7 +230,7 @@ impl World<'_> {
         self.crash(index, Duration::ZERO);
         let mut data = self.empty_data(index);
         data.disk.disk_state = DiskState::Wiped;
-        data.file.members = with_server(self.members(), id, false);
+        data.file.members = with_server(self.view().members(), id, false);
         if self.setup.runs_servers {
             let moved = Layout::from(&self.configure(index)).move_aside();
             moved.expect("the directory of a stopped server is not locked");

@@ -1,6 +1,7 @@
 //! Starts and ends the processes, and passes their inputs to the replicas.
 
 use super::{Event, World, millis};
+use crate::checks::Checks;
 use crate::machine::{Process, ProcessEvent, Runtime, Status};
 use crate::observer::{Observation, Observer};
 use crate::promises::faults::Trigger;
@@ -174,7 +175,7 @@ impl World<'_> {
         machine.paused_until = self.now;
         machine.down_until = machine.down_until.max(self.now + downtime);
         self.schedule(downtime, Event::Start(index));
-        self.check_durability();
+        self.inspect(Checks::check_durability);
     }
 
     pub(super) fn on_event(&mut self, index: usize, incarnation: u64, event: ProcessEvent) {
@@ -213,7 +214,7 @@ impl World<'_> {
                     *disk =
                         keepright_properties::torn::reported(self.subject.bug.protocol, disk, save);
                     self.step(index, Input::Saved(count));
-                    self.check_durability();
+                    self.inspect(Checks::check_durability);
                 }
             }
         }
@@ -283,7 +284,7 @@ impl World<'_> {
             if let Some(witness) = Witness::of_outcome(&step.outcome) {
                 self.count(witness);
                 if witness == Witness::BetterLeader {
-                    self.expect_election();
+                    self.inspect(Checks::expect_election);
                 }
             }
             receives_snapshot |= step.receives_snapshot;
@@ -302,14 +303,14 @@ impl World<'_> {
             }
         }
         self.check(violation.map_or(Ok(()), Err));
-        self.check_history(index, receives_snapshot);
+        self.inspect(|checks, view| checks.check_history(view, index, receives_snapshot));
         if receives_snapshot {
             self.connections
                 .values_mut()
                 .for_each(|it| it.spans_snapshot |= it.machine == index);
         }
         if self.oracle.last() != last {
-            self.check_sessions();
+            self.inspect(Checks::check_sessions);
         }
     }
 
@@ -372,7 +373,7 @@ impl World<'_> {
         let before = std::mem::replace(&mut process.status, status);
         machine.has_data |= status.serves && id == machine.id;
         if before.last_change != status.last_change {
-            self.on_planned_change();
+            self.inspect(Checks::on_planned_change);
         }
         self.reach_ensemble_state();
         self.trigger(index, Trigger::Status);
@@ -384,7 +385,7 @@ impl World<'_> {
 
     /// Records which kinds of servers exist at the same time.
     fn reach_ensemble_state(&mut self) {
-        let voters = self.members().membership().voters.clone();
+        let voters = self.view().members().membership().voters.clone();
         let mut kinds = 0_u64;
         for machine in &self.machines {
             if let Some(process) = machine.awake(self.now) {

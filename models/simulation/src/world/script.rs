@@ -150,7 +150,7 @@ impl Script {
 
     /// Starts a server. A new one lists the current members and itself.
     pub fn start(&mut self, sid: u8) {
-        let members = with_server(self.world.members(), ServerId(sid.into()), false);
+        let members = with_server(self.world.view().members(), ServerId(sid.into()), false);
         let machine = &mut self.world.machines[index(sid)];
         if !std::mem::replace(&mut machine.is_installed, true) {
             machine.file.members = members;

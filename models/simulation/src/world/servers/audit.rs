@@ -1,10 +1,10 @@
 //! The checks after a run of whole servers: nothing leaks, the files are valid, and a backup works.
 //! Backups are also checked while the servers run.
 
+use crate::checks::LIMITS;
 use crate::promises::{Promise, Violation};
 use crate::server::directory::Directory;
 use crate::witness::Witness;
-use crate::world::limits::LIMITS;
 use crate::world::{Event, ProcessEvent, World};
 use keepright_engine::explore::display::svg::Mark;
 use keepright_storage::Layout;
@@ -26,7 +26,7 @@ const PAST_STATES: usize = 4;
 impl World<'_> {
     /// Removes the clients of an ensemble that has recovered, stops it, and examines its files.
     pub(in crate::world) fn audit(&mut self) {
-        self.checks.has_ended = false;
+        self.has_ended = false;
         self.note(None, Mark::Step, |_| "all clients disconnect".to_owned());
         (0..self.users.len()).for_each(|number| self.disconnect(number));
         self.events.retain(|event| match event {
@@ -43,7 +43,7 @@ impl World<'_> {
         if !self.run_until(IDLE_LIMIT, |world| world.check_idle().is_ok()) {
             return self.check(self.check_idle());
         }
-        let members = Vec::from_iter(self.indices().filter(|it| self.is_member(*it)));
+        let members = Vec::from_iter(self.indices().filter(|it| self.view().is_member(*it)));
         members.iter().for_each(|index| self.scrub(*index));
         for index in self.indices() {
             self.close_log(index);
@@ -74,7 +74,7 @@ impl World<'_> {
                     it.zab().storage().history.last_zxid(),
                 ]
             });
-            if self.is_member(index) && (ends != Some([last; 2]) || !machine.serves()) {
+            if self.view().is_member(index) && (ends != Some([last; 2]) || !machine.serves()) {
                 return Err(Promise::Availability.violation(format!(
                     "server {id} has applied and logged {ends:?}, but must serve {last}"
                 )));
@@ -246,7 +246,7 @@ impl World<'_> {
         backup(&Layout::from(&self.configure(members[0])), &file)?;
         self.oracle.has_ended = true;
         for &index in members {
-            self.machines[index].file.members = self.members().clone();
+            self.machines[index].file.members = self.view().members().clone();
             self.machines[index].directory = self.setup.empty_directory();
             let layout = Layout::from(&self.configure(index));
             restore(

@@ -25,12 +25,12 @@ impl World<'_> {
         self.is_membership_settled().then_some(())?;
         // The files of a crashed server may have records that its recovery discards.
         let sources = Vec::from_iter(self.indices().filter(|it| {
-            self.is_member(*it) && self.machines[*it].has_data && self.machines[*it].is_up()
+            self.view().is_member(*it) && self.machines[*it].has_data && self.machines[*it].is_up()
         }));
         victims.retain(|it| sources.contains(it));
         for &index in &victims {
             self.end_between_writes(index, downtime / rng.pick(&[1, 4, 20, 20]), rng);
-            self.machines[index].file.members = self.members().clone();
+            self.machines[index].file.members = self.view().members().clone();
         }
         let mut intact = Vec::new();
         for directory in sources.iter().map(|it| self.machines[*it].directory()) {

@@ -1,6 +1,7 @@
 //! The faults that need real files, a real transport or a client port.
 
 use super::MAX_UNREAD_BYTES;
+use crate::checks::Checks;
 use crate::network::Lossy;
 use crate::promises::client::persistent_create;
 use crate::promises::faults::FaultKind;
@@ -68,7 +69,7 @@ impl World<'_> {
                     index..index + 1
                 };
                 self.udp.payload_limits[affected.clone()].fill((bytes, until));
-                self.on_planned_change();
+                self.inspect(Checks::on_path_change);
                 format!(
                     "the paths of {:?} carry only {bytes} bytes for {lasts:?}",
                     &self.setup.ids[affected]
@@ -90,7 +91,7 @@ impl World<'_> {
             FaultKind::NatRebinding => {
                 self.setup.servers.is_behind_nat.then_some(())?;
                 self.udp.routes.rebind(index, rng.one_in(2));
-                self.on_planned_change();
+                self.inspect(Checks::on_path_change);
                 format!("the gateway forgets the flows of server {id}")
             }
             FaultKind::AddressChange => {

@@ -7,8 +7,8 @@ mod udp;
 
 pub use udp::Udp;
 
-use super::limits::LIMITS;
 use super::{ProcessEvent, World, millis};
+use crate::checks::LIMITS;
 use crate::machine::{Machine, Runtime, real_time};
 use crate::promises::faults::Trigger;
 use crate::promises::{Promise, Violation};

@@ -1,9 +1,10 @@
 //! Checks that memory, transfers and lifetimes stay within their limits.
 
-use super::{SAMPLE_INTERVAL, World, millis};
+use super::{Checks, View};
 use crate::promises::Violation;
 use crate::promises::client::LEASE_MS;
 use crate::witness::Witness;
+use crate::world::{SAMPLE_INTERVAL, millis};
 use keepright_server::peer::encoding::MAX_INLINE_BYTES;
 use keepright_service::ZooKeeper;
 use keepright_types::small::{VecMap, VecSet};
@@ -48,11 +49,11 @@ struct Ttl {
     leaders: VecSet<u64>,
 }
 
-impl World<'_> {
+impl Checks {
     /// Checks the log that a leader retains, and the snapshots that a learner receives.
-    pub(super) fn check_history(&mut self, index: usize, receives_snapshot: bool) {
-        let id = self.setup.ids[index];
-        let Some(process) = &self.machines[index].process else {
+    pub fn check_history(&mut self, view: &View, index: usize, receives_snapshot: bool) {
+        let id = view.setup.ids[index];
+        let Some(process) = &view.machines[index].process else {
             return;
         };
         let zab = process.state().zab();
@@ -81,7 +82,7 @@ impl World<'_> {
         if old.snapshot == new.snapshot {
             return;
         }
-        let leader = self
+        let leader = view
             .setup
             .ids
             .iter()
@@ -89,7 +90,7 @@ impl World<'_> {
         let Some((leader, config)) = leader.and_then(|it| {
             Some((
                 it,
-                &self.machines[it].process.as_ref()?.replica.zab().config,
+                &view.machines[it].process.as_ref()?.replica.zab().config,
             ))
         }) else {
             return;
@@ -115,15 +116,15 @@ impl World<'_> {
             } else if bytes > 0 {
                 self.count(Witness::RetainedLog);
             }
-        } else if receives_snapshot && extent.response_at <= self.now {
+        } else if receives_snapshot && extent.response_at <= view.now {
             // Only a transfer of the transport keeps a leader from responding to the requests that
             // were repeated before the first snapshot arrived.
             let is_inline = ZooKeeper::snapshot_weight(&snapshot.state) <= MAX_INLINE_BYTES;
-            if !self.setup.runs_servers || is_inline {
-                extent.response_at = self.now + 2 * self.network.latency(self.now, index, leader);
+            if !view.setup.runs_servers || is_inline {
+                extent.response_at = view.now + 2 * view.network.latency(view.now, index, leader);
             }
             // A learner needs another snapshot if its leader may not keep what it lacks.
-            let was_needed = self.oracle.bytes_after(old.last) > limit / 2;
+            let was_needed = view.oracle.bytes_after(old.last) > limit / 2;
             extent.received = if was_needed { 1 } else { extent.received + 1 };
             if extent.received >= MAX_SNAPSHOTS {
                 self.fail(Violation::new(LIMITS, format!("server {id} has received {MAX_SNAPSHOTS} snapshots in a row, and does not serve")));
@@ -133,27 +134,27 @@ impl World<'_> {
     }
 
     /// Applies the periodic checks.
-    pub(super) fn check_limits(&mut self) {
-        for index in self.indices() {
-            self.excuse_snapshots(index);
-            self.check_buffers(index);
+    pub fn check_limits(&mut self, view: &View) {
+        for index in view.indices() {
+            self.excuse_snapshots(view, index);
+            self.check_buffers(view, index);
         }
-        self.check_ttl();
+        self.check_ttl(view);
     }
 
     /// Forgets the snapshots of a learner whose synchronization a fault may interrupt. A narrow
     /// link is no such fault.
-    fn excuse_snapshots(&mut self, index: usize) {
-        let machine = &self.machines[index];
+    fn excuse_snapshots(&mut self, view: &View, index: usize) {
+        let machine = &view.machines[index];
         let is_undisturbed = machine
             .leader()
-            .and_then(|id| self.index_of(id))
+            .and_then(|id| view.index_of(id))
             .is_some_and(|leader| {
                 [index, leader]
                     .iter()
-                    .all(|it| self.machines[*it].is_healthy(self.now))
-                    && !self.network.is_cut(self.now, index, leader)
-                    && self.network.degraded_until <= self.now
+                    .all(|it| view.machines[*it].is_healthy(view.now))
+                    && !view.network.is_cut(view.now, index, leader)
+                    && view.network.degraded_until <= view.now
             });
         if let Some(process) = machine.process.as_ref().filter(|_| !is_undisturbed)
             && let Some(extent) = self.limits.histories.get_mut(&process.incarnation)
@@ -162,8 +163,8 @@ impl World<'_> {
         }
     }
 
-    fn check_buffers(&mut self, index: usize) {
-        let excess = self.machines[index].server().and_then(|server| {
+    fn check_buffers(&mut self, view: &View, index: usize) {
+        let excess = view.machines[index].server().and_then(|server| {
             let transport = server.event_loop.link_layer.transport();
             let bytes = transport
                 .links()
@@ -175,7 +176,7 @@ impl World<'_> {
                 .then_some(bytes)
         });
         if let Some(bytes) = excess {
-            let id = self.setup.ids[index];
+            let id = view.setup.ids[index];
             self.fail(Violation::new(
                 LIMITS,
                 format!("server {id} buffers {bytes} bytes for one peer"),
@@ -184,8 +185,8 @@ impl World<'_> {
     }
 
     /// Checks that a znode is deleted once the ensemble has served for its TTL, also across restarts.
-    fn check_ttl(&mut self) {
-        let tree = self.oracle.tree(self.oracle.last());
+    fn check_ttl(&mut self, view: &View) {
+        let tree = view.oracle.tree(view.oracle.last());
         let Some(changed) = tree.and_then(|it| Some(it.node(&format!("/t{LEASE_MS}"))?.mzxid))
         else {
             return;
@@ -197,19 +198,18 @@ impl World<'_> {
                 ..Ttl::default()
             };
         }
-        let leader = self
+        let leader = view
             .machines
             .iter()
             .find(|it| it.serves() && it.leader() == Some(it.id));
-        let leader = leader.and_then(|it| it.awake(self.now));
-        let Some((leader, stable_for)) = leader.zip(self.checks.progress.stable_for(self.now))
-        else {
+        let leader = leader.and_then(|it| it.awake(view.now));
+        let Some((leader, stable_for)) = leader.zip(self.progress.stable_for(view.now)) else {
             return;
         };
         ttl.served += SAMPLE_INTERVAL;
         ttl.leaders.insert(leader.incarnation);
         // Each leader may lose the time since its last checkpoint (`spec/service/service.md`).
-        let lost = millis(500).max(self.setup.settings.tick / 2) * (ttl.leaders.len() as u32 + 1);
+        let lost = millis(500).max(view.setup.settings.tick / 2) * (ttl.leaders.len() as u32 + 1);
         let served = ttl.served;
         if stable_for >= TTL_SLACK && served > millis(LEASE_MS as u64) + TTL_SLACK.max(lost) {
             self.fail(Violation::new(LIMITS, format!("a znode outlives its TTL of {LEASE_MS} ms, although the ensemble has served for {served:?}")));

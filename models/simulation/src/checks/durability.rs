@@ -3,40 +3,27 @@
 //! A client notices such a loss only after several more faults. This check fails as soon as the
 //! disks allow it.
 
-use super::World;
+use super::{Checks, View};
 use crate::machine::Machine;
 use crate::promises::Promise;
 use crate::witness::Witness;
 use keepright_types::quorum::ServerSet;
 
-impl World<'_> {
-    /// Checks the disks that a crash could leave during a flush that adopts an epoch. Few crashes
-    /// occur in that millisecond.
-    pub(super) fn check_partial_flush(&mut self, index: usize) {
-        let Machine { process, disk, .. } = &self.machines[index];
-        let saves = process.iter().flat_map(|it| &it.pending);
-        let saves = saves.filter(|it| it.current_epoch != disk.current_epoch);
-        for save in Vec::from_iter(saves.cloned()) {
-            let durable = std::mem::replace(&mut self.machines[index].disk, save);
-            self.check_durability();
-            self.machines[index].disk = durable;
-        }
-    }
-
+impl Checks {
     /// Checks that a disk without the last commit is the most recent one of no quorum.
-    pub(super) fn check_durability(&mut self) {
-        if self.oracle.has_ended {
+    pub fn check_durability(&mut self, view: &View) {
+        if view.oracle.has_ended {
             return;
         }
-        let last = self.oracle.last();
+        let last = view.oracle.last();
         let lacks_commit = |it: &&Machine| {
             it.disk.end() < last || it.disk.corruption.is_none() && !it.disk.history.covers(last)
         };
         // A replaced disk counts again once its server has reported that it serves.
-        let counted = self
+        let counted = view
             .machines
             .iter()
-            .filter(|it| it.is_installed && (it.has_data || !self.operator.lost.contains(it.id)));
+            .filter(|it| it.is_installed && (it.has_data || !view.replaced.contains(it.id)));
         let Some(best) = counted
             .clone()
             .filter(lacks_commit)
@@ -46,8 +33,8 @@ impl World<'_> {
         };
         let outvoted = counted.filter(|it| it.disk.summary() <= best.disk.summary());
         let quorum: ServerSet = outvoted.map(|it| it.id).collect();
-        if self.members().membership().is_quorum(&quorum)
-            && self
+        if view.members().membership().is_quorum(&quorum)
+            && view
                 .deciding_memberships()
                 .iter()
                 .all(|it| it.is_quorum(&quorum))
@@ -58,7 +45,7 @@ impl World<'_> {
                 best.id, best.disk.current_epoch, best.disk.end()
             )));
         }
-        if !self.outcome.witnesses.contains_key(&Witness::DiskBehind) {
+        if !std::mem::replace(&mut self.has_disk_behind, true) {
             self.count(Witness::DiskBehind);
         }
     }

@@ -1,10 +1,11 @@
 //! Checks the promise `stable_leader`: the leader does not keep changing.
 
-use super::{World, millis};
+use super::{Checks, Exemption, Party, View};
 use crate::promises::Promise;
 use crate::promises::faults::{Fault, FaultKind};
 use crate::witness::Witness;
-use keepright_types::{Epoch, ServerId};
+use crate::world::millis;
+use keepright_types::Epoch;
 use std::time::Duration;
 
 /// The number of leaders that may be elected after one fault.
@@ -16,7 +17,7 @@ const SHORT_PAUSE: Duration = Duration::from_secs(1);
 pub struct Leadership {
     epoch: Epoch,
     /// The last leader, and its accepted epoch when it won.
-    winner: Option<(usize, Epoch)>,
+    pub(super) winner: Option<(usize, Epoch)>,
     elected_at: Duration,
     /// The number of elections since the last fault began or ended.
     elections: u32,
@@ -24,62 +25,47 @@ pub struct Leadership {
     after_pauses: u32,
     /// Whether the last fault or planned change since the election was such a pause.
     pub(super) has_paused: bool,
-    /// The last time at which a leader with congested links has committed a whole epoch.
-    pub(super) congested_rollover: Duration,
-    /// The last time at which a counter rollover has ended.
-    pub(super) rollover: Option<Duration>,
 }
 
 impl Leadership {
     /// Starts to count the pauses again, because a new process has not learned from them.
-    pub(super) fn on_crash(&mut self) {
+    pub fn on_crash(&mut self) {
         self.after_pauses = 0;
     }
 }
 
-impl World<'_> {
-    /// Returns the machine that has established the latest epoch.
-    pub(super) fn leader(&self) -> Option<usize> {
-        self.index_of(ServerId(self.oracle.leader()?))
-    }
-
+impl Checks {
     /// Records a fault that was injected on a machine.
-    pub(super) fn on_fault(&mut self, index: usize, fault: Fault) {
+    pub fn on_fault(&mut self, view: &View, index: usize, fault: Fault) {
         let is_pause = fault.kind == FaultKind::Pause
             && fault.recurs()
-            && millis(fault.lasts_ms) <= SHORT_PAUSE.min(self.setup.sync_limit() / 2)
-            && self.machines[index].paused_until <= self.now + millis(fault.lasts_ms)
-            && self.leader() == Some(index);
-        let own = &mut self.checks.leadership;
+            && millis(fault.lasts_ms) <= SHORT_PAUSE.min(view.setup.sync_limit() / 2)
+            && view.machines[index].paused_until <= view.now + millis(fault.lasts_ms)
+            && view.leader() == Some(index);
+        let own = &mut self.leadership;
         if std::mem::replace(&mut own.has_paused, is_pause) && is_pause {
             own.after_pauses = 0; // The previous pause has caused no election.
         }
     }
 
-    pub(super) fn check_leadership(&mut self) {
-        let applies = !self.network.is_unusable(self.now);
+    pub fn check_leadership(&mut self, view: &View) {
+        let applies = !self.is_exempt(view, Exemption::UnusableNetwork, Party::server(0));
         if applies {
             self.on_checked(Promise::StableLeader, "few elections follow a fault");
         }
-        let winner = self
-            .leader()
-            .and_then(|it| Some((it, self.machines[it].zab()?.leading()?.after)));
-        let own = &mut self.checks.leadership;
-        if std::mem::replace(&mut own.epoch, self.oracle.epoch()) == own.epoch {
+        let winner = view.winner();
+        let own = &mut self.leadership;
+        if std::mem::replace(&mut own.epoch, view.oracle.epoch()) == own.epoch {
             return;
         }
         if std::mem::replace(&mut own.winner, winner) == winner && winner.is_some() {
             // A counter rollover starts an epoch without an election.
-            own.rollover = Some(self.now);
-            if winner.is_some_and(|(it, _)| self.now < self.network.narrow_until[it]) {
-                own.congested_rollover = self.now;
-            }
             return;
         }
-        if !applies || own.elected_at <= self.checks.changed_at {
+        if !applies || own.elected_at <= self.changed_at {
             own.elections = 0;
         }
-        own.elected_at = self.now;
+        own.elected_at = view.now;
         own.elections += 1;
         own.after_pauses = if std::mem::take(&mut own.has_paused) {
             own.after_pauses + 1
@@ -91,7 +77,8 @@ impl World<'_> {
             after_pauses,
             ..
         } = *own;
-        self.checks.lags.clear();
+        self.lags.clear();
+        self.service.interrupt();
         self.count(Witness::Election);
         if elections > MAX_ELECTIONS {
             self.fail(Promise::StableLeader.violation(format!(
