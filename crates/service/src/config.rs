@@ -1,8 +1,8 @@
 //! The configuration of the service.
 
+use crate::forwarding;
 #[cfg(feature = "mutants")]
 use crate::hooks::Hooks;
-use crate::requests::forward;
 use crate::requests::keeper::features::Features;
 use crate::sessions::secret;
 use keepright_types::ServerId;
@@ -107,7 +107,7 @@ pub struct Config {
     pub job_budget: usize,
     /// The limits on forwarded writes. Only models change them, so they are not serialized.
     #[serde(skip)]
-    pub forwarding: forward::Limits,
+    pub forwarding: forwarding::Limits,
     /// The mutant that the model checker has injected. It is not serialized.
     #[cfg(feature = "mutants")]
     #[serde(skip)]
@@ -188,7 +188,7 @@ impl Config {
             max_queued_response_bytes: MAX_RESPONSE_BYTES,
             share_interval: 1024,
             job_budget: 2000,
-            forwarding: forward::Limits::default(),
+            forwarding: forwarding::Limits::default(),
             #[cfg(feature = "mutants")]
             hooks: None,
         }

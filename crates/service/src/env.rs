@@ -1,9 +1,9 @@
 //! The context of a step of the service, and the effects that it collects.
 
 use crate::config::Config;
+use crate::forwarding::Forward;
 use crate::jobs::{Budget, Paused};
 use crate::message::{ClientOutput, PeerMsg, Warning};
-use crate::requests::forward::Forward;
 use keepright_types::ServerId;
 use keepright_wire::jute::Reply;
 use keepright_wire::znode::SessionId;

@@ -9,6 +9,7 @@
 //! | --- | --- |
 //! | [`sessions`] | connections, handshakes, session timeouts and passwords |
 //! | [`requests`] | reads, and the path of a write from the client to the commit |
+//! | [`forwarding`] | the transfer of writes from a learner to the leader |
 //! | [`watches`] | watches and the events that they fire |
 //! | [`tenants`] | the limits that an operator has set for identities and subtrees |
 //! | [`leader`] | work that only the leader does |
@@ -33,6 +34,7 @@
 pub mod capacity;
 pub mod clock;
 pub mod digest;
+pub mod forwarding;
 #[cfg(feature = "mutants")]
 pub mod hooks;
 pub mod jobs;
@@ -60,7 +62,7 @@ pub use crate::replica::input::Input;
 pub use crate::requests::long_read::LongRead;
 pub use config::Config;
 pub use env::{Effect, Env};
-pub use message::{ClientInput, ClientOutput, Msg, PeerMsg, Warning};
+pub use message::{ClientInput, ClientOutput, Msg, Output, PeerMsg, Warning};
 pub use payload::ZooKeeper;
 pub use replica::Replica;
 pub use state::Service;
@@ -68,12 +70,12 @@ pub use stats::Stats;
 
 use crate::capacity::{Capacities, Resources};
 use crate::clock::Time;
+use crate::forwarding::Forwarder;
+use crate::forwarding::StreamId;
 use crate::leader::LeaderState;
-use crate::message::{RenewalId, Touch};
+use crate::message::Touch;
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::StreamId;
-use crate::requests::forwarder::Forwarder;
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -81,9 +83,6 @@ use keepright_wire::znode::{SessionId, Tree, Txn};
 use keepright_zab::{History, Snapshot, mutant};
 use stateright::actor::Id;
 use std::sync::Arc;
-
-/// Maximum number of sessions in one Touch message. A longer list is split into several messages.
-const MAX_TOUCHED_SESSIONS: usize = 128;
 
 impl Service {
     /// Creates a service with a tree that includes the transactions up to `applied`.
@@ -244,10 +243,10 @@ impl Service {
         self.holding.end(self.connections.keys().copied());
         self.send_closes(env);
         self.connections.clear();
-        self.sessions.clear();
+        self.connection_of.clear();
         self.local = LocalSessions::default();
         self.handshakes.end_all();
-        self.touched.clear();
+        self.sessions.take_touched();
     }
 
     /// Replaces the tree with a later snapshot and ends the serving period.
@@ -255,7 +254,7 @@ impl Service {
         let old = std::mem::replace(&mut self.tree, tree);
         let seen = std::mem::replace(&mut self.applied, applied);
         self.last_transactions = LastTransactions::after(applied);
-        self.silences.restart();
+        self.sessions.on_skipped();
         self.version = version::of_tree(&self.tree);
         self.clock.restore(&self.tree);
         self.digests.restore();
@@ -371,22 +370,14 @@ impl Service {
 
     /// Returns the messages that request a renewal of `sessions` now.
     pub fn touches(&self, config: &Config, sessions: &[SessionId]) -> Vec<Touch> {
-        let touch = |sessions: &[SessionId]| Touch {
-            id: RenewalId {
-                origin: config.sid,
-                incarnation: config.incarnation,
-                requested_ms: self.clock.now_ms(),
-            },
-            sessions: sessions.to_vec(),
-        };
-        sessions.chunks(MAX_TOUCHED_SESSIONS).map(touch).collect()
+        sessions::lifetime::touches(config, self.now_ms(), sessions)
     }
 
     /// On the leader, restarts the timeouts of these sessions.
     pub fn on_touch(&mut self, sessions: Vec<SessionId>) {
         if let ServingRole::Leader(leading) = &mut self.role {
             for session in sessions {
-                leading.touch(session);
+                leading.countdowns.touch(session);
             }
         }
     }
@@ -421,7 +412,7 @@ impl Service {
             return self.on_leaderless_tick(env);
         }
         self.holding.on_serving_tick();
-        let touched = std::mem::take(&mut self.touched);
+        let touched = self.sessions.take_touched();
         match &mut self.role {
             ServingRole::Leader(leading) => {
                 leading.on_tick(env, &self.tree);

@@ -4,14 +4,12 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use crate::capacity::{Capacity, Resources};
-use crate::clock::Time;
+use crate::Input;
+use crate::capacity::Capacity;
+use crate::forwarding::{Forward, StreamId};
 use crate::payload::ZooKeeper;
-use crate::requests::forward::{Forward, StreamId};
 use crate::requests::long_read::LongRead;
 use crate::watches::events::Events;
-use keepright_types::quorum::ServerSet;
-use keepright_types::version::Build;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
 use keepright_wire::members::Address;
@@ -27,72 +25,30 @@ use std::time::Duration;
 pub enum Msg {
     /// To or from another server.
     Peer(PeerMsg),
-    /// From the runtime: the given number of pending saves, oldest first, have become durable.
-    Saved(usize),
-    /// From the runtime: a reading of its clocks. It precedes any input that depends on the time.
-    Clock(Time),
-    /// From the runtime: whether a server that has contacted this one has data.
-    Contact(keepright_zab::Contact),
-    /// From the runtime: new measurements of the network.
-    RoundTrips(keepright_zab::RoundTrips),
-    /// From the runtime: the servers to which this server has a working link in both directions.
-    Links(ServerSet),
-    /// From the runtime: how quickly the disk completes saves.
-    Disk(keepright_zab::DiskHealth),
-    /// From the runtime: the servers with which a large message is making progress.
-    Transferring(ServerSet),
-    /// From the runtime: the servers to which it is still sending a large amount of earlier data.
-    Congested(ServerSet),
-    /// From the runtime: its memory and disk space. The first report directly follows the start.
-    Resources(Resources),
-    /// From the runtime: the server is about to stop.
-    Stopping,
-    /// From the runtime: the versions of a server whose process has connected. It precedes all
-    /// messages of that process.
-    Build(ServerId, Build),
-    /// From a client connection. The sender's actor id is the connection's.
-    Client(ClientInput),
-    /// From a client connection: inputs that arrived together. Their writes form one batch.
-    Pipeline(Vec<ClientInput>),
-    /// To the runtime: a warning to log.
-    Warning(Warning),
-    /// To the runtime, for logging: Zab ignored the input or returned to leader election.
-    Outcome(StepOutcome),
-    /// To a client connection. The recipient's actor id is the connection's.
-    ToClient(ClientOutput),
-    /// To a client connection: the time after the last clock reading for which the runtime may
-    /// write to its socket. `None` removes the limit, and a new connection has none.
-    Lease(Option<Duration>),
-    /// From the runtime: it has output for these sessions, but their leases have ended.
-    Renew(Vec<SessionId>),
-    /// From the runtime: an operator needs a snapshot of the current tree.
-    TakeSnapshot,
-    /// From the runtime: an operator needs all transactions that are committed by now.
-    Sync,
+    /// From the runtime.
+    Input(Input),
+    /// To the runtime.
+    Output(Output),
 }
 
-/// A pattern for each [`Msg`] that the actor receives but never sends. Unlike a wildcard, it keeps
-/// a match on the actor's outputs exhaustive.
-#[macro_export]
-macro_rules! input_message {
-    () => {
-        $crate::Msg::Saved(_)
-            | $crate::Msg::Clock(_)
-            | $crate::Msg::Contact(_)
-            | $crate::Msg::Links(_)
-            | $crate::Msg::Disk(_)
-            | $crate::Msg::Transferring(_)
-            | $crate::Msg::Congested(_)
-            | $crate::Msg::RoundTrips(_)
-            | $crate::Msg::Resources(_)
-            | $crate::Msg::Stopping
-            | $crate::Msg::TakeSnapshot
-            | $crate::Msg::Sync
-            | $crate::Msg::Renew(_)
-            | $crate::Msg::Build(..)
-            | $crate::Msg::Client(_)
-            | $crate::Msg::Pipeline(_)
-    };
+/// An output of the replica actor that does not go to another server.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Output {
+    /// A message for a client. The recipient's actor id is that of the connection.
+    ToClient(ClientOutput),
+    /// The time after the last clock reading for which the runtime may write to the socket of a
+    /// connection. `None` removes the limit, and a new connection has none.
+    Lease(Option<Duration>),
+    /// A warning to log.
+    Warning(Warning),
+    /// Zab has ignored the input, or has returned to leader election.
+    Outcome(StepOutcome),
+}
+
+impl From<Output> for Msg {
+    fn from(output: Output) -> Self {
+        Self::Output(output)
+    }
 }
 
 /// A warning for the server's log.

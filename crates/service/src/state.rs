@@ -2,20 +2,20 @@
 
 use crate::capacity::Capacities;
 use crate::clock::Clock;
+use crate::forwarding::Forwarder;
+use crate::forwarding::StreamId;
 use crate::jobs::QuotaCount;
 use crate::leader::state::LeaderState;
 use crate::requests::connection::Connection;
-use crate::requests::forward::StreamId;
-use crate::requests::forwarder::Forwarder;
 use crate::requests::rounds::Rounds;
 use crate::sessions::handshakes::Handshakes;
-use crate::sessions::holding::Holding;
+use crate::sessions::hold::Holding;
+use crate::sessions::lifetime::Sessions;
 use crate::sessions::shares::Shares;
-use crate::sessions::silence::Silences;
 use crate::sessions::tracker::Expiry;
 use crate::watches::backlog::Backlog;
 use crate::watches::table::Watches;
-use keepright_types::persistent::{OrdMap, OrdSet, Vector};
+use keepright_types::persistent::{OrdMap, Vector};
 use keepright_types::small::VecMap;
 use keepright_types::version::{Build, EnsembleVersion};
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -44,15 +44,15 @@ pub struct Service {
     pub(crate) period: StreamId,
     pub(crate) connections: OrdMap<Id, Connection>,
     /// The connection of each session that is open here.
-    pub(crate) sessions: OrdMap<SessionId, Id>,
+    pub(crate) connection_of: OrdMap<SessionId, Id>,
+    /// The activity, the leases and the silence of the global sessions.
+    pub(crate) sessions: Sessions,
     /// The sessions that are local to this server.
     pub(crate) local: LocalSessions,
     pub(crate) handshakes: Handshakes,
     pub(crate) holding: Holding,
     /// The last applied transaction of each session, which the next leader needs.
     pub(crate) last_transactions: LastTransactions,
-    /// The time since the last renewal of each session, which the next leader needs too.
-    pub(crate) silences: Silences,
     pub(crate) watches: Watches,
     /// The changes whose events have not reached all their watchers yet.
     pub(crate) backlog: Backlog,
@@ -64,8 +64,6 @@ pub struct Service {
     pub(crate) digests: Digests,
     /// The address changes that the member list does not contain yet.
     pub(crate) moves: Moves,
-    /// The global sessions with client activity since the last session tick of a serving period.
-    pub(crate) touched: OrdSet<SessionId>,
     /// The number of session ticks outside a serving period, up to the delay of read-only mode. It
     /// stays 0 if that mode is disabled.
     pub(crate) leaderless: u8,

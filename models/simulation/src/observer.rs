@@ -4,7 +4,7 @@ use crate::Bug;
 use crate::promises::{Promise, Violation};
 use keepright_properties::refinement::{self, Monitor};
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, Output, PeerMsg, Replica, ZooKeeper};
 use keepright_types::Zxid;
 use keepright_wire::znode::SessionId;
 use keepright_zab::{Difference, Message, StepOutcome};
@@ -78,7 +78,9 @@ impl Observer {
             verdict.err().map(|it| Violation::new(refinement::ID, it.0))
         });
         let outcome = out.iter().rev().find_map(|command| match command {
-            Command::Send(_, keepright_service::Msg::Outcome(outcome)) => Some(outcome.clone()),
+            Command::Send(_, keepright_service::Msg::Output(Output::Outcome(outcome))) => {
+                Some(outcome.clone())
+            }
             _ => None,
         });
         let outcome = outcome.unwrap_or_default();

@@ -21,7 +21,7 @@ use crate::state_log::StateLogger;
 use keepright_service::capacity::{MemoryPressure, Resources};
 use keepright_service::clock::Time;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
 use keepright_storage::{Save, Saves};
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::DiskSpace;
@@ -397,7 +397,7 @@ impl<S: Io> EventLoop<S> {
             self.counted = self.counted.max(self.applied);
         }
         // A journal must record every request, so no read may bypass the actor then.
-        let view = || self.journal.is_none().then(|| state.view(config))?;
+        let view = || self.journal.is_none().then(|| service.view(config))?;
         self.clients.end_iteration(&mut self.output, view, now);
     }
 
@@ -607,27 +607,27 @@ impl<S: Io> EventLoop<S> {
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => self.send_to_peer(to, &message),
-                Command::Send(to, Msg::ToClient(output)) => {
+                Command::Send(to, Msg::Output(Output::ToClient(output))) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
                         let now = self.time_read_at;
                         self.clients.hold(&mut self.output, connection, output, now);
                     }
                 }
-                Command::Send(to, Msg::Lease(remaining)) => {
+                Command::Send(to, Msg::Output(Output::Lease(remaining))) => {
                     if let Some(connection) = ConnectionId::from_actor(to) {
                         let until = remaining.map(|it| self.time_read_at + it);
                         self.clients.set_lease(connection, until);
                     }
                 }
-                Command::Send(_, Msg::Warning(warning)) => {
+                Command::Send(_, Msg::Output(Output::Warning(warning))) => {
                     tracing::warn!(detail = %warning.detail, "{}", warning.message)
                 }
-                Command::Send(_, Msg::Outcome(outcome)) => {
+                Command::Send(_, Msg::Output(Output::Outcome(outcome))) => {
                     self.io.on_step_outcome(outcome.clone());
                     self.state_logger.on_step_outcome(outcome, input);
                 }
                 // These are inputs. The actor never sends them.
-                Command::Send(_, keepright_service::input_message!()) => {}
+                Command::Send(_, Msg::Input(_)) => {}
                 Command::SetTimer(timer, range) if range.end.is_zero() => {
                     self.deferred.insert(timer);
                 }

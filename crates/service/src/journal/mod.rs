@@ -19,7 +19,7 @@
 //! Spec: `spec/server/journal.md`.
 
 use crate::replica::Timer;
-use crate::{ClientOutput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use crate::{ClientOutput, Config, Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{Difference, Message, Storage, Zab};
 use serde::{Deserialize, Serialize};
@@ -150,12 +150,16 @@ impl<'a> Action<'a> {
                 },
                 message => Self::Send(number(*to), message),
             },
-            Command::Send(to, Msg::ToClient(output)) => Self::ToClient(number(*to), output),
-            Command::Send(to, Msg::Lease(time)) => Self::Lease(number(*to), *time),
+            Command::Send(to, Msg::Output(Output::ToClient(output))) => {
+                Self::ToClient(number(*to), output)
+            }
+            Command::Send(to, Msg::Output(Output::Lease(time))) => Self::Lease(number(*to), *time),
             // Warnings and outcomes are only logged. The other messages are inputs, which the actor
             // never sends.
-            Command::Send(_, Msg::Warning(_) | Msg::Outcome(_)) => return None,
-            Command::Send(_, crate::input_message!()) => {
+            Command::Send(_, Msg::Output(Output::Warning(_)) | Msg::Output(Output::Outcome(_))) => {
+                return None;
+            }
+            Command::Send(_, Msg::Input(_)) => {
                 return None;
             }
             Command::SetTimer(timer, range) => Self::SetTimer(*timer, range.start, range.end),

@@ -11,7 +11,6 @@
 mod admission;
 mod cleanup;
 mod deadlines;
-mod inherited;
 mod membership;
 mod queue;
 mod reserve;
@@ -24,21 +23,20 @@ pub use state::LeaderState;
 
 use crate::capacity::Capacity;
 use crate::clock::Clock;
+use crate::forwarding::Forward;
 #[cfg(feature = "mutants")]
 use crate::hooks::condition::Condition::{
     ConnectionOwnsSession, SessionIsOpen, SessionIsUnchanged,
 };
 use crate::jobs::{Job, QuotaCount, cost};
-use crate::leader::inherited::Inherited;
 use crate::leader::queue::Queue;
 use crate::payload::{internal_txn, new_txn};
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::{Submission, Write};
-use crate::requests::forward::Forward;
 use crate::requests::prepare::{self, Requester};
 use crate::sessions::end::REVOKED;
+use crate::sessions::lifetime::Countdowns;
 use crate::sessions::secret::Secret;
-use crate::sessions::tracker::{self, Expiry};
 use crate::state::{LastTransactions, Service};
 use crate::{Config, Env, PeerMsg};
 use keepright_types::persistent::OrdMap;
@@ -73,7 +71,7 @@ impl LeaderState {
         // Without a clock, no server measures silence. A handshake that is not applied yet may still
         // start a lease.
         let inherits = clock.now_ms() > 0 && proposed == service.applied;
-        let inherited = inherits.then(|| Inherited::new(tree.sessions().clone()));
+        let inherited = inherits.then(|| tree.sessions().clone());
         Self {
             began,
             must_initialize: Secret::of(&tree).is_none(),
@@ -91,9 +89,7 @@ impl LeaderState {
             owners: OrdMap::new(),
             last_transactions,
             shares: Default::default(),
-            expiry: Expiry::default(),
-            untracked: Some(SessionId(i64::MIN)),
-            inherited: inherited.unwrap_or_default(),
+            countdowns: Countdowns::new(inherited.unwrap_or_default()),
             deadlines: state::Deadlines::new(),
             sweep: None,
             needs_checkpoint: false,
@@ -123,26 +119,7 @@ impl LeaderState {
 
     /// Returns the number of sessions whose owner or timeout is tracked.
     pub fn tracked_sessions(&self) -> usize {
-        self.owners.len().max(self.expiry.len())
-    }
-
-    /// Starts tracking a session with its full timeout.
-    pub fn track_session(&mut self, config: &Config, session: SessionId, timeout_ms: i32) {
-        let ticks = tracker::countdown_ticks(config.session_tick, timeout_ms);
-        self.expiry.insert(session, ticks);
-    }
-
-    /// Restarts the countdown of a session whose client has been active.
-    pub(crate) fn touch(&mut self, session: SessionId) {
-        self.expiry.touch(session);
-        self.inherited.remove(session);
-    }
-
-    /// Returns whether the session is open, and its end is neither due nor proposed.
-    pub(crate) fn keeps_open(&self, session: SessionId) -> bool {
-        let is_untracked = self.untracked.is_some_and(|first| first <= session);
-        (self.expiry.contains(session) || is_untracked)
-            && self.tree.sessions().contains_key(&session)
+        self.owners.len().max(self.countdowns.len())
     }
 
     /// Queues a write from a connection on the server `origin`.
@@ -154,7 +131,7 @@ impl LeaderState {
         };
         // After a snapshot, the connection of a failed client reattaches too.
         if !matches!(write.write, Write::Reattach { .. }) {
-            self.touch(write.session);
+            self.countdowns.touch(write.session);
         }
         let session = write.session;
         let weight = write.write.weight();
@@ -183,33 +160,25 @@ impl LeaderState {
     /// Counts a session tick, and starts to close the sessions that expire.
     pub(crate) fn on_tick(&mut self, env: &mut Env, committed: &Tree) {
         self.delayed.iter_mut().for_each(Delayed::on_tick);
-        self.expiry.tick();
-        self.inherited.on_tick();
+        self.countdowns.on_tick();
         self.shares.on_tick();
         self.expire_sessions(env, committed);
     }
 
-    /// Runs one slice that starts the timeouts of the sessions from before this leadership, and
-    /// then queues the closing of expired sessions. A timeout that starts late only ends late.
+    /// Runs one slice that starts the countdowns of the sessions from before this leadership, and
+    /// then queues the closing of expired sessions.
     pub(crate) fn expire_sessions(&mut self, env: &mut Env, committed: &Tree) {
-        if let Some(first) = self.untracked.take() {
-            for (&session, &timeout_ms) in committed.sessions().range(first..) {
-                if !env.budget.take(Job::Expire, cost::ENTRY) {
-                    self.untracked = Some(session);
-                    return;
-                }
-                self.track_session(env.config, session, timeout_ms);
-            }
+        let budget = &mut env.budget;
+        if !self.countdowns.start_earlier(env.config, budget, committed) {
+            return;
         }
         // A slice queues no more than a slice can propose, and nothing while proposals wait.
         // The writes of clients thus do not queue behind a mass expiry.
-        while let Some(session) = self.expiry.first_due()
-            && !env.budget.paused().contains(Job::Apply)
-            && env
-                .budget
-                .take(Job::Expire, cost::of_close(session, &self.tree))
-        {
-            self.expiry.remove(session);
+        let mut admits = |session| {
+            !budget.paused().contains(Job::Apply)
+                && budget.take(Job::Expire, cost::of_close(session, &self.tree))
+        };
+        while let Some(session) = self.countdowns.take_due(&mut admits) {
             self.waiting.push(Queued::Expired { session });
         }
     }
@@ -254,9 +223,11 @@ impl LeaderState {
                     body.map(|body| new_txn(session, cxid, time, body))
                 }
                 // A resumption has set a new timeout since, and a lease may rely on it.
-                Queued::Expired { session } if self.keeps_open(session) => None,
+                Queued::Expired { session } if self.countdowns.keeps_open(session, &self.tree) => {
+                    None
+                }
                 Queued::Revoked { session } => {
-                    self.expiry.revoke(session);
+                    self.countdowns.revoke(session);
                     self.owners.remove(&session);
                     Some(new_txn(
                         session,
@@ -307,8 +278,7 @@ impl LeaderState {
     pub fn record_proposal(&mut self, zxid: Zxid, txn: &Txn) {
         let count = self.quota_count.take();
         if txn.body == TxnBody::Activate {
-            // A quorum of the new members need not know of any earlier renewal.
-            self.inherited = Inherited::default();
+            self.countdowns.on_new_members();
         }
         // The outcome is ignored here. The client gets its response after the commit.
         let _ = self.tree.apply_with(zxid, txn, false, count.as_deref());
@@ -319,8 +289,7 @@ impl LeaderState {
     /// Stops tracking a session that has been closed.
     pub fn forget(&mut self, session: SessionId) {
         self.owners.remove(&session);
-        self.expiry.forget(session);
-        self.inherited.remove(session);
+        self.countdowns.forget(session);
         self.shares.remove(session);
     }
 
@@ -358,7 +327,7 @@ impl LeaderState {
             }),
             Write::Resume { .. } if is_local => Ok(TxnBody::Error(None)),
             // A resumption would give the new connection a lease.
-            Write::Resume { .. } if is_open && self.expiry.is_revoked(session) => Err(REVOKED),
+            Write::Resume { .. } if is_open && self.countdowns.is_revoked(session) => Err(REVOKED),
             Write::Resume { timeout_ms } if is_open => {
                 self.owners.insert(session, owner);
                 let before = self.tree.sessions().get(&session);

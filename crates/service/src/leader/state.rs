@@ -1,14 +1,14 @@
 //! The state of a leader, which is discarded when its leadership ends.
 
-use super::inherited::Inherited;
 use super::queue::Queue;
 use super::reserve::Reserve;
 use crate::capacity::Capacity;
 use crate::clock::checkpoint::Ages;
+use crate::forwarding::Inbox;
 use crate::jobs::QuotaCount;
-use crate::requests::{classify::Submission, forward::Inbox};
+use crate::requests::classify::Submission;
+use crate::sessions::lifetime::Countdowns;
 use crate::sessions::shares::Shares;
-use crate::sessions::tracker::Expiry;
 use crate::state::LastTransactions;
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
 use keepright_types::quorum::{Membership, ServerSet};
@@ -58,11 +58,7 @@ pub struct LeaderState {
     /// The sessions of each client address.
     pub(super) shares: Shares,
     /// The time that each session has left.
-    pub expiry: Expiry,
-    /// The first session of an earlier leader whose timeout has not been started yet.
-    pub(super) untracked: Option<SessionId>,
-    /// The sessions that may time out before their countdowns end.
-    pub(crate) inherited: Inherited,
+    pub countdowns: Countdowns,
     /// The container and TTL znodes, by the time at which they become unused.
     pub(super) deadlines: Deadlines,
     /// The sweep that is in progress, if any.

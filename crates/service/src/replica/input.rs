@@ -18,7 +18,7 @@ use keepright_zab::Timer::{
 };
 use keepright_zab::{DiskHealth, Storage};
 use serde::{Deserialize, Serialize};
-use stateright::actor::{Actor, Command, Id, Out};
+use stateright::actor::{Command, Out};
 
 /// An input to the replica actor.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub enum Input {
     Client(u64, ClientInput),
     /// A timer has fired.
     Timeout(Timer),
-    /// A new reading of the clocks.
+    /// A new reading of the clocks. It precedes any input that depends on the time.
     Clock(Time),
     /// The set of servers to which this server has a working link in both directions.
     Links(ServerSet),
@@ -54,9 +54,10 @@ pub enum Input {
     Pipeline(u64, Vec<ClientInput>),
     /// The runtime has output for these sessions, but their leases have ended.
     Renew(Vec<SessionId>),
-    /// A process of this server has connected, and supports these versions.
+    /// A process of this server has connected, and supports these versions. This precedes all
+    /// messages of that process.
     Build(ServerId, Build),
-    /// A new measurement of the memory and the disk space.
+    /// A new measurement of the memory and the disk space. The first one directly follows the start.
     Resources(Resources),
     /// An operator needs a snapshot of the current tree.
     TakeSnapshot,
@@ -110,34 +111,11 @@ impl Input {
     /// # Panics
     /// Panics if the first input is not [`Input::Start`].
     pub fn run(self, replica: &Replica, state: &mut Option<State>, out: &mut Out<Replica>) {
-        let id = Id::from(replica.config().sid);
-        if let Self::Start(storage) = self {
-            *state = Some(replica.on_start(id, &Some(*storage), out));
-            return;
+        match (self, state) {
+            (Self::Start(storage), state) => *state = Some(replica.start(*storage, out)),
+            (input, Some(state)) => replica.handle(state, input, out),
+            (_, None) => panic!("the first input must be Start"),
         }
-        let state = state.as_mut().expect("the first input must be Start");
-        let (src, msg) = match self {
-            Self::Start(_) => unreachable!("handled above"),
-            Self::Timeout(timer) => return replica.handle_timeout(id, state, &timer, out),
-            Self::Peer(peer, message) => (peer.into(), Msg::Peer(message)),
-            Self::Saved(count) => (id, Msg::Saved(count)),
-            Self::Clock(time) => (id, Msg::Clock(time)),
-            Self::RoundTrips(all) => (id, Msg::RoundTrips(all)),
-            Self::Contact(contact) => (id, Msg::Contact(contact)),
-            Self::Links(links) => (id, Msg::Links(links)),
-            Self::Disk(health) => (id, Msg::Disk(health)),
-            Self::Transferring(peers) => (id, Msg::Transferring(peers)),
-            Self::Congested(peers) => (id, Msg::Congested(peers)),
-            Self::Pipeline(connection, all) => (Id::from(connection as usize), Msg::Pipeline(all)),
-            Self::Renew(sessions) => (id, Msg::Renew(sessions)),
-            Self::Build(peer, build) => (id, Msg::Build(peer, build)),
-            Self::Resources(resources) => (id, Msg::Resources(resources)),
-            Self::TakeSnapshot => (id, Msg::TakeSnapshot),
-            Self::Sync => (id, Msg::Sync),
-            Self::Stopping => (id, Msg::Stopping),
-            Self::Client(connection, input) => (Id::from(connection as usize), Msg::Client(input)),
-        };
-        replica.handle(id, state, src, msg, out);
     }
 
     /// Describes the input in English, for logs and traces.

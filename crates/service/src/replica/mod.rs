@@ -8,29 +8,22 @@
 mod capacity;
 pub(crate) mod input;
 mod lag;
-mod lease;
 pub mod read_index;
-pub mod renewal;
-mod resend;
-mod silence;
 
+use crate::forwarding::{Action, Forwarding};
 use crate::jobs::{Job, Paused};
 use crate::payload::ZooKeeper;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
-use crate::replica::lease::Leases;
 use crate::replica::read_index::ReadIndexes;
-use crate::replica::renewal::Renewals;
-use crate::replica::resend::Resend;
 use crate::replication::{self, Replication};
-use crate::requests::view::View;
+use crate::sessions::lifetime;
 use crate::stats::{Mode, Stats};
-use crate::{Config, Effect, Env, Msg, PeerMsg, Service};
+use crate::{ClientInput, Config, Effect, Env, Input, Msg, Output, PeerMsg, Service};
 use keepright_types::quorum::ServerSet;
-use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_wire::members::PeerAddress;
-use keepright_wire::znode::{SessionId, Tree, Txn};
+use keepright_wire::znode::{Tree, Txn};
 use keepright_zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Command, Id, Out};
@@ -64,19 +57,8 @@ pub struct State {
     end: Option<Snapshot<Tree>>,
     forwarding: Forwarding,
     reads: ReadIndexes,
-    leases: Leases,
-    renewals: Renewals,
     /// The jobs that wait for [`Timer::Jobs`].
     paused: Paused,
-}
-
-/// The timing of forwarded writes and of their acknowledgements.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Forwarding {
-    /// On a learner, the schedule of retransmissions.
-    resend: Resend,
-    /// On the leader, the latest acknowledgement for each origin. It waits for [`Timer::Accept`].
-    accepted: VecMap<ServerId, PeerMsg>,
 }
 
 /// The timers of a server.
@@ -112,14 +94,6 @@ impl State {
     /// Returns the state of the service.
     pub fn service(&self) -> &Service {
         &self.service
-    }
-
-    /// Returns the [view](Service::view) of the service, without the connections whose withheld
-    /// output a read would overtake. [`Msg::Lease`] also limits the responses from a view.
-    pub fn view(&self, config: &Config) -> Option<View> {
-        let mut view = self.service.view(config)?;
-        view.blocked = self.leases.blocked.clone();
-        Some(view)
     }
 
     /// Supplies the tree at the end of the history that was passed to [`Replica::on_start`].
@@ -229,9 +203,36 @@ impl Actor for Replica {
     type Storage = Storage<ZooKeeper>;
     type Random = ();
 
-    fn on_start(&self, id: Id, storage: &Option<Self::Storage>, o: &mut Out<Self>) -> State {
+    fn on_start(&self, _: Id, storage: &Option<Self::Storage>, o: &mut Out<Self>) -> State {
+        self.start(storage.clone().unwrap_or_default(), o)
+    }
+
+    fn on_msg(&self, _: Id, state: &mut Cow<State>, src: Id, msg: Msg, o: &mut Out<Self>) {
+        let input = match (msg, ServerId::from_actor(src)) {
+            (Msg::Peer(message), Some(from)) => Input::Peer(from, message),
+            (Msg::Input(input), _) => input,
+            // Only servers send peer messages, and only the runtime receives outputs.
+            (Msg::Peer(_), None) | (Msg::Output(_), _) => return,
+        };
+        self.handle(state.to_mut(), input, o);
+    }
+
+    fn on_timeout(&self, _: Id, state: &mut Cow<State>, timer: &Timer, o: &mut Out<Self>) {
+        self.handle(state.to_mut(), Input::Timeout(*timer), o);
+    }
+
+    fn name(&self) -> String {
+        "replica".to_owned()
+    }
+}
+
+impl Replica {
+    /// Returns the state of a server that has recovered `storage`.
+    fn start(&self, storage: Storage<ZooKeeper>, o: &mut Out<Self>) -> State {
         let mut commands = Out::new();
-        let zab = self.zab.on_start(id, storage, &mut commands);
+        let zab = self
+            .zab
+            .on_start(self.config.sid.into(), &Some(storage), &mut commands);
         translate(commands, o);
         let tick = self.config.session_tick;
         o.set_timer(Timer::Session, tick..tick);
@@ -245,104 +246,60 @@ impl Actor for Replica {
             end: None,
             forwarding: Forwarding::default(),
             reads: ReadIndexes::default(),
-            leases: Leases::default(),
-            renewals: Renewals::default(),
             paused: Paused::default(),
         };
-        ActorStep::new(self, id, &mut state, o).finish();
+        ActorStep::new(self, &mut state, o).finish();
         state
     }
 
-    fn on_msg(&self, id: Id, state: &mut Cow<State>, src: Id, msg: Msg, o: &mut Out<Self>) {
-        self.handle(id, state.to_mut(), src, msg, o);
-    }
-
-    fn on_timeout(&self, id: Id, state: &mut Cow<State>, timer: &Timer, o: &mut Out<Self>) {
-        self.handle_timeout(id, state.to_mut(), timer, o);
-    }
-
-    fn name(&self) -> String {
-        "replica".to_owned()
-    }
-}
-
-impl Replica {
-    /// Handles a message like [`Actor::on_msg`], but changes the state in place.
-    pub fn handle(&self, id: Id, state: &mut State, src: Id, msg: Msg, o: &mut Out<Self>) {
-        if let Msg::Clock(time) = msg {
+    /// Handles an input, and changes the state in place.
+    fn handle(&self, state: &mut State, input: Input, o: &mut Out<Self>) {
+        use keepright_zab::Msg as Zab;
+        let mut step = ActorStep::new(self, state, o);
+        match input {
+            Input::Start(storage) => return *state = self.start(*storage, o),
+            Input::Timeout(timer) => return self.handle_timeout(state, &timer, o),
             // A clock reading causes no other work, and paused jobs wait for their timer.
-            return state.service.on_clock(time);
-        }
-        let mut step = ActorStep::new(self, id, state, o);
-        match msg {
-            Msg::Peer(message) => step.on_peer(src, message),
-            Msg::Saved(count) => {
-                step.replication
-                    .on_msg(src, keepright_zab::Msg::Saved(count));
-            }
-            Msg::Contact(contact) => {
-                step.replication
-                    .on_msg(id, keepright_zab::Msg::Contact(contact));
-            }
-            Msg::RoundTrips(all) => {
-                step.replication
-                    .on_msg(id, keepright_zab::Msg::RoundTrips(all));
-            }
-            Msg::Links(links) => {
-                step.replication
-                    .on_msg(id, keepright_zab::Msg::Links(links));
+            Input::Clock(time) => return step.service.on_clock(time),
+            Input::Peer(from, message) => step.on_peer(from, message),
+            Input::Saved(count) => step.replication.report(Zab::Saved(count)),
+            Input::Contact(contact) => step.replication.report(Zab::Contact(contact)),
+            Input::RoundTrips(all) => step.replication.report(Zab::RoundTrips(all)),
+            Input::Links(links) => {
+                step.replication.report(Zab::Links(links));
                 step.report_capacity();
             }
-            Msg::Disk(health) => {
-                step.replication
-                    .on_msg(id, keepright_zab::Msg::Disk(health));
-            }
-            Msg::Transferring(peers) => {
-                step.replication
-                    .on_msg(id, keepright_zab::Msg::Transferring(peers));
-            }
-            Msg::Congested(peers) => {
-                step.replication
-                    .on_msg(id, keepright_zab::Msg::Congested(peers));
-            }
-            Msg::Build(peer, build) => step.service.on_build(peer, build),
-            Msg::Resources(resources) => step.on_resources(resources),
-            Msg::TakeSnapshot => step.take_snapshot(),
-            Msg::Sync => step.service.start_round(),
-            Msg::Stopping => {
-                step.replication.on_msg(id, keepright_zab::Msg::Stopping);
-            }
-            Msg::Renew(sessions) => {
-                sessions.iter().for_each(|it| step.renewals.forget(*it));
-                step.renew(sessions);
-            }
-            Msg::Client(input) => step.on_client(src, input),
-            Msg::Pipeline(inputs) => {
+            Input::Disk(health) => step.replication.report(Zab::Disk(health)),
+            Input::Transferring(peers) => step.replication.report(Zab::Transferring(peers)),
+            Input::Congested(peers) => step.replication.report(Zab::Congested(peers)),
+            Input::Stopping => step.replication.report(Zab::Stopping),
+            Input::Build(peer, build) => step.service.on_build(peer, build),
+            Input::Resources(resources) => step.on_resources(resources),
+            Input::TakeSnapshot => step.take_snapshot(),
+            Input::Sync => step.service.start_round(),
+            Input::Renew(sessions) => step.with_sessions(|it| it.on_ended_leases(sessions)),
+            Input::Client(id, input) => step.on_client(Id::from(id as usize), input),
+            Input::Pipeline(id, inputs) => {
                 for input in inputs {
-                    step.on_client(src, input);
+                    step.on_client(Id::from(id as usize), input);
                 }
             }
-            Msg::Clock(_) => unreachable!("handled above"),
-            // These are outputs.
-            Msg::ToClient(_) | Msg::Lease(_) | Msg::Warning(_) | Msg::Outcome(_) => {}
         }
         step.finish();
     }
 
-    /// Handles a timeout like [`Actor::on_timeout`], but changes the state in place.
-    pub fn handle_timeout(&self, id: Id, state: &mut State, timer: &Timer, o: &mut Out<Self>) {
+    fn handle_timeout(&self, state: &mut State, timer: &Timer, o: &mut Out<Self>) {
         if *timer == Timer::Jobs {
             state.paused = Paused::default();
         }
-        let mut step = ActorStep::new(self, id, state, o);
+        let mut step = ActorStep::new(self, state, o);
         match timer {
             Timer::Jobs => {} // Every step ends by running the jobs that are not paused.
             Timer::Zab(timer) => {
                 if *timer == keepright_zab::Timer::Heartbeat {
                     // A request or its response may have been lost.
                     step.reads.requested = None;
-                    step.repeats_renewals = true;
-                    step.release_late_clients();
+                    step.with_sessions(|it| it.on_heartbeat());
                 }
                 step.replication
                     .step(|zab, id, state, out| zab.handle_timeout(id, state, timer, out));
@@ -356,10 +313,7 @@ impl Replica {
                 }
                 step.replication.lag.on_tick(position, self.lag_limit());
                 step.on_capacity_tick();
-                step.record_contact(step.replication.me); // It may be the only voter.
-                let is_serving = step.service.is_serving();
-                (step.service.silences).on_tick(step.service.now_ms(), is_serving);
-                step.renew_on_tick();
+                step.with_sessions(|it| it.on_tick());
                 step.service.on_session_timeout(&mut step.env);
                 step.set_sweep_timer();
                 // The clients of a lagging learner have waited long enough, and others can serve.
@@ -372,9 +326,15 @@ impl Replica {
                 step.service.sweep_if_due(&mut step.env);
                 step.set_sweep_timer();
             }
-            Timer::Retransmit => step.on_retransmit_timeout(),
+            Timer::Retransmit => {
+                let in_flight = step.service.forwarded_in_flight();
+                let action = step
+                    .forwarding
+                    .on_timeout(in_flight, step.replication.is_congested());
+                step.forward(action);
+            }
             Timer::Accept => {
-                for (origin, message) in std::mem::take(&mut step.forwarding.accepted) {
+                for (origin, message) in step.forwarding.take_acks() {
                     step.replication.out.send(origin.into(), Msg::Peer(message));
                 }
             }
@@ -390,11 +350,9 @@ struct ActorStep<'a> {
     end: &'a mut Option<Snapshot<Tree>>,
     forwarding: &'a mut Forwarding,
     reads: &'a mut ReadIndexes,
-    leases: &'a mut Leases,
-    renewals: &'a mut Renewals,
     paused: &'a mut Paused,
-    /// Whether the step ends by requesting all renewals for which output waits.
-    repeats_renewals: bool,
+    /// A buffer for the effects of the sessions.
+    effects: Vec<lifetime::Effect>,
     env: Env<'a>,
     replication: ZabLayer<'a>,
 }
@@ -460,15 +418,27 @@ impl Replication for ZabLayer<'_> {
     }
 
     fn propose(&mut self, txns: Vec<Arc<Txn>>) {
-        self.on_msg(self.id, keepright_zab::Msg::Propose(txns));
+        self.report(keepright_zab::Msg::Propose(txns));
     }
 
     fn compact(&mut self, snapshot: Snapshot<Tree>) {
-        self.on_msg(self.id, keepright_zab::Msg::Snapshot(snapshot));
+        self.report(keepright_zab::Msg::Snapshot(snapshot));
     }
 }
 
 impl ZabLayer<'_> {
+    fn protocol(&self) -> lifetime::Protocol<'_> {
+        lifetime::Protocol {
+            actor: self.actor,
+            state: self.state,
+        }
+    }
+
+    /// Passes a fact or a request from this server to Zab.
+    fn report(&mut self, msg: keepright_zab::Msg<ZooKeeper>) {
+        self.on_msg(self.id, msg);
+    }
+
     /// Passes a message to Zab and returns whether Zab handled it.
     fn on_msg(&mut self, src: Id, msg: keepright_zab::Msg<ZooKeeper>) -> bool {
         self.step(|zab, id, state, out| zab.handle(id, state, src, msg, out))
@@ -479,6 +449,11 @@ impl ZabLayer<'_> {
         let mut statuses = self.state.statuses();
         self.state.stalled_servers(self.me).contains(self.me)
             && statuses.any(|(_, it)| it.is_leading() && it.is_serving)
+    }
+
+    /// Returns whether earlier data still occupies the link to this server's leader.
+    fn is_congested(&self) -> bool {
+        (self.state.following()).is_some_and(|it| self.state.congested.contains(it))
     }
 
     fn decline_leadership(&mut self, declines: bool) {
@@ -505,17 +480,17 @@ impl ZabLayer<'_> {
         }
         let is_handled = outcome == StepOutcome::Handled;
         if !is_handled {
-            self.out.send(self.id, Msg::Outcome(outcome));
+            self.out.send(self.id, Output::Outcome(outcome).into());
         }
         is_handled
     }
 }
 
 impl<'a> ActorStep<'a> {
-    fn new(replica: &'a Replica, id: Id, state: &'a mut State, out: &'a mut Out<Replica>) -> Self {
+    fn new(replica: &'a Replica, state: &'a mut State, out: &'a mut Out<Replica>) -> Self {
         let replication = ZabLayer {
             actor: &replica.zab,
-            id,
+            id: replica.config.sid.into(),
             me: replica.config.sid,
             state: &mut state.zab,
             lag: &mut state.lag,
@@ -527,20 +502,23 @@ impl<'a> ActorStep<'a> {
             end: &mut state.end,
             forwarding: &mut state.forwarding,
             reads: &mut state.reads,
-            leases: &mut state.leases,
-            renewals: &mut state.renewals,
-            repeats_renewals: false,
+            effects: Vec::new(),
             env: Env::with_paused(&replica.config, state.paused),
             paused: &mut state.paused,
             replication,
         }
     }
 
-    fn on_peer(&mut self, src: Id, message: PeerMsg) {
-        let Some(from) = ServerId::from_actor(src) else {
-            return; // Only servers may send peer messages.
+    fn on_client(&mut self, id: Id, input: ClientInput) {
+        self.with_sessions(|it| it.before_input(id, &input));
+        self.service.on_client(&mut self.env, id, input);
+        self.with_sessions(|it| it.after_input(id));
+    }
+
+    fn on_peer(&mut self, from: ServerId, message: PeerMsg) {
+        let Some(message) = self.with_sessions(|it| it.on_peer(from, message)) else {
+            return;
         };
-        self.record_contact(from);
         match message {
             PeerMsg::Zab(message) => {
                 let commit = match &message {
@@ -559,24 +537,65 @@ impl<'a> ActorStep<'a> {
                 // Zab handles a Commit only if it comes from the current leader.
                 let is_taken = self
                     .replication
-                    .on_msg(src, keepright_zab::Msg::Peer(message));
+                    .on_msg(from.into(), keepright_zab::Msg::Peer(message));
                 if let Some(zxid) = commit.filter(|_| is_taken) {
                     self.replication.lag.on_commit(zxid);
                 }
             }
             PeerMsg::ReadIndex(round, step) => self.on_round_step(from, round, step),
             PeerMsg::Capacity(capacity) => self.on_capacity(from, capacity),
-            PeerMsg::Touch(touch) => self.on_touch(from, touch),
-            PeerMsg::Renewal(id, step) => self.on_renewal_step(from, id, step),
-            PeerMsg::SilenceQuery(query) => self.on_silence_query(from, query),
-            PeerMsg::SilenceReport(report) => self.on_silence_report(from, report),
-            message => {
-                let is_accepted = matches!(message, PeerMsg::Accepted { .. });
-                let before = resend::first_missing(self.service);
+            PeerMsg::Accepted { .. } => {
+                let before = self.service.forwarded_in_flight();
                 self.service.on_peer(&mut self.env, from, message);
-                if is_accepted && self.forwarding.resend.on_ack(before, self.service) {
-                    self.retransmit();
+                let after = self.service.forwarded_in_flight();
+                let action = self
+                    .forwarding
+                    .on_ack(before, after, self.replication.is_congested());
+                self.forward(action);
+            }
+            message => self.service.on_peer(&mut self.env, from, message),
+        }
+    }
+
+    /// Sends a message to a server, or handles it at once if that is this server.
+    fn send_to_peer(&mut self, to: ServerId, message: PeerMsg) {
+        if to == self.replication.me {
+            self.on_peer(to, message);
+        } else {
+            self.replication.out.send(to.into(), Msg::Peer(message));
+        }
+    }
+
+    /// Runs one step of the sessions, and carries out its effects.
+    fn with_sessions<T>(&mut self, step: impl FnOnce(&mut lifetime::Step) -> T) -> T {
+        let zab = self.replication.protocol();
+        let result = step(&mut lifetime::Step::new(
+            self.service,
+            &mut self.env,
+            zab,
+            &mut self.effects,
+        ));
+        if !self.effects.is_empty() {
+            self.execute_session_effects();
+        }
+        result
+    }
+
+    fn execute_session_effects(&mut self) {
+        let out = &mut *self.replication.out;
+        for effect in self.effects.drain(..) {
+            match effect {
+                lifetime::Effect::ToPeer(peer, message) => {
+                    out.send(peer.into(), Msg::Peer(message))
                 }
+                lifetime::Effect::ToClient(id, it) => out.send(id, Output::ToClient(it).into()),
+                lifetime::Effect::Lease(id, time) => out.send(id, Output::Lease(time).into()),
+                lifetime::Effect::Close(id) => self.service.close(&mut self.env, id),
+                lifetime::Effect::Forget(id) => {
+                    self.service.forget_connection(self.env.config, id);
+                    self.service.watches.remove_closed(&mut self.env.budget);
+                }
+                lifetime::Effect::Warn(warning) => self.env.out.push(Effect::Warn(warning)),
             }
         }
     }
@@ -594,33 +613,50 @@ impl<'a> ActorStep<'a> {
         }
     }
 
-    /// Retransmits forwarded writes if the leader has accepted none since the timer was
-    /// set.
-    fn on_retransmit_timeout(&mut self) {
-        if self.forwarding.resend.on_due(self.service) {
-            self.retransmit();
-        } else {
-            self.env.out.push(Effect::SetRetransmitTimer);
-        }
-    }
-
-    /// Retransmits the oldest unacknowledged writes, unless they are probably still in
-    /// transit.
-    fn retransmit(&mut self) {
-        let zab = &self.replication.state;
-        if zab.following().is_some_and(|it| zab.congested.contains(it)) {
-            self.env.out.push(Effect::SetRetransmitTimer);
-        } else {
-            self.service.on_retransmit_timeout(&mut self.env);
+    fn forward(&mut self, action: Action) {
+        match action {
+            Action::Nothing => {}
+            Action::Wait => self.env.out.push(Effect::SetRetransmitTimer),
+            Action::Retransmit => self.service.on_retransmit_timeout(&mut self.env),
         }
     }
 
     /// Lets the service and Zab exchange commits and proposals, and then emits the service's
     /// effects.
     fn finish(mut self) {
-        self.query_silences();
+        self.with_sessions(|it| it.query_silences());
         let stream = self.service.stream();
         let last_change = self.replication.history().last_change();
+        self.exchange_with_zab();
+        if stream != self.service.stream() {
+            self.report_capacity(); // The new leader may have missed the last report.
+            self.set_sweep_timer();
+            self.with_sessions(|it| it.on_new_period());
+        } else if last_change != self.replication.history().last_change() {
+            self.update_limit();
+        }
+        self.request_read_index();
+        self.with_sessions(|it| it.review());
+        let deadline_ms = self.service.sessions.deadline_ms();
+        if deadline_ms.is_some_and(|it| it <= self.service.now_ms()) {
+            self.with_sessions(|it| it.on_deadline());
+        }
+        // The effects follow Zab's commands from the same step, so a response never precedes the
+        // replication messages for its transaction.
+        while !self.env.out.is_empty() {
+            self.emit_effects();
+        }
+        self.with_sessions(|it| it.finish());
+        let paused = self.env.budget.paused();
+        if std::mem::replace(self.paused, paused).is_empty() && !paused.is_empty() {
+            self.replication
+                .out
+                .set_timer(Timer::Jobs, JOB_PAUSE..JOB_PAUSE);
+        }
+    }
+
+    /// Applies the commits to the service, and passes its proposals to Zab.
+    fn exchange_with_zab(&mut self) {
         let replication = &mut self.replication;
         match replication.state.following() {
             Some(_) => replication
@@ -645,67 +681,31 @@ impl<'a> ActorStep<'a> {
             // If the leader has stepped down, its serving period must end in the same step.
             replication::settle(service, env, replication, since_snapshot);
         }
-        if stream != self.service.stream() {
-            self.report_capacity(); // The new leader may have missed the last report.
-        } else if last_change != self.replication.history().last_change() {
-            self.update_limit();
-        }
-        self.request_read_index();
-        self.restart_interrupted_renewals();
-        let due = self.review_renewals();
-        self.send_touches(&due);
-        self.close_silent_clients();
-        // The effects follow Zab's commands from the same step, so a response never precedes the
-        // replication messages for its transaction.
-        let mut awaited = Vec::new();
-        while !self.env.out.is_empty() {
-            self.emit_effects(&mut awaited);
-        }
-        self.release_withheld();
-        if stream != self.service.stream() {
-            // The requests of the previous serving period may have been lost.
-            awaited.extend(self.renewals.due());
-            self.set_sweep_timer();
-        } else if self.repeats_renewals {
-            awaited = self.leases.awaited();
-        }
-        self.renew_in_slices(awaited);
-        let paused = self.env.budget.paused();
-        if std::mem::replace(self.paused, paused).is_empty() && !paused.is_empty() {
-            self.replication
-                .out
-                .set_timer(Timer::Jobs, JOB_PAUSE..JOB_PAUSE);
-        }
     }
 
-    /// Emits the service's effects, and appends the sessions that need a renewal to `awaited`.
-    fn emit_effects(&mut self, awaited: &mut Vec<SessionId>) {
+    fn emit_effects(&mut self) {
         for effect in std::mem::take(&mut self.env.out) {
             let out = &mut *self.replication.out;
             let forwarding = &mut *self.forwarding;
             match effect {
-                Effect::ToClient(id, output) => awaited.extend(self.send_to_client(id, output)),
+                Effect::ToClient(id, output) => {
+                    self.with_sessions(|it| it.send_to_client(id, output))
+                }
                 Effect::ToPeer(peer, message @ PeerMsg::Accepted { .. }) => {
-                    forwarding.acknowledge(peer, message, out);
+                    if let Some(wait) = forwarding.hold_ack(peer, message) {
+                        out.set_timer(Timer::Accept, wait..wait);
+                    }
                 }
                 Effect::ToPeer(peer, message) => out.send(peer.into(), Msg::Peer(message)),
-                Effect::Warn(warning) => out.send(self.replication.id, Msg::Warning(warning)),
+                Effect::Warn(warning) => {
+                    out.send(self.replication.id, Output::Warning(warning).into())
+                }
                 Effect::SetRetransmitTimer => {
-                    forwarding.resend.on_set(self.service);
-                    out.set_timer(Timer::Retransmit, resend::TIMEOUT..resend::TIMEOUT);
+                    let wait = forwarding.start_wait(self.service.forwarded_in_flight());
+                    out.set_timer(Timer::Retransmit, wait..wait);
                 }
             }
         }
-    }
-}
-
-impl Forwarding {
-    /// Holds an acknowledgement until [`Timer::Accept`], because a later one replaces it.
-    fn acknowledge(&mut self, origin: ServerId, message: PeerMsg, out: &mut Out<Replica>) {
-        if self.accepted.is_empty() {
-            out.set_timer(Timer::Accept, Duration::ZERO..Duration::ZERO);
-        }
-        self.accepted.insert(origin, message);
     }
 }
 

@@ -131,17 +131,15 @@ impl ActorStep<'_> {
         if let Some(index) = index {
             self.send_round_step(round.origin, round, RoundStep::Index(index));
         } else if is_request {
-            for peer in self.unconfirmed_followers(&confirmed).iter() {
+            for peer in self
+                .replication
+                .protocol()
+                .unconfirmed_followers(&confirmed)
+                .iter()
+            {
                 self.send_round_step(peer, round, RoundStep::Query);
             }
         }
-    }
-
-    /// Leader: returns the voters that follow it and are not in `confirmed`.
-    pub(super) fn unconfirmed_followers(&self, confirmed: &ServerSet) -> ServerSet {
-        let state = &*self.replication.state;
-        let voters = self.replication.actor.voter_config(state).voters();
-        state.partners().intersection(&voters).difference(confirmed)
     }
 
     fn send_round_step(&mut self, to: ServerId, round: RoundId, step: RoundStep) {

@@ -56,8 +56,7 @@ impl Service {
             self.version = version::of_tree(&self.tree);
         }
         self.last_transactions.record(zxid, txn, &self.tree);
-        let is_open = || self.tree.sessions().contains_key(&txn.session);
-        self.silences.on_applied(txn, is_open);
+        self.sessions.on_applied(txn, &self.tree);
         self.clock.on_applied(&txn.body, &self.tree);
         if env.config.digests {
             let own = self.tree.digest();
@@ -85,7 +84,9 @@ impl Service {
         if let ServingRole::Leader(leading) = &mut self.role {
             match txn.body {
                 TxnBody::CreateSession { timeout_ms } => {
-                    leading.track_session(env.config, txn.session, timeout_ms);
+                    leading
+                        .countdowns
+                        .start(env.config, txn.session, timeout_ms);
                 }
                 TxnBody::CloseSession { .. } => leading.forget(txn.session),
                 _ => {}
@@ -123,7 +124,7 @@ impl Service {
             self.last_transactions.record(*zxid, txn, &to.state);
             self.clock.on_applied(&txn.body, &to.state);
         }
-        self.silences.restart();
+        self.sessions.on_skipped();
         self.tree = to.state;
         self.version = version::of_tree(&self.tree);
         self.applied = to.zxid;
@@ -189,13 +190,13 @@ impl Service {
         if txn.cxid == NO_CXID && txn.body == TxnBody::Error(Some(REFUSED)) {
             // There are too many global sessions for an upgrade, so the local session ends.
             if self.local.forget_upgraded(txn.session)
-                && let Some(&id) = self.sessions.get(&txn.session)
+                && let Some(&id) = self.connection_of.get(&txn.session)
             {
                 self.close(env, id);
             }
             return;
         }
-        let Some(id) = self.sessions.get(&txn.session).copied() else {
+        let Some(id) = self.connection_of.get(&txn.session).copied() else {
             return; // The client is not connected to this server.
         };
         if let Ok(outcome) = &mut outcome {

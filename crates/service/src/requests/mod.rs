@@ -3,7 +3,7 @@
 //! [`classify`] separates reads from writes. The server that holds the client's connection (the
 //! *origin*) serves a read from its own tree. A write takes three steps:
 //!
-//! 1. The origin sends it to the leader ([`forward`]).
+//! 1. The origin sends it to the leader ([`crate::forwarding`]).
 //! 2. The leader validates it and turns it into a transaction (`prepare`).
 //! 3. Every server applies the committed transaction, and the origin responds (`commit`).
 //!
@@ -12,8 +12,6 @@
 pub mod classify;
 pub mod connection;
 pub(crate) mod fair_queue;
-pub mod forward;
-pub(crate) mod forwarder;
 pub mod keeper;
 pub mod long_read;
 pub mod sync;
@@ -29,4 +27,3 @@ pub(crate) mod size;
 
 mod counters;
 pub(crate) mod rounds;
-mod runs;

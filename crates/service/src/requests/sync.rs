@@ -66,7 +66,7 @@ impl Service {
         if !self.rounds.is_in_flight() && are_served && self.restoring.is_empty() {
             return;
         }
-        let Some(&id) = self.sessions.get(&txn.session) else {
+        let Some(&id) = self.connection_of.get(&txn.session) else {
             return;
         };
         let is_write = |it: &&Pending| matches!(it.request, Waiting::ForTransaction(..));

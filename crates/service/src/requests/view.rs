@@ -37,7 +37,7 @@ pub struct View {
     /// in read-only mode.
     touched: Option<OrdSet<SessionId>>,
     /// The connections whose earlier output waits for a lease.
-    pub(crate) blocked: OrdSet<Id>,
+    blocked: OrdSet<Id>,
     features: Option<Features>,
 }
 
@@ -64,7 +64,7 @@ pub fn is_plain_read(request: &Request) -> bool {
 
 impl Service {
     /// Returns a view of the current state, or `None` if reads must wait for the quorum or for a
-    /// leader, or could overtake watch events.
+    /// leader, or could overtake watch events. The runtime must apply the leases to its responses.
     pub fn view(&self, config: &Config) -> Option<View> {
         let is_current = !self.is_holding() && self.backlog.is_empty();
         (!config.reads_through_quorum && is_current).then(|| View {
@@ -72,8 +72,8 @@ impl Service {
             applied: self.applied,
             connections: self.connections.clone(),
             local: self.local.clone(),
-            touched: self.is_serving().then(|| self.touched.clone()),
-            blocked: OrdSet::new(),
+            touched: self.is_serving().then(|| self.sessions.touched().clone()),
+            blocked: self.sessions.blocked().clone(),
             features: config.features(),
         })
     }

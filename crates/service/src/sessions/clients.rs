@@ -242,11 +242,10 @@ impl Service {
             return self.local.expiry.touch(session);
         }
         if let ServingRole::Leader(leading) = &mut self.role {
-            leading.touch(session);
+            leading.countdowns.touch(session);
         }
-        // Inserting a session again would copy a shared set.
-        if (self.is_serving() || self.is_holding()) && !self.touched.contains(&session) {
-            self.touched.insert(session);
+        if self.is_serving() || self.is_holding() {
+            self.sessions.touch(session);
         }
     }
 
@@ -449,8 +448,8 @@ impl Service {
         {
             self.handshakes.end(cxid);
         }
-        if self.sessions.get(&connection.session) == Some(&id) {
-            self.sessions.remove(&connection.session);
+        if self.connection_of.get(&connection.session) == Some(&id) {
+            self.connection_of.remove(&connection.session);
             if connection.attachment != Attachment::Attached {
                 // Only this connection would have submitted an unfinished upgrade again.
                 self.local.forget_upgraded(connection.session);
@@ -487,10 +486,10 @@ impl Service {
             return self.forget_connection(env.config, id);
         };
         connection.stage = SessionStage::Open;
-        if let Some(before) = self.sessions.get(&session).copied() {
+        if let Some(before) = self.connection_of.get(&session).copied() {
             self.fail_connection(env, before, ErrorCode::SessionMoved);
         }
-        self.sessions.insert(session, id);
+        self.connection_of.insert(session, id);
         let response = ConnectResponse {
             timeout_ms,
             session,

@@ -26,7 +26,7 @@ impl LeaderState {
     ) -> Result<(), ErrorCode> {
         let is_open = self.tree.sessions().contains_key(&session);
         validate(requester, session, is_open)?;
-        let is_new = !self.expiry.is_revoked(session);
+        let is_new = !self.countdowns.is_revoked(session);
         if is_new {
             log(env, requester, session);
         }

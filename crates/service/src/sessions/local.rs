@@ -120,7 +120,7 @@ impl Service {
         let session = response.session;
         let connection = Connection::new(handshake, session, SessionStage::Open);
         self.connections.insert(id, connection);
-        self.sessions.insert(session, id);
+        self.connection_of.insert(session, id);
         env.send_to_client(id, ClientOutput::Connected(response));
     }
 

@@ -8,6 +8,7 @@
 //! Spec: `spec/service/service.md`.
 
 pub(crate) mod end;
+pub(crate) mod lifetime;
 pub mod local;
 pub mod secret;
 pub(crate) mod shares;
@@ -15,8 +16,6 @@ pub(crate) mod shares;
 pub(crate) mod clients;
 pub(crate) mod handshakes;
 pub(crate) mod hold;
-pub(crate) mod holding;
 pub(crate) mod read_only;
 pub(crate) mod reattach;
-pub(crate) mod silence;
 pub(crate) mod tracker;

@@ -5,9 +5,9 @@
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D42 in `spec/deviations.toml`.
 
+use crate::forwarding::StreamId;
 use crate::requests::classify::Write;
 use crate::requests::connection::Handshake;
-use crate::requests::forward::StreamId;
 use crate::sessions::secret::Secret;
 use crate::{ClientOutput, Env, Service};
 use keepright_wire::jute::{ConnectResponse, Reply, Response};

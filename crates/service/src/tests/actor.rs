@@ -1,6 +1,7 @@
 //! Tests of the whole replica actor, driven through its inputs as the event loop drives it.
 
 use super::*;
+use crate::Output;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_wire::znode::{Lifetime, Ttl, TxnBody};
 use keepright_zab::{Storage, Zab};
@@ -47,7 +48,7 @@ fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Client
         for command in out {
             match command {
                 Command::Save(_) => inputs.push_back(Input::Saved(1)),
-                Command::Send(_, Msg::ToClient(output)) => actual.push(output),
+                Command::Send(_, Msg::Output(Output::ToClient(output))) => actual.push(output),
                 Command::SetTimer(timer @ Timer::Zab(keepright_zab::Timer::Finalize), _) => {
                     inputs.push_back(Input::Timeout(timer));
                 }
@@ -195,8 +196,9 @@ fn ignored_input_is_reported_for_logging() {
     let mut reports = |timer| {
         let mut out = Out::new();
         Input::Timeout(Timer::Zab(timer)).run(&replica, &mut state, &mut out);
-        let is_reported =
-            |command: &Command<_, _, _, _>| matches!(command, Command::Send(_, Msg::Outcome(_)));
+        let is_reported = |command: &Command<_, _, _, _>| {
+            matches!(command, Command::Send(_, Msg::Output(Output::Outcome(_))))
+        };
         out.iter().any(is_reported)
     };
     assert!(!reports(keepright_zab::Timer::Heartbeat));
@@ -375,7 +377,7 @@ fn only_the_last_acknowledgement_of_a_batch_is_sent() {
     });
     let mut sent = Vec::new();
     for first in [1, 2, 2, 3] {
-        let forward = PeerMsg::Forward(crate::requests::forward::Forward {
+        let forward = PeerMsg::Forward(crate::forwarding::Forward {
             stream,
             began: Epoch(1),
             first,

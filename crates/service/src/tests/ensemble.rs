@@ -7,6 +7,7 @@ mod leases;
 mod versions;
 
 use super::*;
+use crate::Output;
 use crate::replica::{State, Timer};
 use crate::stats::Mode;
 use keepright_wire::jute::Reconfiguration;
@@ -117,7 +118,9 @@ impl Ensemble {
                     Command::Save(_) if !self.holds_saves => {
                         inputs.push_back((sid, Input::Saved(1)))
                     }
-                    Command::Send(id, Msg::ToClient(output)) => self.outputs.push((id, output)),
+                    Command::Send(id, Msg::Output(Output::ToClient(output))) => {
+                        self.outputs.push((id, output))
+                    }
                     Command::Send(to, Msg::Peer(message)) => {
                         let to = ServerId::from_actor(to).unwrap().0;
                         self.touches += usize::from(matches!(message, PeerMsg::Touch(_)));

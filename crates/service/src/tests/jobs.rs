@@ -2,6 +2,7 @@
 
 use super::actor::connect_input;
 use super::*;
+use crate::Output;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_zab::Zab;
 use replica::{State, Timer};
@@ -77,8 +78,10 @@ impl Server {
             for command in out {
                 match command {
                     Command::Save(_) => saves += 1,
-                    Command::Send(_, Msg::ToClient(output)) => self.outputs.push(output),
-                    Command::Send(_, Msg::Lease(_)) => leases += 1,
+                    Command::Send(_, Msg::Output(Output::ToClient(output))) => {
+                        self.outputs.push(output)
+                    }
+                    Command::Send(_, Msg::Output(Output::Lease(_))) => leases += 1,
                     Command::SetTimer(timer @ (Timer::Session | Timer::Sweep), wait) => {
                         self.timers
                             .insert(timer, self.now_ms + wait.start.as_millis() as i64);

@@ -180,7 +180,7 @@ fn retransmission_timer_starts_with_the_first_pending_write() {
 fn writes_beyond_the_window_are_sent_without_a_timer() {
     let mut harness = Harness::new(2);
     let client = harness.connect(2, 1);
-    let count = crate::requests::forward::WINDOW_WRITES as i32 + 10;
+    let count = crate::forwarding::WINDOW_WRITES as i32 + 10;
     for xid in 1..=count {
         harness.send(client.id, xid, set("/", "x", -1));
     }

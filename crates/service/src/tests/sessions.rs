@@ -298,7 +298,13 @@ fn pending_requests_fail_when_the_session_expires() {
     harness.send(client.id, 1, create("/a", CreateMode::Persistent));
     harness.send(client.id, 2, exists("/a", false));
     let lost = harness.in_flight.pop_front().unwrap();
-    harness.servers.get_mut(&2).unwrap().1.touched.clear();
+    harness
+        .servers
+        .get_mut(&2)
+        .unwrap()
+        .1
+        .sessions
+        .take_touched();
     harness.session_ticks(10);
     assert_eq!(
         harness.receive(client.id),

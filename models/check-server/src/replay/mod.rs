@@ -27,7 +27,7 @@ use keepright_engine::explore::display::style::wrapped;
 use keepright_engine::explore::output::OutputFiles;
 use keepright_engine::explore::trace_file;
 use keepright_platform::outln;
-use keepright_service::{Input, Msg, PeerMsg, Replica};
+use keepright_service::{Input, Msg, Output, PeerMsg, Replica};
 use keepright_types::ServerId;
 use keepright_types::small::VecMap;
 use keepright_zab::{ElectionReason, StepOutcome};
@@ -359,7 +359,9 @@ fn note(text: &str) -> String {
 /// Returns the reason why a step started an election, if it did.
 fn election_reason(out: &Out<Replica>) -> Option<ElectionReason> {
     out.iter().find_map(|command| match command {
-        Command::Send(_, Msg::Outcome(StepOutcome::StartedElection(why))) => Some(why.clone()),
+        Command::Send(_, Msg::Output(Output::Outcome(StepOutcome::StartedElection(why)))) => {
+            Some(why.clone())
+        }
         _ => None,
     })
 }

@@ -7,7 +7,7 @@ use super::read::{Journal, JournalRecord};
 use keepright_properties::refinement::{Monitor, Unrefined};
 use keepright_service::journal::message_digest;
 use keepright_service::replica::State;
-use keepright_service::{Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
 use keepright_types::ServerId;
 use keepright_zab::Storage;
 use stateright::actor::{Command, Out};
@@ -164,9 +164,11 @@ fn describe_outputs(out: &Out<Replica>) -> String {
         Command::Send(to, Msg::Peer(message)) => {
             format!("sends {message} to server {}", usize::from(*to))
         }
-        Command::Send(_, Msg::ToClient(output)) => format!("sends {output:?} to a client"),
-        Command::Send(_, Msg::Warning(label)) => format!("warns: {label}"),
-        Command::Send(_, Msg::Outcome(outcome)) => outcome.to_string(),
+        Command::Send(_, Msg::Output(Output::ToClient(output))) => {
+            format!("sends {output:?} to a client")
+        }
+        Command::Send(_, Msg::Output(Output::Warning(label))) => format!("warns: {label}"),
+        Command::Send(_, Msg::Output(Output::Outcome(outcome))) => outcome.to_string(),
         Command::Send(..) => "sends an input".to_owned(),
         Command::SetTimer(timer, range) => format!("sets {timer:?} to {:?}", range.start),
         Command::CancelTimer(timer) => format!("cancels {timer:?}"),

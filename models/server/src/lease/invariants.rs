@@ -161,6 +161,7 @@ fn in_order(code: &Code, world: &World) -> Option<String> {
     let node = world.node(server);
     let view = node
         .state
+        .service()
         .view(code.replica(server, node.disk().incarnation).config())?;
     view.session_view((connection.id as usize).into())?;
     Some(format!(

@@ -7,9 +7,9 @@ use crate::service::replica::{NOW, line};
 use keepright_engine::search::intern::Interned;
 use keepright_engine::search::memo::Memo;
 use keepright_service::clock::Time;
-use keepright_service::replica::renewal::RenewalStep;
+use keepright_service::message::RenewalStep;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Config, Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::members::Members;
 use keepright_wire::znode::TxnBody;
@@ -153,9 +153,11 @@ impl Code {
                         let input = self.input(Input::Peer(node.id, message));
                         to_peers.extend(ServerId::from_actor(to).map(|to| (to, input)));
                     }
-                    Command::Send(to, message @ (Msg::ToClient(_) | Msg::Lease(_))) => {
-                        to_clients.push((to, message))
-                    }
+                    Command::Send(
+                        to,
+                        message
+                        @ (Msg::Output(Output::ToClient(_)) | Msg::Output(Output::Lease(_))),
+                    ) => to_clients.push((to, message)),
                     Command::Save(_) => inputs.push(Input::Saved(1)),
                     Command::SetTimer(Timer::Accept, _) => {
                         inputs.push(Input::Timeout(Timer::Accept))

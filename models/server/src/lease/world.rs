@@ -7,7 +7,7 @@ use crate::service::ADDRESS;
 use crate::service::script::{EPHEMERAL, Op};
 use keepright_engine::search::intern::Interned;
 use keepright_service::replica::Timer;
-use keepright_service::{ClientInput, ClientOutput, Input, Msg, PeerMsg};
+use keepright_service::{ClientInput, ClientOutput, Input, Msg, Output, PeerMsg};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
 use keepright_wire::jute::{ConnectRequest, Request};
@@ -427,24 +427,28 @@ impl<'a> Run<'a> {
             return;
         };
         let written_after_ms = match message {
-            Msg::Lease(remaining) => {
+            Msg::Output(Output::Lease(remaining)) => {
                 connection.has_deadline = remaining.is_some();
                 match remaining {
                     Some(time) if !time.is_zero() => time.as_millis() as i64,
                     _ => return,
                 }
             }
-            Msg::ToClient(ClientOutput::Connected(response)) if response.timeout_ms > 0 => {
+            Msg::Output(Output::ToClient(ClientOutput::Connected(response)))
+                if response.timeout_ms > 0 =>
+            {
                 connection.is_accepted = true;
                 client.session = response.session;
                 client.password.copy_from_slice(&response.password);
                 TICK_MS / 4
             }
-            Msg::ToClient(ClientOutput::Reply { reply, .. }) if reply.result.is_ok() => {
+            Msg::Output(Output::ToClient(ClientOutput::Reply { reply, .. }))
+                if reply.result.is_ok() =>
+            {
                 client.has_wrong_response |= connection.xids.pop_front() != Some(reply.xid);
                 TICK_MS / 4
             }
-            Msg::ToClient(ClientOutput::Events(events)) => {
+            Msg::Output(Output::ToClient(ClientOutput::Events(events))) => {
                 let count = events.as_slice().len().min(client.changes_ms.len());
                 client.changes_ms.drain(..count);
                 TICK_MS / 4

@@ -322,9 +322,11 @@ impl Hooks for Mutant {
 
     fn leader_started(&self, leader: &mut LeaderState) {
         match self {
-            Self::NewLeaderDropsDeadlines => leader.expiry = Default::default(),
+            Self::NewLeaderDropsDeadlines => *leader.countdowns.expiry_mut() = Default::default(),
             // The election has taken two session ticks.
-            Self::NewLeaderKeepsDeadlines => (0..2).for_each(|_| leader.expiry.tick()),
+            Self::NewLeaderKeepsDeadlines => {
+                (0..2).for_each(|_| leader.countdowns.expiry_mut().tick())
+            }
             _ => {}
         }
     }

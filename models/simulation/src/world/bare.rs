@@ -4,7 +4,7 @@ use super::{ProcessEvent, World, millis};
 use crate::machine::{Bare, Process, Runtime, real_time};
 use keepright_service::clock::Time;
 use keepright_service::replica::Timer;
-use keepright_service::{Input, Msg, Replica};
+use keepright_service::{Input, Msg, Output, Replica};
 use keepright_storage::metrics::DiskMonitor;
 use keepright_types::small::VecMap;
 use keepright_zab::History;
@@ -86,7 +86,9 @@ impl World<'_> {
         for command in out {
             match command {
                 Command::Send(to, Msg::Peer(message)) => self.send(index, to, message),
-                Command::Send(to, Msg::ToClient(output)) => self.respond(to, output),
+                Command::Send(to, Msg::Output(Output::ToClient(output))) => {
+                    self.respond(to, output)
+                }
                 Command::Send(..) | Command::ChooseRandom(..) => {}
                 Command::Save(disk) => {
                     let process = self.machines[index].process.as_mut();

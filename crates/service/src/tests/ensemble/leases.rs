@@ -34,7 +34,7 @@ impl Run {
         assert_eq!(ensemble.leader(), 3);
         let sid = (1..=4).find(|sid| ensemble.mode(*sid) == mode).unwrap();
         let connection = ensemble.connect_for(sid, 1, timeout_ms as i32);
-        let session = *ensemble.service(sid).sessions.keys().next().unwrap();
+        let session = *ensemble.service(sid).connection_of.keys().next().unwrap();
         let watch = Request::AddWatch {
             path: "/".to_owned(),
             mode: 0,
@@ -173,7 +173,7 @@ fn response_for_a_late_client_waits_and_no_read_overtakes_it() {
     run.send(get("/", false));
     assert_eq!(run.receive(), []);
     let (replica, state) = run.ensemble.server(run.sid);
-    let view = state.view(replica.config()).unwrap();
+    let view = state.service().view(replica.config()).unwrap();
     assert!(
         view.session_view(Id::from(run.connection as usize))
             .is_none()
@@ -194,7 +194,7 @@ fn late_client_gets_its_events_at_once_and_a_close_before_its_session_expires() 
             assert!(!run.has_expired());
             run.ensemble.advance(1);
         }
-        assert!(!run.has_expired() && run.ensemble.service(run.sid).sessions.len() <= 1);
+        assert!(!run.has_expired() && run.ensemble.service(run.sid).connection_of.len() <= 1);
     }
 }
 
@@ -272,7 +272,11 @@ fn time_until_a_failure_is_detected_is_no_silence() {
     let tick = run.ensemble.servers[&run.sid].replica.config().session_tick;
     let service = run.ensemble.service(run.sid);
     assert!(service.is_serving());
-    assert!(!(service.silences).has_timed_out(run.session, tick, TIMEOUT_MS as i32));
+    assert!(
+        !service
+            .sessions
+            .has_timed_out(run.session, tick, TIMEOUT_MS as i32)
+    );
 }
 
 #[test]

@@ -6,9 +6,9 @@
 use super::alone::{Alone, Reload, connection, handshake, new_session, resumption, txn};
 use keepright_server_models::service::Server;
 use keepright_server_models::service::script::Op;
+use keepright_service::forwarding::{Forward, StreamId};
 use keepright_service::leader::NO_CXID;
 use keepright_service::requests::classify::{Submission, Write};
-use keepright_service::requests::forward::{Forward, StreamId};
 use keepright_service::sessions::secret;
 use keepright_service::{ClientInput, ClientOutput, Config, Effect, Env, PeerMsg, Service};
 use keepright_types::{ServerId, Zxid};

@@ -18,7 +18,7 @@ use crate::service::script::{
     Access, EPHEMERAL, Feature, MembershipChange, PERSISTENT, WatchKind, client, operator,
     privileged, without_reconnect,
 };
-use keepright_service::requests::forward::Limits;
+use keepright_service::forwarding::Limits;
 use keepright_types::ServerId;
 use keepright_zab::FlowControl;
 

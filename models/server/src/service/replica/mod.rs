@@ -64,7 +64,9 @@ pub fn run(replica: &Replica, state: &mut Option<State>, input: Input) -> Vec<Ou
         Command::Send(to, Msg::Peer(message)) => {
             Some(Output::Peer(ServerId::from_actor(to)?, message))
         }
-        Command::Send(to, Msg::ToClient(output)) => Some(Output::Client(to, output)),
+        Command::Send(to, Msg::Output(keepright_service::Output::ToClient(output))) => {
+            Some(Output::Client(to, output))
+        }
         Command::SetTimer(timer, range) => Some(Output::SetTimer(timer, range)),
         Command::CancelTimer(timer) => Some(Output::CancelTimer(timer)),
         Command::Save(storage) => Some(Output::Save(storage)),

@@ -1,15 +1,36 @@
-//! Sends the messages of a [`Forwarder`], and sets its timer.
+//! A learner's end of forwarding, during one serving period.
 //!
 //! Spec: `spec/service/service.md`.
 
-use super::Forwarder;
+use super::stream::{Limits, Outbox, StreamId};
 use crate::requests::classify::Submission;
 use crate::{Effect, Env, PeerMsg};
 use keepright_types::{Epoch, ServerId};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+/// Forwards the writes of one serving period to its leader.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Forwarder {
+    leader: ServerId,
+    outbox: Outbox,
+}
+
 impl Forwarder {
+    /// Starts a stream to `leader`. `epoch` is this server's current epoch.
+    pub(crate) fn new(limits: Limits, leader: ServerId, stream: StreamId, epoch: Epoch) -> Self {
+        let outbox = Outbox::new(stream, epoch).with_limits(limits);
+        Self { leader, outbox }
+    }
+
+    pub(crate) fn leader(&self) -> ServerId {
+        self.leader
+    }
+
+    pub(crate) fn outbox(&self) -> &Outbox {
+        &self.outbox
+    }
+
     /// Sends a write, or queues it if the window is full.
     pub(crate) fn send(&mut self, env: &mut Env, write: Arc<Submission>) {
         if self.outbox.is_empty() {

@@ -15,31 +15,27 @@
 //!
 //! Spec: `spec/service/leases.md`. Deviations from ZooKeeper: D161 in `spec/deviations.toml`.
 
-mod table;
-
-pub(super) use table::Leases;
-
 #[cfg(feature = "mutants")]
 use crate::hooks::Condition::LeaseAllows;
 
-use super::ActorStep;
+use super::table::{self, Lease, Scope};
+use super::{Effect, Step};
 use crate::jobs::{Job, cost};
 use crate::requests::connection::Connection;
-use crate::{ClientInput, ClientOutput, Msg};
+use crate::{ClientInput, ClientOutput};
 use keepright_wire::jute::Request;
 use keepright_wire::znode::{ErrorCode, SessionId};
 use keepright_zab::mutant;
 use stateright::actor::Id;
-use table::{Lease, Scope};
 
-impl ActorStep<'_> {
-    /// Passes a client's input to the service, and starts or ends the connection's lease.
-    pub(super) fn on_client(&mut self, id: Id, input: ClientInput) {
-        match &input {
+impl Step<'_> {
+    /// Starts or ends the lease of a connection, before the service handles its input.
+    pub(crate) fn before_input(&mut self, id: Id, input: &ClientInput) {
+        match input {
             // The transaction that opens or resumes the session is the first renewal.
             ClientInput::Connect { .. } => {
                 self.leases.by_connection.entry(id).or_insert(Lease {
-                    start_ms: self.service.now_ms(),
+                    start_ms: self.service.now_ms,
                     late_ms: None,
                     session: SessionId::default(),
                     timeout_ms: 0,
@@ -54,24 +50,22 @@ impl ActorStep<'_> {
             // The request may upgrade a local session, and that transaction is the first renewal.
             ClientInput::Request { .. } if self.has_local_session(id) => {
                 if let Some(lease) = self.leases.by_connection.get_mut(&id) {
-                    lease.start_ms = self.service.now_ms();
+                    lease.start_ms = self.service.now_ms;
                 }
             }
             ClientInput::Request { .. } | ClientInput::Auth { .. } => {}
         }
-        self.service.on_client(&mut self.env, id, input);
-        self.renew_while_waiting(id);
     }
 
     /// Renews a lease that is half over while a request waits for the leader, so that the response
     /// does not wait for a second exchange.
-    fn renew_while_waiting(&mut self, id: Id) {
+    pub(crate) fn after_input(&mut self, id: Id) {
         if let Some(lease) = self.leases.by_connection.get(&id)
             && lease.scope == Scope::Global
-            && let soon_ms = self.service.now_ms() + i64::from(lease.timeout_ms / 6)
-            && !lease.is_valid(self.env.config, soon_ms, false)
+            && let soon_ms = self.service.now_ms + i64::from(lease.timeout_ms / 6)
+            && !lease.is_valid(self.config, soon_ms, false)
             && (self.service.connections.get(&id)).is_some_and(|it| !it.is_idle())
-            && self.service.touched.contains(&lease.session)
+            && self.touched.contains(&lease.session)
             && !self.renewals.is_due(lease.session)
         {
             self.renew(vec![lease.session]);
@@ -86,47 +80,49 @@ impl ActorStep<'_> {
 
     /// Extends the lease of a session, because the renewal requested at `start_ms` was granted.
     pub(super) fn extend_lease(&mut self, session: SessionId, start_ms: i64) {
-        if let Some(&id) = self.service.sessions.get(&session) {
+        if let Some(&id) = self.service.connection_of.get(&session) {
             self.change_lease(id, |lease| lease.start_ms = lease.start_ms.max(start_ms));
         }
     }
 
-    /// Sends or withholds an output. Returns the session if it now needs a renewal.
-    pub(super) fn send_to_client(&mut self, id: Id, output: ClientOutput) -> Option<SessionId> {
+    /// Sends or withholds an output.
+    pub(crate) fn send_to_client(&mut self, id: Id, output: ClientOutput) {
         if matches!(output, ClientOutput::Close) {
-            self.close(id);
-            return None;
+            return self.close(id);
         }
-        if let ClientOutput::Connected(response) = &output {
-            let lease = self.leases.by_connection.get_mut(&id)?;
+        if let ClientOutput::Connected(response) = &output
+            && let Some(lease) = self.leases.by_connection.get_mut(&id)
+        {
             lease.session = response.session;
             lease.timeout_ms = response.timeout_ms;
             self.renewals.forget(response.session);
         }
-        let mut lease = *self.leases.by_connection.get(&id)?;
+        let Some(mut lease) = self.leases.by_connection.get(&id).copied() else {
+            return;
+        };
         if lease.scope == Scope::Local && self.is_global(lease.session, &output) {
             lease.scope = Scope::Global;
             self.change_lease(id, |it| *it = lease);
         }
-        let now_ms = self.service.now_ms();
+        let now_ms = self.service.now_ms;
         let is_event = matches!(output, ClientOutput::Events(_));
         let is_valid =
-            lease.is_valid(self.env.config, now_ms, is_event) || is_event && self.admit_if_late(id);
+            lease.is_valid(self.config, now_ms, is_event) || is_event && self.admit_if_late(id);
         mutant!(
-            self.env.config.hooks,
+            self.config.hooks,
             is_valid = condition(LeaseAllows { is_event })
         );
         if is_valid && !self.leases.blocked.contains(&id) {
-            self.replication.out.send(id, Msg::ToClient(output));
-            return None;
+            self.effects.push(Effect::ToClient(id, output));
+        } else {
+            self.withhold(id, lease.session, output);
         }
-        self.withhold(id, lease.session, output)
     }
 
     /// Allows the events of a connection for a moment if its client is late. Returns whether it is.
     fn admit_if_late(&mut self, id: Id) -> bool {
-        let config = self.env.config;
-        let now_ms = self.service.now_ms();
+        let config = self.config;
+        let now_ms = self.service.now_ms;
         let Some(&lease) = self.leases.by_connection.get(&id) else {
             return false;
         };
@@ -137,7 +133,7 @@ impl ActorStep<'_> {
         // After a pause of this server, the ping may be waiting in the socket.
         let has_missed_ping = lease.is_ping_overdue(config, self.leases.polled_ms());
         let close_ms = lease.close_ms();
-        let is_late = is_silent && has_missed_ping && self.service.is_serving();
+        let is_late = is_silent && has_missed_ping && self.service.leader.is_some();
         if !is_late || now_ms >= close_ms {
             return false;
         }
@@ -148,9 +144,9 @@ impl ActorStep<'_> {
 
     /// Counts a heartbeat, and releases the events of the clients that have become late.
     pub(super) fn release_late_clients(&mut self) {
-        self.leases.on_heartbeat(self.service.now_ms());
+        self.leases.on_heartbeat(self.service.now_ms);
         for id in self.leases.with_only_events() {
-            if !self.env.budget.take(Job::Release, cost::SESSION) {
+            if !self.budget.take(Job::Release, cost::SESSION) {
                 break; // The next heartbeat continues.
             }
             self.admit_if_late(id);
@@ -159,23 +155,23 @@ impl ActorStep<'_> {
 
     /// Closes the connections that have received events without a lease, if their sessions may
     /// expire soon.
-    pub(super) fn close_silent_clients(&mut self) {
+    pub(crate) fn on_deadline(&mut self) {
         while let Some(&(close_ms, id)) = self.leases.late.get_min()
-            && close_ms <= self.service.now_ms()
-            && self.env.budget.take(Job::Review, cost::SESSION)
+            && close_ms <= self.service.now_ms
+            && self.budget.take(Job::Review, cost::SESSION)
         {
             self.leases.late.remove(&(close_ms, id));
             let lease = self.leases.by_connection.get(&id);
             let lease = lease.filter(|it| it.scope == Scope::Global);
             if lease.is_some_and(|it| it.close_ms() == close_ms) {
-                self.service.close(&mut self.env, id);
+                self.effects.push(Effect::Close(id));
             }
         }
     }
 
     /// Returns whether the client of a session has sent a request that no grant covers.
     pub(super) fn is_active(&self, session: SessionId) -> bool {
-        self.service.touched.contains(&session) || self.renewals.is_due(session)
+        self.touched.contains(&session) || self.renewals.is_due(session)
     }
 
     /// Returns whether the session that gets `output` is global. One step can apply both its start
@@ -187,20 +183,19 @@ impl ActorStep<'_> {
             || self.service.tree.sessions().contains_key(&session)
     }
 
-    fn withhold(&mut self, id: Id, session: SessionId, output: ClientOutput) -> Option<SessionId> {
+    fn withhold(&mut self, id: Id, session: SessionId, output: ClientOutput) {
         let is_active = !matches!(output, ClientOutput::Events(_)) || self.is_active(session);
         let withheld = self.leases.push(id, output);
         let needs_renewal = is_active && withheld.active.replace(session).is_none();
-        let max_bytes = self.service.event_limit(self.env.config) / 2;
+        let max_bytes = self.service.event_limit / 2;
         if self.leases.is_flooded(id, max_bytes) {
             let problem = "closing connection: too many watch events wait for a session renewal";
-            self.env.warn(problem, format_args!("session {session}"));
-            self.service.forget_connection(self.env.config, id);
-            self.service.watches.remove_closed(&mut self.env.budget);
+            self.warn(problem, format!("session {session}"));
             self.close(id);
-            return None;
+            self.effects.push(Effect::Forget(id));
+        } else if needs_renewal {
+            self.renewals.queue([session]);
         }
-        needs_renewal.then_some(session)
     }
 
     /// Changes a lease, reports it to the runtime, and sends the output that it now allows.
@@ -209,9 +204,9 @@ impl ActorStep<'_> {
             return;
         };
         change(lease);
-        let now_ms = self.service.now_ms();
-        let out = &mut *self.replication.out;
-        out.send(id, lease.deadline(self.env.config, now_ms));
+        let now_ms = self.service.now_ms;
+        let remaining = lease.deadline(self.config, now_ms);
+        self.effects.push(Effect::Lease(id, remaining));
         if self.leases.blocked.contains(&id) {
             self.leases.releasing.insert(id);
             self.release_withheld();
@@ -223,42 +218,39 @@ impl ActorStep<'_> {
         while let Some(&id) = self.leases.releasing.get_min() {
             if !self
                 .leases
-                .allows_next(id, self.env.config, self.service.now_ms())
+                .allows_next(id, self.config, self.service.now_ms)
             {
                 self.leases.releasing.remove(&id);
-            } else if self.env.budget.take(Job::Release, 0)
+            } else if self.budget.take(Job::Release, 0)
                 && let Some(output) = self.leases.pop(id)
             {
-                self.env
-                    .budget
-                    .charge(Job::Release, table::cost_of(&output));
-                self.replication.out.send(id, Msg::ToClient(output));
+                self.budget.charge(Job::Release, table::cost_of(&output));
+                self.effects.push(Effect::ToClient(id, output));
             } else {
                 break;
             }
         }
-        self.leases.free_discarded(&mut self.env.budget);
+        self.leases.free_discarded(self.budget);
     }
 
     /// Closes a connection, and discards its withheld output, because the close might not follow
     /// that output in time. A failed authentication is sent, because it stops the client anyway.
     fn close(&mut self, id: Id) {
-        let out = &mut *self.replication.out;
         let lease = self.leases.by_connection.get(&id);
         // The response to closeSession needs no lease, but it may be waiting for a slice.
         let is_closing = lease.is_some_and(|it| it.scope == Scope::Closing);
         while is_closing && let Some(output) = self.leases.pop(id) {
-            out.send(id, Msg::ToClient(output));
+            self.effects.push(Effect::ToClient(id, output));
         }
         if let Some(first) = self.leases.pop(id)
             && let ClientOutput::Reply { reply, .. } = &first
             && let Err(ErrorCode::AuthFailed | ErrorCode::SessionClosedRequireSaslAuth) =
                 reply.result
         {
-            out.send(id, Msg::Lease(None));
-            out.send(id, Msg::ToClient(first));
+            self.effects.push(Effect::Lease(id, None));
+            self.effects.push(Effect::ToClient(id, first));
         }
         self.leases.remove(id);
-        out.send(id, Msg::ToClient(ClientOutput::Close));
+        self.effects.push(Effect::ToClient(id, ClientOutput::Close));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::jobs::{Budget, Job, cost};
 use crate::watches::events::{EVENTS_PER_UNIT, Events};
-use crate::{ClientOutput, Config, Msg};
+use crate::{ClientOutput, Config};
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
 use keepright_wire::znode::SessionId;
 use stateright::actor::Id;
@@ -10,11 +10,11 @@ use std::time::Duration;
 
 /// The leases of one server's connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Leases {
+pub(super) struct Leases {
     pub(super) by_connection: OrdMap<Id, Lease>,
     pub(super) withheld: OrdMap<Id, Withheld>,
     /// The keys of `withheld`, in a form that views can share.
-    pub blocked: OrdSet<Id>,
+    pub(super) blocked: OrdSet<Id>,
     /// The connections whose withheld output a new lease allows.
     pub(super) releasing: OrdSet<Id>,
     /// The output of closed connections, which is freed in slices.
@@ -111,17 +111,17 @@ impl Lease {
     }
 
     /// Returns the runtime's deadline for writing to the socket.
-    pub(super) fn deadline(&self, config: &Config, now_ms: i64) -> Msg {
+    pub(super) fn deadline(&self, config: &Config, now_ms: i64) -> Option<Duration> {
         let grace = config.session_tick / 2;
         let remaining = self.remaining(now_ms, grace);
         let remaining = remaining.max(self.remaining_if_late(now_ms, grace));
-        Msg::Lease((self.scope == Scope::Global).then_some(remaining))
+        (self.scope == Scope::Global).then_some(remaining)
     }
 }
 
 impl Leases {
     /// Returns the start of a connection's lease, according to `Clock::now_ms`.
-    pub fn start_ms(&self, id: Id) -> Option<i64> {
+    pub(super) fn start_ms(&self, id: Id) -> Option<i64> {
         Some(self.by_connection.get(&id)?.start_ms)
     }
 
@@ -146,7 +146,7 @@ impl Leases {
     }
 
     /// Returns the sessions of the active clients whose output waits for a renewal.
-    pub fn awaited(&self) -> Vec<SessionId> {
+    pub(super) fn awaited(&self) -> Vec<SessionId> {
         self.withheld.values().filter_map(|it| it.active).collect()
     }
 

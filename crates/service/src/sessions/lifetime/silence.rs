@@ -7,7 +7,7 @@
 //!
 //! Spec: `spec/service/leases.md`. Deviations from ZooKeeper: D162 in `spec/deviations.toml`.
 
-use super::tracker::countdown_ticks;
+use crate::sessions::tracker::countdown_ticks;
 use keepright_types::ServerId;
 use keepright_types::persistent::OrdMap;
 use keepright_types::quorum::ServerSet;
@@ -21,7 +21,7 @@ const HELD_TICKS: u8 = 2;
 
 /// The silence of all global sessions, as far as one process knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Silences {
+pub(super) struct Silences {
     now: Ticks,
     /// The monotonic time of the last tick.
     ticked_ms: i64,
@@ -49,7 +49,7 @@ impl Silences {
     ///
     /// A tick without recent contact counts as an outage, even if the server still serves. The
     /// failure detector may take longer than a session lasts.
-    pub(crate) fn on_tick(&mut self, now_ms: i64, is_serving: bool) {
+    pub(super) fn on_tick(&mut self, now_ms: i64, is_serving: bool) {
         if std::mem::replace(&mut self.ticked_ms, now_ms) < now_ms {
             let is_serving = is_serving && self.since_contact < CONTACT_TICKS;
             self.now.serving += u64::from(is_serving);
@@ -61,7 +61,7 @@ impl Silences {
 
     /// Records a message from a peer. `is_contact` decides whether the servers that have sent one
     /// are enough to renew a session.
-    pub(crate) fn on_message(&mut self, peer: ServerId, is_contact: impl Fn(&ServerSet) -> bool) {
+    pub(super) fn on_message(&mut self, peer: ServerId, is_contact: impl Fn(&ServerSet) -> bool) {
         if self.since_contact > 0 {
             self.senders.insert(peer);
             if is_contact(&self.senders) {
@@ -71,14 +71,14 @@ impl Silences {
     }
 
     /// Records that this server takes part in a renewal of an open session.
-    pub(crate) fn on_renewal(&mut self, session: SessionId) {
+    pub(super) fn on_renewal(&mut self, session: SessionId) {
         if self.now != self.start {
             self.renewed.insert(session, self.now);
         }
     }
 
     /// Records a committed transaction. `is_open` is whether its session exists afterwards.
-    pub(crate) fn on_applied(&mut self, txn: &Txn, is_open: impl Fn() -> bool) {
+    pub(super) fn on_applied(&mut self, txn: &Txn, is_open: impl Fn() -> bool) {
         match txn.body {
             TxnBody::CloseSession { .. } => drop(self.renewed.remove(&txn.session)),
             // A quorum of the new members need not include any server that confirmed a renewal.
@@ -90,7 +90,7 @@ impl Silences {
     }
 
     /// Starts all measurements again, because this server may have missed a renewal.
-    pub(crate) fn restart(&mut self) {
+    pub(super) fn restart(&mut self) {
         self.start = self.now;
         self.renewed.clear();
     }
@@ -99,7 +99,7 @@ impl Silences {
     ///
     /// Each tick at which it rejects clients extends the countdown by another tick, to at most twice
     /// its length. The longer a library is rejected, the longer it waits before it reconnects.
-    pub(crate) fn has_timed_out(
+    pub(super) fn has_timed_out(
         &self,
         session: SessionId,
         tick: Duration,

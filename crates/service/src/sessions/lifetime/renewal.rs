@@ -19,10 +19,10 @@
 //!
 //! Spec: `spec/service/leases.md`.
 
-use super::ActorStep;
+use super::{Effect, MAX_SESSIONS_PER_MESSAGE, Step};
 use crate::jobs::{Job, cost};
-pub use crate::message::{RenewalId, RenewalStep, Touch};
-use crate::{Msg, PeerMsg};
+use crate::message::{RenewalId, RenewalStep, Touch};
+use crate::{Config, PeerMsg};
 use keepright_types::persistent::{OrdMap, OrdSet};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId};
@@ -95,6 +95,11 @@ impl Renewals {
         self.due.remove(&session);
     }
 
+    /// Records sessions whose renewal the end of the step, or a later slice, must request.
+    pub(super) fn queue(&mut self, sessions: impl IntoIterator<Item = SessionId>) {
+        self.queued.extend(sessions);
+    }
+
     fn add_due(&mut self, session: SessionId, now_ms: i64) {
         let new = Due {
             since_ms: now_ms,
@@ -105,21 +110,42 @@ impl Renewals {
     }
 }
 
-impl ActorStep<'_> {
+/// Returns the messages that request a renewal of `sessions` at the time `now_ms`.
+pub(crate) fn touches(config: &Config, now_ms: i64, sessions: &[SessionId]) -> Vec<Touch> {
+    let touch = |sessions: &[SessionId]| Touch {
+        id: RenewalId {
+            origin: config.sid,
+            incarnation: config.incarnation,
+            requested_ms: now_ms,
+        },
+        sessions: sessions.to_vec(),
+    };
+    sessions
+        .chunks(MAX_SESSIONS_PER_MESSAGE)
+        .map(touch)
+        .collect()
+}
+
+impl Step<'_> {
+    /// Renews sessions for which the runtime has output, but whose leases have ended.
+    pub(crate) fn on_ended_leases(&mut self, sessions: Vec<SessionId>) {
+        sessions.iter().for_each(|it| self.renewals.forget(*it));
+        self.renew(sessions);
+    }
+
     /// Requests a renewal without waiting for the next session tick.
     pub(super) fn renew(&mut self, sessions: Vec<SessionId>) {
         for &session in &sessions {
-            self.renewals.add_due(session, self.service.now_ms());
+            self.renewals.add_due(session, self.service.now_ms);
         }
         self.send_touches(&sessions);
     }
 
-    /// Queues `sessions` for [`Self::renew`], and requests one slice of the queue.
-    pub(super) fn renew_in_slices(&mut self, sessions: Vec<SessionId>) {
+    /// Requests one slice of the queued renewals.
+    pub(super) fn renew_queued(&mut self) {
         let queued = &mut self.renewals.queued;
-        queued.extend(sessions);
         let mut slice = Vec::new();
-        while !queued.is_empty() && self.env.budget.take(Job::Renew, cost::SESSION) {
+        while !queued.is_empty() && self.budget.take(Job::Renew, cost::SESSION) {
             slice.extend(queued.remove_min());
         }
         self.renew(slice);
@@ -129,15 +155,15 @@ impl ActorStep<'_> {
     ///
     /// The tick itself reports all new activity, so a slow review cannot make a session expire.
     pub(super) fn renew_on_tick(&mut self) {
-        let tick_ms = self.service.now_ms();
-        let max_hold = self.env.config.max_hold;
+        let tick_ms = self.service.now_ms;
+        let max_hold = self.config.max_hold;
         let open = std::mem::take(&mut self.renewals.open).into_iter();
         let open = open
             .filter(|(_, it)| Duration::from_millis(tick_ms.abs_diff(it.received_ms)) <= max_hold);
         self.renewals.open = open.collect();
         let mut review = Review {
             tick_ms,
-            active: self.service.touched.clone(),
+            active: self.touched.clone(),
             waiting: self.renewals.due.clone(),
             closed: 0,
         };
@@ -147,11 +173,11 @@ impl ActorStep<'_> {
         }
         self.renewals.review = Some(review);
         let due = self.review_renewals();
-        if self.service.leader_state().is_some() {
+        if self.leading.is_some() {
             // Before the tick is counted, this does not delay the expiry of a session.
             self.send_touches(&due);
-        } else if self.service.is_serving() {
-            self.service.touched.extend(due);
+        } else if self.service.leader.is_some() {
+            self.touched.extend(due);
         }
     }
 
@@ -161,9 +187,9 @@ impl ActorStep<'_> {
         let Some(mut review) = self.renewals.review.take() else {
             return requests;
         };
-        let leads = self.service.leader_state().is_some();
+        let leads = self.leading.is_some();
         while let Some(session) = review.next() {
-            if !self.env.budget.take(Job::Review, cost::SESSION) {
+            if !self.budget.take(Job::Review, cost::SESSION) {
                 self.renewals.review = Some(review);
                 return requests;
             }
@@ -182,8 +208,7 @@ impl ActorStep<'_> {
         if let closed @ 1.. = review.closed {
             let problem = "closing connections: no leader with a quorum has renewed their sessions";
             let hint = "check the links between the servers";
-            self.env
-                .warn(problem, format_args!("{closed} closed; {hint}"));
+            self.warn(problem, format!("{closed} closed; {hint}"));
         }
         requests
     }
@@ -191,17 +216,17 @@ impl ActorStep<'_> {
     /// Closes a connection that has waited too long for a grant, so that its client has a third of
     /// its timeout to reach another server. Returns whether it did.
     fn abandon_if_overdue(&mut self, session: SessionId) -> bool {
-        let config = self.env.config;
-        let now_ms = self.service.now_ms();
+        let config = self.config;
+        let now_ms = self.service.now_ms;
         let elapsed = |since_ms| Duration::from_millis(now_ms.abs_diff(since_ms));
         let due = self.renewals.due.get(&session);
-        let Some((due, timeout_ms)) = due.zip(self.service.timeout_ms(session)) else {
+        let Some((due, timeout_ms)) = due.zip(self.timeout_ms(session)) else {
             self.renewals.forget(session);
             return false;
         };
         let third = Duration::from_millis(timeout_ms.unsigned_abs().into()) / 3;
         let waited = elapsed(due.since_ms);
-        let connection = self.service.sessions.get(&session).copied();
+        let connection = self.service.connection_of.get(&session).copied();
         let lease_start_ms = connection.and_then(|id| self.leases.start_ms(id));
         // A client that pings late needs time for its renewal too.
         let is_at_risk = waited > third && lease_start_ms.is_none_or(|it| elapsed(it) > 2 * third);
@@ -213,15 +238,15 @@ impl ActorStep<'_> {
         let Some(id) = connection else {
             return false;
         };
-        self.service.close(&mut self.env, id);
+        self.effects.push(Effect::Close(id));
         true
     }
 
     pub(super) fn send_touches(&mut self, sessions: &[SessionId]) {
         if !sessions.is_empty()
-            && let Some(leader) = self.service.leader(self.replication.me)
+            && let Some(leader) = self.service.leader
         {
-            for touch in self.service.touches(self.env.config, sessions) {
+            for touch in touches(self.config, self.service.now_ms, sessions) {
                 self.send_to_peer(leader, PeerMsg::Touch(touch));
             }
         }
@@ -229,19 +254,20 @@ impl ActorStep<'_> {
 
     /// Leader: restarts the timeouts, and collects confirmations.
     pub(super) fn on_touch(&mut self, from: ServerId, touch: Touch) {
-        let message = PeerMsg::Touch(touch.clone());
-        self.service.on_peer(&mut self.env, from, message);
-        if self.service.leader_state().is_none() {
+        let Some(leading) = &mut self.leading else {
             return;
+        };
+        for session in &touch.sessions {
+            leading.countdowns.touch(*session);
         }
         self.record_renewal(&touch.sessions);
         let key = (self.established_epoch(), touch);
         let open = self.renewals.open.entry(key.clone()).or_default();
-        open.received_ms = self.service.now_ms();
+        open.received_ms = self.service.now_ms;
         self.count_confirmation(from, key.1.clone());
         if let Some(open) = self.renewals.open.get(&key) {
             let Touch { id, sessions } = key.1;
-            for peer in self.unconfirmed_followers(&open.confirmed).iter() {
+            for peer in self.zab.unconfirmed_followers(&open.confirmed).iter() {
                 let query = RenewalStep::Query(sessions.clone());
                 self.send_to_peer(peer, PeerMsg::Renewal(id, query));
             }
@@ -251,13 +277,15 @@ impl ActorStep<'_> {
     /// Leader: restarts the renewals that a counter rollover has interrupted, as if their Touch had
     /// been delayed. The origin's next tick could be too late for a short session.
     pub(super) fn restart_interrupted_renewals(&mut self) {
-        if !self.renewals.open.is_empty() && !self.replication.state.is_leading() {
+        if !self.renewals.open.is_empty() && !self.zab.state.is_leading() {
             // A later leadership must not count this old activity as new.
             self.renewals.open.clear();
         }
         while let Some((key @ (opened_in, touch), _)) = self.renewals.open.get_min()
             && *opened_in < self.established_epoch()
-            && (self.env.budget).take(Job::Renew, cost::SESSION * touch.sessions.len())
+            && self
+                .budget
+                .take(Job::Renew, cost::SESSION * touch.sessions.len())
         {
             let key = key.clone();
             self.renewals.open.remove(&key);
@@ -267,14 +295,14 @@ impl ActorStep<'_> {
 
     /// Returns the epoch that this server leads, if a quorum has joined it.
     fn established_epoch(&self) -> Option<Epoch> {
-        let broadcast = self.replication.state.broadcast()?;
+        let broadcast = self.zab.state.broadcast()?;
         broadcast.established.then_some(broadcast.epoch)
     }
 
     /// Handles a step of a renewal from the server `from`, which may be this server.
     pub(super) fn on_renewal_step(&mut self, from: ServerId, id: RenewalId, step: RenewalStep) {
-        let state = &*self.replication.state;
-        let config = self.env.config;
+        let state = self.zab.state;
+        let config = self.config;
         match step {
             RenewalStep::Query(sessions) if state.serving() && state.following() == Some(from) => {
                 self.record_renewal(&sessions);
@@ -298,19 +326,19 @@ impl ActorStep<'_> {
     /// The sender may have been serving in an earlier epoch of this leader. It counts only once it
     /// has acknowledged the present epoch, and that later Ack is a confirmation too.
     fn count_confirmation(&mut self, from: ServerId, touch: Touch) {
-        let state = &*self.replication.state;
+        let state = self.zab.state;
         let key = (self.established_epoch(), touch);
         let Some(open) = self.renewals.open.get_mut(&key) else {
             return;
         };
         open.confirmed.insert(from);
-        let zab = self.replication.actor;
-        let index = zab.read_index(self.replication.me, state, open.confirmed.clone());
+        let zab = self.zab.actor;
+        let index = zab.read_index(self.config.sid, state, open.confirmed.clone());
         let is_confirmed = index.is_some();
-        if is_confirmed && let Some(leading) = self.service.leader_state() {
+        if is_confirmed && let Some(leading) = &self.leading {
             self.renewals.open.remove(&key);
             let Touch { id, mut sessions } = key.1;
-            sessions.retain(|it| leading.keeps_open(*it) && !leading.expiry.is_revoked(*it));
+            sessions.retain(|it| leading.countdowns.may_renew(*it, leading.proposed));
             let step = RenewalStep::Grant(sessions);
             self.send_to_peer(id.origin, PeerMsg::Renewal(id, step));
         }
@@ -332,14 +360,5 @@ impl ActorStep<'_> {
             Some(_) | None => self.renewals.forget(session),
         }
         self.extend_lease(session, requested_ms);
-    }
-
-    /// Sends a message to a server, or handles it at once if that is this server.
-    pub(super) fn send_to_peer(&mut self, to: ServerId, message: PeerMsg) {
-        if to == self.replication.me {
-            self.on_peer(to.into(), message);
-        } else {
-            self.replication.out.send(to.into(), Msg::Peer(message));
-        }
     }
 }
