@@ -20,9 +20,9 @@ use crate::actor::{Timer, Zab};
 use crate::config::FlowControl;
 use crate::handler::LearnerHandler;
 use crate::history::{Entry, Payload};
-use crate::inflow::Gap;
 use crate::message::{Commit, Message};
 use crate::outcome::{Ignored, StepOutcome};
+use crate::receive_window::Gap;
 use crate::state::State;
 use crate::step::Step;
 use keepright_types::{ServerId, Zxid};
@@ -32,7 +32,7 @@ impl<P: Payload> Zab<P> {
     /// Returns whether so much data waits for a learner's disk that the learner accepts no more.
     pub fn is_disk_behind(&self, state: &State<P>) -> bool {
         let flow = self.config.flow_control;
-        flow.is_some_and(|flow| state.inflow.unsaved_bytes >= flow.unsaved_bytes)
+        flow.is_some_and(|flow| state.receive_window.unsaved_bytes >= flow.unsaved_bytes)
     }
 }
 
@@ -74,7 +74,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         if let Some(flow) = self.zab.config.flow_control {
             let bytes = P::weight(&entry.txn);
             self.record_unsaved(entry.zxid, bytes);
-            self.inflow_mut().count_response(flow, bytes);
+            self.receive_window_mut().count_response(flow, bytes);
         }
     }
 
@@ -85,7 +85,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         }
         let snapshot = self.state.storage.history.snapshot();
         self.record_unsaved(snapshot.zxid, P::snapshot_weight(&snapshot.state));
-        if let Some(gap) = &mut self.inflow_mut().gap {
+        if let Some(gap) = &mut self.receive_window_mut().gap {
             gap.request = None; // The snapshot is the response.
         }
     }
@@ -95,7 +95,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
     fn open_gap(&mut self, flow: FlowControl, known: Zxid) -> &mut Gap<P> {
         let source = (self.follower().leader, self.state.storage.current_epoch);
         let open = self
-            .inflow_mut()
+            .receive_window_mut()
             .gap
             .take()
             .filter(|it| it.source == source);
@@ -109,19 +109,19 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
                 known_at_tick: known,
                 overdue: Zxid::ZERO,
                 commit: None,
-                timeout: self.state.inflow.timeout(flow),
+                timeout: self.state.receive_window.timeout(flow),
                 request: None,
             })
         });
-        let gap = self.inflow_mut().gap.insert(gap);
+        let gap = self.receive_window_mut().gap.insert(gap);
         gap.known = gap.known.max(known);
         gap
     }
 
     fn record_unsaved(&mut self, zxid: Zxid, bytes: usize) {
-        let inflow = self.inflow_mut();
-        inflow.unsaved.push_back((zxid, bytes));
-        inflow.unsaved_bytes += bytes;
+        let receive_window = self.receive_window_mut();
+        receive_window.unsaved.push_back((zxid, bytes));
+        receive_window.unsaved_bytes += bytes;
     }
 }
 
@@ -132,15 +132,15 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn release_unsaved(&mut self) {
         let was_disk_behind = self.is_disk_behind();
         let state = self.state.to_mut();
-        let inflow = &mut state.inflow;
+        let receive_window = &mut state.receive_window;
         // A later leader may have truncated the history, so the zxid alone does not decide.
-        while let Some(&(zxid, bytes)) = inflow.unsaved.front()
+        while let Some(&(zxid, bytes)) = receive_window.unsaved.front()
             && (zxid <= state.durable.last_zxid || state.pending.is_empty())
         {
-            inflow.unsaved.pop_front();
-            inflow.unsaved_bytes -= bytes;
+            receive_window.unsaved.pop_front();
+            receive_window.unsaved_bytes -= bytes;
         }
-        if was_disk_behind && inflow.has_gap() && !self.is_disk_behind() {
+        if was_disk_behind && receive_window.has_gap() && !self.is_disk_behind() {
             self.set_timer(Timer::Fetch);
         }
     }
@@ -149,7 +149,7 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn on_fetch_timeout(&mut self) -> StepOutcome {
         self.drop_stale_gap();
         let flow = self.zab.config.flow_control;
-        let (Some(flow), true) = (flow, self.state.inflow.has_gap()) else {
+        let (Some(flow), true) = (flow, self.state.receive_window.has_gap()) else {
             return StepOutcome::Ignored(Ignored::Obsolete);
         };
         if !self.is_disk_behind() {
@@ -165,14 +165,14 @@ impl<P: Payload> Step<'_, '_, P> {
     pub(crate) fn repair_gap(&mut self) {
         self.drop_stale_gap();
         let flow = self.zab.config.flow_control;
-        let (Some(flow), true) = (flow, self.state.inflow.has_gap()) else {
+        let (Some(flow), true) = (flow, self.state.receive_window.has_gap()) else {
             return;
         };
         let (leader, _) = self.gap_mut().source;
         self.redeliver(leader, flow);
         let last = self.state.storage.history.last_zxid();
         if last >= self.gap_mut().known {
-            self.state.to_mut().inflow.gap = None;
+            self.state.to_mut().receive_window.gap = None;
             self.out.cancel_timer(Timer::Fetch);
         } else if !self.is_disk_behind()
             && let Some(fetch) = self.gap_mut().next_request(last)
@@ -214,15 +214,15 @@ impl<P: Payload> Step<'_, '_, P> {
     /// Drops the gap if it belongs to an earlier leader or epoch. Its transactions may since have
     /// been discarded by the ensemble.
     fn drop_stale_gap(&mut self) {
-        if let Some(gap) = &self.state.inflow.gap
+        if let Some(gap) = &self.state.receive_window.gap
             && !self.is_synchronized(gap.source.0, gap.source.1)
         {
-            self.state.to_mut().inflow.gap = None;
+            self.state.to_mut().receive_window.gap = None;
         }
     }
 
     fn gap_mut(&mut self) -> &mut Gap<P> {
-        let gap = self.state.to_mut().inflow.gap.as_mut();
+        let gap = self.state.to_mut().receive_window.gap.as_mut();
         gap.expect("a gap must be open")
     }
 }

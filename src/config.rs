@@ -37,7 +37,7 @@ pub struct Config {
     /// The time without a status after which a server withdraws its vote for a candidate.
     pub candidate_timeout: Duration,
     /// The time limit for a discovery that waits for no slow disk and no transfer. It doubles with
-    /// each [failure](crate::extensions::backstop).
+    /// each [failure](crate::extensions::leader_backoff).
     pub discovery_timeout: Duration,
     /// The unit of the time for which a failed leader ranks last. It doubles with each failure.
     pub penalty: Duration,

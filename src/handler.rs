@@ -11,9 +11,9 @@
 
 use crate::actor::{Out, Timer};
 use crate::history::{Payload, Storage};
-use crate::inflow::Inflow;
 use crate::message::Message;
 use crate::outcome::{ElectionReason, StepOutcome};
+use crate::receive_window::ReceiveWindow;
 use crate::state::{Broadcast, Diverged, Follower, Leader, Role, Stage, State};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
@@ -79,8 +79,8 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
         }
     }
 
-    pub(crate) fn inflow_mut(&mut self) -> &mut Inflow<P> {
-        &mut self.step.state.to_mut().inflow
+    pub(crate) fn receive_window_mut(&mut self) -> &mut ReceiveWindow<P> {
+        &mut self.step.state.to_mut().receive_window
     }
 
     /// Starts to serve, because the leader is established.

@@ -164,7 +164,7 @@
 pub mod broadcast;
 pub mod discovery;
 pub mod election;
-pub mod plan;
+pub mod initial_history;
 pub mod synchronization;
 
 // Flow control and extensions.
@@ -185,9 +185,9 @@ mod step;
 mod config;
 pub mod display;
 mod history;
-mod inflow;
 mod message;
 mod outcome;
+mod receive_window;
 mod state;
 mod status;
 mod validity;
@@ -205,13 +205,13 @@ pub use history::{
     EnsembleId, Entry, EpochRecord, Gap, History, Lineage, MembershipSource, Payload, Run,
     Serializable, Snapshot, StateSummary, Storage, VoterConfig, VoterInfo, lineage, retained,
 };
-pub use inflow::{Early, Inflow};
 pub use keepright_types::mutant;
 pub use message::{
     Ack, AckEpoch, Commit, Contact, DiskReplaced, Fetch, FollowerInfo, Message, Msg, NewEpoch,
     NewLeader, Proposal, Rejection, RepairRequest, RepairResponse, SyncStep,
 };
 pub use outcome::{Decision, ElectionReason, Ignored, StepOutcome};
+pub use receive_window::{Early, ReceiveWindow};
 pub use state::{
     Backlog, Broadcast, Diverged, Follower, Leader, Progress, Repair, Report, Role, Search, Stage,
     State,

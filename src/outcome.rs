@@ -137,7 +137,7 @@ pub enum ElectionReason {
 
 impl ElectionReason {
     /// Returns whether a leader that steps down for this reason has
-    /// [failed](crate::extensions::backstop).
+    /// [failed](crate::extensions::leader_backoff).
     pub fn is_failure(&self) -> bool {
         matches!(self, Self::NotEstablished | Self::CannotCommit(_))
     }

@@ -10,8 +10,8 @@ use crate::history::lineage::HistoryId;
 use crate::history::{
     Difference, DiskId, DiskState, Divergence, DurableMark, Lineage, Payload, StateSummary, Storage,
 };
-use crate::inflow::Inflow;
 use crate::message::AckEpoch;
+use crate::receive_window::ReceiveWindow;
 use crate::status::{DiskHealth, Election};
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
@@ -55,7 +55,7 @@ pub struct State<P: Payload> {
     /// The peers to which the runtime is still sending a large amount of earlier data.
     pub congested: ServerSet,
     /// The transactions in flight from the leader to this server's disk.
-    pub inflow: Inflow<P>,
+    pub receive_window: ReceiveWindow<P>,
     /// The repair of a corrupt history, until its result is durable.
     pub repair: Option<Box<Repair<P>>>,
 }
@@ -277,7 +277,7 @@ impl<P: Payload> State<P> {
             disk_health: DiskHealth::Healthy,
             transferring: ServerSet::EMPTY,
             congested: ServerSet::EMPTY,
-            inflow: Inflow::default(),
+            receive_window: ReceiveWindow::default(),
             repair: None,
             storage,
         }

@@ -26,7 +26,7 @@ pub struct Status {
     /// Whether the sender could start an epoch.
     pub fitness: Fitness,
     /// The number of the sender's failures as a leader, while its
-    /// [penalty](crate::extensions::backstop) lasts. It is the maximum if the sender is about to
+    /// [penalty](crate::extensions::leader_backoff) lasts. It is the maximum if the sender is about to
     /// exit, and zero otherwise.
     pub penalty: u8,
     /// The sender's [unproductive leaders](Election::unproductive) that have restarted.
@@ -237,7 +237,7 @@ pub struct Election {
 }
 
 /// The latest process of a leader that a server has followed. A leader forgets its failures when it
-/// crashes, so its learners remember them for the [backstop](crate::extensions::backstop).
+/// crashes, so its learners remember them for the [leader backoff](crate::extensions::leader_backoff).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LeaderProcess {
     /// The leader's server id.

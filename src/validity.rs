@@ -37,7 +37,7 @@ impl<P: Payload> State<P> {
             "the storage has changed without a save"
         );
         assert!(
-            !self.pending.is_empty() || self.inflow.unsaved_bytes == 0,
+            !self.pending.is_empty() || self.receive_window.unsaved_bytes == 0,
             "data waits for the disk although no save is pending"
         );
 

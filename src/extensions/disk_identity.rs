@@ -20,9 +20,9 @@
 use crate::config::Elections;
 use crate::handler::{BroadcastHandler, Handler, Leads, LearnerHandler};
 use crate::history::{DiskId, DiskState, DiskTable, Payload, StateSummary, VoterConfig};
+use crate::initial_history::Plan;
 use crate::message::{DiskReplaced, Message};
 use crate::outcome::{Ignored, StepOutcome};
-use crate::plan::Plan;
 use crate::state::{Report, State};
 use crate::status::Status;
 use crate::step::Step;

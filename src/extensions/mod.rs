@@ -16,16 +16,16 @@
 //! | A server has missed a change of the membership. | [`consultation`] |
 //! | Only some servers can reach each other. | [`links`] |
 //! | Another server would be a better leader. | [`leader_transfer`] |
-//! | A leader fails for an unknown reason. | [`backstop`] |
+//! | A leader fails for an unknown reason. | [`leader_backoff`] |
 //! | Synchronization takes longer than initLimit. | [`state_transfer`] |
 //! | A read must see every committed transaction. | [`read_index`] |
 
-pub mod backstop;
 pub mod bootstrap;
 pub mod configuration_files;
 pub mod consultation;
 pub mod disk_identity;
 pub mod divergence;
+pub mod leader_backoff;
 pub mod leader_transfer;
 pub mod links;
 pub mod read_index;

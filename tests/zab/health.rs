@@ -1,4 +1,4 @@
-//! Tests of disk health, leader transfers, the backstop and long state transfers.
+//! Tests of disk health, leader transfers, the leader backoff and long state transfers.
 //! Spec: `spec/protocol/election.md`.
 
 use crate::cluster::{Cluster, Effects, config, s, set};

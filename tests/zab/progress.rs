@@ -207,7 +207,7 @@ fn learner_fetches_a_gap_before_the_next_heartbeat() {
         write(&mut cluster, 5);
         let took = cluster.until("the learner has caught up", Cluster::converged);
         assert!(took.as_millis() < 30, "{took:?}");
-        assert!(!cluster.state(s(learner)).inflow.has_gap());
+        assert!(!cluster.state(s(learner)).receive_window.has_gap());
     }
 }
 
@@ -475,10 +475,10 @@ fn early_transactions_of_a_former_leader_are_dropped() {
     cluster.cut(LEADER, s(2));
     cluster.cut_one_way(s(1), LEADER);
     write(&mut cluster, 1);
-    assert!(cluster.state(s(1)).inflow.has_gap());
+    assert!(cluster.state(s(1)).receive_window.has_gap());
     cluster.crash(LEADER, 0);
     cluster.until("a new leader serves", Cluster::all_serve);
-    assert!(!cluster.state(s(1)).inflow.has_gap());
+    assert!(!cluster.state(s(1)).receive_window.has_gap());
     assert_eq!(cluster.delivered(s(1)), [0; 0]);
 }
 

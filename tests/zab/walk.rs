@@ -138,7 +138,7 @@ impl Walk {
                 }
                 1..20 if unsaved > 0 => return Event::Flush(id, 1),
                 20..22 => return Event::Fire(id, Timer::Heartbeat),
-                23..28 if state.inflow.has_gap() => return Event::Fire(id, Timer::Fetch),
+                23..28 if state.receive_window.has_gap() => return Event::Fire(id, Timer::Fetch),
                 22..30 => {
                     if let Some(step) = self.election(id) {
                         return step;

@@ -75,7 +75,7 @@ fn quick(sh: &Shell, options: &Options) -> Result<()> {
 /// Runs the searches of `spec/verification/` that `--all` omits.
 fn large_searches(sh: &Shell, options: &Options) -> Result<()> {
     for line in [
-        "run convergence --membership-changes 1 --faulty-disks 1",
+        "run election_ends --membership-changes 1 --faulty-disks 1",
         "run repair --writes 2 --timeouts 2 --corruptions 0 --swaps 3",
         "run repair --writes 2 --timeouts 1 --corruptions 2 --imports 1",
         "run repair --writes 3 --timeouts 1 --corruptions 2 --long-diffs",

@@ -82,7 +82,7 @@ fn features(sh: &Shell, _: &Options) -> Result<()> {
 }
 
 fn is_of_server(line: &str) -> bool {
-    let names = ["service", "storage", "wire", "server"];
+    let names = ["service", "storage", "data", "server"];
     names
         .iter()
         .any(|name| line.starts_with(&format!("keepright-{name} ")))

@@ -1,7 +1,7 @@
 //! ZooKeeper's connect string: `HOST[:PORT],HOST[:PORT]...[/CHROOT]`.
 
-use keepright_wire::members::Endpoint;
-use keepright_wire::znode;
+use keepright_data::members::Endpoint;
+use keepright_data::znode;
 use std::fmt;
 use std::str::FromStr;
 

@@ -1,8 +1,8 @@
 //! A blocking connection that sends only what its caller asks it to send.
 
 use crate::wire::{Credentials, check_reply, read_frame};
+use keepright_data::jute::{Reply, Request, decode_reply, encode_connect, encode_request};
 use keepright_types::Zxid;
-use keepright_wire::jute::{Reply, Request, decode_reply, encode_connect, encode_request};
 use std::io::{self, BufReader, Write};
 use std::net::TcpStream;
 

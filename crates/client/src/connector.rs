@@ -2,10 +2,10 @@
 
 use crate::sasl;
 use crate::wire::Credentials;
+use keepright_data::members::Endpoint;
 use keepright_security::kerberos::{Initiator, Login};
 use keepright_security::tls::{Store, TlsError, store};
 use keepright_types::Zxid;
-use keepright_wire::members::Endpoint;
 use rustls::ClientConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::ServerName;

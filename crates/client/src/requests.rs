@@ -1,8 +1,8 @@
 //! Constructors for common requests.
 
-use keepright_wire::jute::{CreateMode, Request};
-use keepright_wire::znode;
-use keepright_wire::znode::Data;
+use keepright_data::jute::{CreateMode, Request};
+use keepright_data::znode;
+use keepright_data::znode::Data;
 
 /// Returns a request to create a persistent znode that every client may access.
 pub fn create(path: impl Into<String>, data: impl Into<Data>) -> Request {

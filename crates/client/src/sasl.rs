@@ -2,9 +2,9 @@
 
 use crate::connector::Stream;
 use crate::wire::{read_short_frame, send};
+use keepright_data::jute::{Request, Response, decode_reply, encode_request};
+use keepright_data::znode::Data;
 use keepright_security::kerberos::{Initiator, Login};
-use keepright_wire::jute::{Request, Response, decode_reply, encode_request};
-use keepright_wire::znode::Data;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;

@@ -8,13 +8,13 @@
 use crate::connector::{Connector, Stream};
 use crate::wire::{CONNECT_TIMEOUT, Credentials, send, take_frame, with_timeout};
 use bytes::BytesMut;
-use keepright_types::Zxid;
-use keepright_wire::jute::{
+use keepright_data::jute::{
     EventType, Request, Response, SetWatches, WatchEvent, decode_event, decode_reply,
     decode_reply_header, encode_request,
 };
-use keepright_wire::members::Endpoint;
-use keepright_wire::znode::{ErrorCode, SessionId};
+use keepright_data::members::Endpoint;
+use keepright_data::znode::{ErrorCode, SessionId};
+use keepright_types::Zxid;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};

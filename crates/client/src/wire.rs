@@ -5,11 +5,11 @@
 
 use crate::connector::Stream;
 use bytes::{Buf, Bytes, BytesMut};
-use keepright_types::Zxid;
-use keepright_wire::jute::{
+use keepright_data::jute::{
     ConnectRequest, decode_connect_response, decode_reply_header, encode_connect,
 };
-use keepright_wire::znode::{ErrorCode, SessionId};
+use keepright_data::znode::{ErrorCode, SessionId};
+use keepright_types::Zxid;
 use std::io::{self, ErrorKind, Read};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};

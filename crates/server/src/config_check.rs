@@ -8,10 +8,10 @@ use crate::config::{Config, HttpAddress};
 use crate::peer::identity::Identity;
 use crate::runtime::machine::memory_limit;
 use crate::runtime::setup;
+use keepright_data::members::Endpoint;
 use keepright_security::tls::ReloadingAcceptor;
 use keepright_service::capacity::{ALARM_PERCENT, Resources};
 use keepright_storage::{Layout, ZooKeeperCodec, inspect};
-use keepright_wire::members::Endpoint;
 
 /// Returns a message for each directory, key or certificate that would prevent a start.
 pub fn errors(config: &Config) -> Vec<String> {

@@ -599,7 +599,7 @@ fn knows_of_data<P: Payload>(state: &State<P>, peers: &Peers) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keepright_service::ZooKeeper;
+    use keepright_service::TreePayload;
     use keepright_zab::{Bootstrap, Contact, EnsembleId, Facts, Msg, Out, PeerRole, Storage};
     use stateright::actor::Actor;
     use std::borrow::Cow;
@@ -608,8 +608,8 @@ mod tests {
 
     /// Server 1 of three voters.
     struct Server {
-        zab: Zab<ZooKeeper>,
-        state: Cow<'static, State<ZooKeeper>>,
+        zab: Zab<TreePayload>,
+        state: Cow<'static, State<TreePayload>>,
     }
 
     impl Server {
@@ -632,7 +632,7 @@ mod tests {
             Self { zab, state }
         }
 
-        fn report(&mut self, msg: Msg<ZooKeeper>) {
+        fn report(&mut self, msg: Msg<TreePayload>) {
             let id = ME.into();
             let _ = self
                 .zab

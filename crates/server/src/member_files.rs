@@ -11,12 +11,12 @@
 //! `spec/deviations.toml`.
 
 use crate::config::{Config, ConfigFile, replace_file};
-use keepright_service::replica::State;
-use keepright_service::{ZooKeeper, reconfig};
-use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::{
+use keepright_data::members::{
     Address, ClientPorts, Endpoint, Members, Move, Moves, PeerAddress, PortKind,
 };
+use keepright_service::replica::State;
+use keepright_service::{TreePayload, reconfig};
+use keepright_types::{ServerId, Zxid};
 use keepright_zab::History;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -137,7 +137,7 @@ impl MemberFiles {
     pub(crate) fn open(
         config: &mut Config,
         mut file: ConfigFile,
-        history: &History<ZooKeeper>,
+        history: &History<TreePayload>,
     ) -> Option<Self> {
         let listed = config
             .members

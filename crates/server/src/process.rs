@@ -29,7 +29,7 @@ use crate::runtime::setup::{self, random};
 use crate::runtime::{Event, EventLoop, Exit};
 use crate::systemd;
 use crate::traces::{Traces, WriteTracer};
-use keepright_service::{Input, Replica, ZooKeeper};
+use keepright_service::{Input, Replica, TreePayload};
 use keepright_types::Zxid;
 use keepright_zab::Zab;
 use std::panic::resume_unwind;
@@ -325,7 +325,11 @@ async fn run_loop(
     }
 }
 
-fn log_start(config: &Config, storage: &keepright_zab::Storage<ZooKeeper>, listeners: &[Listener]) {
+fn log_start(
+    config: &Config,
+    storage: &keepright_zab::Storage<TreePayload>,
+    listeners: &[Listener],
+) {
     let ports: Vec<String> = listeners.iter().map(Listener::to_string).collect();
     tracing::info!(
         id = config.my_id.0,

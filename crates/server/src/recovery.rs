@@ -8,14 +8,14 @@ use crate::error::RunError;
 use crate::member_files::MemberFiles;
 use crate::runtime::bootstrap;
 use crate::runtime::driver::{TimedLogEvent, report_to};
-use keepright_service::{ZooKeeper, reconfig};
+use keepright_data::members::{Moves, PeerAddress};
+use keepright_data::znode::Tree;
+use keepright_service::{TreePayload, reconfig};
 use keepright_storage::{
     ExaminedDir, Layout, LoadStats, LogWriter, OnCorruption, StorageError, ZooKeeperCodec,
 };
 use keepright_types::storage::DiskSpace;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::{Moves, PeerAddress};
-use keepright_wire::znode::Tree;
 use keepright_zab::{DiskState, History, Snapshot, Storage};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -32,7 +32,7 @@ type LogEvents = UnboundedSender<TimedLogEvent>;
 
 /// The durable state of a server, and the means to continue writing it.
 pub(crate) struct Recovered {
-    pub(crate) storage: Storage<ZooKeeper>,
+    pub(crate) storage: Storage<TreePayload>,
     /// The tree after the last transaction, if recovery has computed it.
     pub(crate) end: Option<Snapshot<Tree>>,
     pub(crate) files: Option<MemberFiles>,
@@ -40,19 +40,19 @@ pub(crate) struct Recovered {
     /// The space for the files, unless it is ignored.
     pub(crate) space: Option<DiskSpace>,
     /// Starts the log writer.
-    pub(crate) spawn_log: Box<dyn FnOnce(LogEvents) -> io::Result<LogWriter<ZooKeeper>>>,
+    pub(crate) spawn_log: Box<dyn FnOnce(LogEvents) -> io::Result<LogWriter<TreePayload>>>,
 }
 
 /// The data of a server that has not yet changed anything. It determines the ports to bind.
 pub(crate) struct Examined {
-    pub(crate) history: History<ZooKeeper>,
+    pub(crate) history: History<TreePayload>,
     files: Option<MemberFiles>,
     source: Source,
 }
 
 enum Source {
     /// A data directory, and the time that it took to read.
-    Directory(Box<ExaminedDir<ZooKeeper, ZooKeeperCodec>>, Duration),
+    Directory(Box<ExaminedDir<TreePayload, ZooKeeperCodec>>, Duration),
     Memory(Memory),
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
 ///
 /// # Errors
 /// Fails if the start could lose data or split an ensemble.
-pub fn check_data(config: &Config, storage: &Storage<ZooKeeper>) -> Result<ServerId, RunError> {
+pub fn check_data(config: &Config, storage: &Storage<TreePayload>) -> Result<ServerId, RunError> {
     let history = &storage.history;
     let has_data = history.snapshot().state.znode_count() > Tree::default().znode_count();
     // A log can be corrupt or lost, and the repair then fetches its transactions.
@@ -179,7 +179,7 @@ impl Examined {
 /// The replacement for the disk of a test server. Clones share the content, so it survives a
 /// restart of the server.
 #[derive(Clone)]
-pub struct Memory(Arc<Mutex<Storage<ZooKeeper>>>);
+pub struct Memory(Arc<Mutex<Storage<TreePayload>>>);
 
 impl Default for Memory {
     fn default() -> Self {

@@ -3,7 +3,7 @@
 //! Spec: `spec/server/versions.md`.
 
 use crate::config::Config;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::version::{Build, EnsembleVersion};
 use keepright_zab::History;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ pub enum VersionError {
 }
 
 /// Checks that this program supports the version of `history`.
-pub(crate) fn check(config: &Config, history: &History<ZooKeeper>) -> Result<(), VersionError> {
+pub(crate) fn check(config: &Config, history: &History<TreePayload>) -> Result<(), VersionError> {
     let version = keepright_service::version::of_history(history);
     let dir = config.data_dir.clone();
     let build = Build::CURRENT;

@@ -12,9 +12,9 @@
 
 use crate::leader::state::Queued;
 use crate::{Config, Env, PeerMsg, Service, ServingRole, reconfig};
+use keepright_data::members::{Address, Members, Move, Moves};
+use keepright_data::znode::{CONFIG, TxnBody};
 use keepright_types::ServerId;
-use keepright_wire::members::{Address, Members, Move, Moves};
-use keepright_wire::znode::{CONFIG, TxnBody};
 
 impl Service {
     /// Returns the address changes that the member list does not contain yet.

@@ -13,11 +13,11 @@
 //!
 //! Spec: `spec/service/admission.md`.
 
+use keepright_data::znode::{ErrorCode, TxnBody};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::storage::DiskSpace;
-use keepright_wire::znode::{ErrorCode, TxnBody};
 use keepright_zab::VoterConfig;
 use serde::{Deserialize, Serialize};
 
@@ -118,7 +118,7 @@ impl Resources {
         (memory_bytes.saturating_sub(FIXED_BYTES) / 3).max(memory_bytes / 4)
     }
 
-    /// Returns the largest [logical size](keepright_wire::znode::Tree::logical_size) that the
+    /// Returns the largest [logical size](keepright_data::znode::Tree::logical_size) that the
     /// memory admits.
     pub fn data_bytes_in_memory(&self) -> Option<u64> {
         self.data_bytes
@@ -199,7 +199,7 @@ impl Resources {
 /// The data that a server or a quorum can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Capacity {
-    /// The [logical size](keepright_wire::znode::Tree::logical_size) to which the tree may grow.
+    /// The [logical size](keepright_data::znode::Tree::logical_size) to which the tree may grow.
     pub data_bytes: u64,
     /// The number of sessions. They have their own limit, because deleting data needs a session.
     pub sessions: u64,

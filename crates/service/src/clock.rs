@@ -19,9 +19,9 @@ pub mod checkpoint;
 
 use crate::sessions::secret;
 use checkpoint::{Ages, Checkpoint, Written};
+use keepright_data::znode::{Lifetime, Node, Tree, TxnBody};
 use keepright_types::Zxid;
 use keepright_types::persistent::OrdMap;
-use keepright_wire::znode::{Lifetime, Node, Tree, TxnBody};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;

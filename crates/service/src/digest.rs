@@ -22,9 +22,9 @@ use crate::sessions::tracker;
 use crate::state::Digests;
 pub use crate::state::Mismatch;
 use crate::{Env, PeerMsg, Service};
+use keepright_data::znode::Txn;
 use keepright_types::persistent::Vector;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::Txn;
 
 /// A digest is logged for every zxid that is a multiple of this. ZooKeeper uses the same interval,
 /// so operators can compare the logs of all servers.

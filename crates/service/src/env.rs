@@ -4,9 +4,9 @@ use crate::config::Config;
 use crate::forwarding::Forward;
 use crate::jobs::{Budget, Paused};
 use crate::message::{ClientOutput, PeerMsg, Warning};
+use keepright_data::jute::Reply;
+use keepright_data::znode::SessionId;
 use keepright_types::ServerId;
-use keepright_wire::jute::Reply;
-use keepright_wire::znode::SessionId;
 use stateright::actor::Id;
 use std::fmt::Display;
 

@@ -17,12 +17,12 @@
 //!
 //! Spec: `spec/service/jobs.md`.
 
-use keepright_wire::znode::quota::UsageCount;
-use keepright_wire::znode::{Tree, Txn};
+use keepright_data::znode::quota::UsageCount;
+use keepright_data::znode::{Tree, Txn};
 
 /// The estimated costs of items. One unit is about a microsecond.
 pub mod cost {
-    use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody};
+    use keepright_data::znode::{SessionId, Tree, Txn, TxnBody};
 
     /// Looking up or changing one entry of a table.
     pub const ENTRY: usize = 1;
@@ -30,7 +30,7 @@ pub mod cost {
     pub const SESSION: usize = 4;
     /// Preparing or applying a small transaction.
     pub const TRANSACTION: usize = 4;
-    /// One [step](keepright_wire::znode::quota::UsageCount::advance) of counting a subtree.
+    /// One [step](keepright_data::znode::quota::UsageCount::advance) of counting a subtree.
     pub const COUNT: usize = 2;
     /// The number of bytes that can be copied and hashed for one unit.
     const BYTES_PER_UNIT: usize = 1024;

@@ -63,7 +63,7 @@ pub use crate::requests::long_read::LongRead;
 pub use config::Config;
 pub use env::{Effect, Env};
 pub use message::{ClientInput, ClientOutput, Msg, Output, PeerMsg, Warning};
-pub use payload::ZooKeeper;
+pub use payload::TreePayload;
 pub use replica::Replica;
 pub use state::Service;
 pub use stats::Stats;
@@ -77,9 +77,9 @@ use crate::message::Touch;
 use crate::reconfig::EnsembleStatus;
 use crate::requests::classify::{Submission, Write};
 use crate::state::{LastTransactions, LocalSessions, ServingRole};
+use keepright_data::znode::{SessionId, Tree, Txn};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn};
 use keepright_zab::{History, Snapshot, mutant};
 use stateright::actor::Id;
 use std::sync::Arc;
@@ -100,7 +100,7 @@ impl Service {
     }
 
     /// Creates a service from the snapshot of a recovered history.
-    pub fn recover(history: &History<ZooKeeper>) -> Self {
+    pub fn recover(history: &History<TreePayload>) -> Self {
         let Snapshot { zxid, state } = history.snapshot();
         let mut service = Self::new(state.clone(), *zxid);
         service.digests.recovered = history.last_zxid();

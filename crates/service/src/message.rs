@@ -7,13 +7,13 @@
 use crate::Input;
 use crate::capacity::Capacity;
 use crate::forwarding::{Forward, StreamId};
-use crate::payload::ZooKeeper;
+use crate::payload::TreePayload;
 use crate::requests::long_read::LongRead;
 use crate::watches::events::Events;
+use keepright_data::jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
+use keepright_data::members::Address;
+use keepright_data::znode::{AuthId, ErrorCode, SessionId};
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
-use keepright_wire::members::Address;
-use keepright_wire::znode::{AuthId, ErrorCode, SessionId};
 use keepright_zab::StepOutcome;
 use serde::{Deserialize, Serialize};
 use std::fmt::{self, Display, Formatter};
@@ -70,7 +70,7 @@ impl Display for Warning {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PeerMsg {
     /// A message of the replication protocol.
-    Zab(keepright_zab::Message<ZooKeeper>),
+    Zab(keepright_zab::Message<TreePayload>),
     /// To the leader: writes from the sender's clients.
     Forward(Forward),
     /// From the leader: a cumulative acknowledgement of forwarded writes.
@@ -293,7 +293,7 @@ impl Display for RoundStep {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keepright_wire::znode::TxnBody;
+    use keepright_data::znode::TxnBody;
 
     /// Decodes an empty multi that is nested in a million other multis.
     fn read_nested<T: Serialize + for<'de> Deserialize<'de>>(empty: &T) -> postcard::Result<T> {

@@ -1,8 +1,8 @@
 //! The transactions and snapshots that Zab replicates for the service.
 
+use keepright_data::members::Members;
+use keepright_data::znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
 use keepright_types::quorum::Membership;
-use keepright_wire::members::Members;
-use keepright_wire::znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Change, Payload};
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ pub(crate) fn internal_txn(time: i64, body: TxnBody) -> Txn {
 
 /// The payload that Zab replicates in a server: ZooKeeper's transactions and data tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct ZooKeeper;
+pub struct TreePayload;
 
-impl Payload for ZooKeeper {
+impl Payload for TreePayload {
     /// Transactions are shared. Each save holds a clone of the history, so the next append copies
     /// part of it.
     type Txn = Arc<Txn>;
@@ -49,7 +49,7 @@ impl Payload for ZooKeeper {
     }
 
     fn noop() -> Option<Arc<Txn>> {
-        Some(Arc::new(internal_txn(0, TxnBody::Error(None))))
+        Some(Arc::new(internal_txn(0, TxnBody::Noop)))
     }
 
     fn membership(tree: &Tree) -> Option<Membership> {

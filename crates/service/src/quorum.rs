@@ -48,7 +48,7 @@ pub struct QuorumStatus {
     pub disk_health: DiskHealth,
     /// The capacities of this server and of the ensemble.
     pub capacities: Capacities,
-    /// The [logical size](keepright_wire::znode::Tree::logical_size) of the tree in bytes.
+    /// The [logical size](keepright_data::znode::Tree::logical_size) of the tree in bytes.
     pub logical_size: u64,
     /// The estimated memory of the watches in bytes.
     pub watch_bytes: u64,

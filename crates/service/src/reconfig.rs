@@ -6,15 +6,15 @@
 //! Spec: `spec/extensions/reconfiguration.md`. Deviations from ZooKeeper: D45 and D64 in
 //! `spec/deviations.toml`.
 
-use crate::payload::{ZooKeeper, listed, parse};
+use crate::payload::{TreePayload, listed, parse};
 pub use crate::payload::{agreed, change, published};
 use crate::requests::prepare::{self, Requester};
 use crate::{Config, Env};
+use keepright_data::jute::Reconfiguration;
+use keepright_data::members::{Members, MembersError, Moves, PeerAddress};
+use keepright_data::znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::Reconfiguration;
-use keepright_wire::members::{Members, MembersError, Moves, PeerAddress};
-use keepright_wire::znode::{CONFIG, ErrorCode, Perms, Tree, TxnBody};
 use keepright_zab::{Change, History, Readiness};
 use std::collections::BTreeMap;
 
@@ -191,7 +191,7 @@ pub(crate) fn proposal(next: Members, zxid: Zxid) -> TxnBody {
 /// and `moves`.
 pub fn servers(
     configured: Option<&Members>,
-    history: &History<ZooKeeper>,
+    history: &History<TreePayload>,
     moves: &Moves,
 ) -> BTreeMap<ServerId, PeerAddress> {
     let mut now = agreed(&history.snapshot().state).or_else(|| configured.cloned());
@@ -212,7 +212,7 @@ pub fn servers(
 
 /// Returns the list that a leader has last written to `/zookeeper/config` before the first
 /// reconfiguration. It supplies the addresses that a configuration file lacks.
-pub fn last_published(history: &History<ZooKeeper>) -> Option<Members> {
+pub fn last_published(history: &History<TreePayload>) -> Option<Members> {
     let snapshot = history.snapshot();
     let written = history
         .after(snapshot.zxid)

@@ -8,12 +8,12 @@
 use crate::capacity::{Resources, copied_by};
 use crate::jobs::{Job, cost};
 use crate::leader::LeaderState;
-use crate::payload::{TXN_OVERHEAD_BYTES, ZooKeeper};
+use crate::payload::{TXN_OVERHEAD_BYTES, TreePayload};
 use crate::reconfig::EnsembleStatus;
 use crate::{Config, Env, Service, ServingRole};
+use keepright_data::znode::{Tree, Txn, TxnBody};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{Tree, Txn, TxnBody};
 use keepright_zab::{Entry, History, Snapshot};
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub trait Replication {
     /// Returns the epoch of that leader.
     fn epoch(&self) -> Epoch;
     /// Returns this server's history, which extends at least to [`Self::committed`].
-    fn history(&self) -> &History<ZooKeeper>;
+    fn history(&self) -> &History<TreePayload>;
     /// Returns the zxid for the next proposal, or `None` if this server cannot propose now.
     fn next_zxid(&self) -> Option<Zxid>;
     /// Returns the last zxid that is durable on this server.
@@ -267,12 +267,12 @@ fn update_period(service: &mut Service, env: &mut Env, replication: &impl Replic
 /// Returns whether Zab may have proposed this transaction by itself. Zab proposes the activation of
 /// a new membership, and no-ops that confirm its leadership.
 fn is_proposed_by_zab(body: &TxnBody) -> bool {
-    matches!(body, TxnBody::Activate | TxnBody::Error(None))
+    matches!(body, TxnBody::Activate | TxnBody::Noop)
 }
 
 /// Passes transactions that Zab proposed by itself (activations and no-ops) to the leader's
 /// service.
-fn record_proposal(service: &mut Service, history: &History<ZooKeeper>) {
+fn record_proposal(service: &mut Service, history: &History<TreePayload>) {
     // Usually there are none.
     if let Some(proposed) = service.proposed()
         && proposed != history.last_zxid()
@@ -326,7 +326,7 @@ fn propose(service: &mut Service, env: &mut Env, replication: &mut impl Replicat
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keepright_wire::znode::{SessionId, TxnBody};
+    use keepright_data::znode::{SessionId, TxnBody};
     use std::time::Duration;
 
     fn txn(bytes: usize) -> Txn {

@@ -15,12 +15,12 @@ use crate::sessions::shares::Shares;
 use crate::sessions::tracker::Expiry;
 use crate::watches::backlog::Backlog;
 use crate::watches::table::Watches;
+use keepright_data::members::Moves;
+use keepright_data::znode::{SessionId, Tree};
 use keepright_types::persistent::{OrdMap, Vector};
 use keepright_types::small::VecMap;
 use keepright_types::version::{Build, EnsembleVersion};
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::Moves;
-use keepright_wire::znode::{SessionId, Tree};
 use stateright::actor::Id;
 
 /// The state of the service on one server.

@@ -4,8 +4,8 @@ use crate::Service;
 use crate::leader::LeaderState;
 use crate::requests::connection::SessionStage;
 use crate::watches::Watches;
+use keepright_data::znode::SessionId;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::SessionId;
 use stateright::actor::Id;
 use std::net::IpAddr;
 

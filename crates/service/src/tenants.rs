@@ -12,8 +12,8 @@
 //!
 //! Spec: `spec/service/tenants.md`. Deviations from ZooKeeper: D290 in `spec/deviations.toml`.
 
+use keepright_data::znode::{Acl, AuthId, Identities, Perms, Tree, acl, path};
 use keepright_types::Zxid;
-use keepright_wire::znode::{Acl, AuthId, Identities, Perms, Tree, acl, path};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;

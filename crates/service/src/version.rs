@@ -5,12 +5,12 @@
 //!
 //! Spec: `spec/server/versions.md`.
 
-use crate::payload::{ZooKeeper, internal_txn};
+use crate::payload::{TreePayload, internal_txn};
 use crate::sessions::secret::{self, Secret};
 use crate::{Service, ServingRole};
+use keepright_data::znode::{Tree, TxnBody};
 use keepright_types::ServerId;
 use keepright_types::version::{Build, EnsembleVersion};
-use keepright_wire::znode::{Tree, TxnBody};
 use keepright_zab::History;
 
 /// Returns the ensemble version that is stored in `tree`.
@@ -20,7 +20,7 @@ pub fn of_tree(tree: &Tree) -> EnsembleVersion {
 
 /// Returns the ensemble version at the end of `history`, which may not be committed. This reads all
 /// transactions after the snapshot.
-pub fn of_history(history: &History<ZooKeeper>) -> EnsembleVersion {
+pub fn of_history(history: &History<TreePayload>) -> EnsembleVersion {
     let snapshot = history.snapshot();
     let mut tree = snapshot.state.clone();
     for entry in history.after(snapshot.zxid) {

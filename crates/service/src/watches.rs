@@ -28,8 +28,8 @@ pub const NO_ZXID: Zxid = Zxid(u64::MAX);
 mod tests {
     use super::*;
     use crate::jobs::{Budget, Paused};
-    use keepright_wire::jute::{EventType, WatchEvent};
-    use keepright_wire::znode::{TreeEvent, TreeEventKind, acl};
+    use keepright_data::jute::{EventType, WatchEvent};
+    use keepright_data::znode::{TreeEvent, TreeEventKind, acl};
     use stateright::actor::Id;
 
     fn client(n: usize) -> Id {

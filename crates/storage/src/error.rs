@@ -1,8 +1,8 @@
 //! The errors of the storage layer. Each message names the cause, the path and the next step.
 
 use crate::log::format::Mismatch;
+use keepright_data::znode;
 use keepright_platform::errors::OsError;
-use keepright_wire::znode;
 use keepright_zab::Gap;
 use std::fmt::{self, Display, Formatter};
 use std::io;

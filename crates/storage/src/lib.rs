@@ -20,6 +20,7 @@
 //!
 //! Spec: `spec/server/storage.md`.
 
+pub mod archive;
 pub mod backup;
 mod directory;
 mod disk;
@@ -28,7 +29,6 @@ pub mod inspect;
 pub mod log;
 mod metadata;
 pub mod metrics;
-pub mod past;
 mod recovery;
 mod retention;
 mod scrub;

@@ -1,17 +1,17 @@
 //! The [`Codec`] for ZooKeeper's transaction and snapshot formats, based on
-//! [`keepright_wire::jute`].
+//! [`keepright_data::jute`].
 //!
 //! Spec: `spec/server/storage.md`.
 
 use crate::log::format::{Apply, Codec, Mismatch};
 use crate::recovery::replay::Replay;
 use crate::snapshots::parallel::parallel_map;
-use keepright_service::ZooKeeper;
+use keepright_data::jute;
+use keepright_data::znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
+use keepright_service::TreePayload;
 use keepright_service::sessions::secret::Secret;
 use keepright_types::Zxid;
 use keepright_types::version::EnsembleVersion;
-use keepright_wire::jute;
-use keepright_wire::znode::{CONFIG, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Entry, History, Snapshot};
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl Default for ZooKeeperCodec {
     }
 }
 
-impl Codec<ZooKeeper> for ZooKeeperCodec {
+impl Codec<TreePayload> for ZooKeeperCodec {
     fn encode_entry(&self, entry: &Entry<Arc<Txn>>, bytes: &mut Vec<u8>) {
         jute::append_txn(entry.zxid, &entry.txn, bytes);
     }
@@ -41,7 +41,7 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
     }
 
     fn changes_nothing(&self, txn: &Arc<Txn>) -> bool {
-        matches!(txn.body, TxnBody::Error(Some(_)))
+        matches!(txn.body, TxnBody::Error(_))
     }
 
     fn write_snapshot(&self, snapshot: &Snapshot<Tree>, writer: &mut dyn Write) -> io::Result<()> {
@@ -56,15 +56,15 @@ impl Codec<ZooKeeper> for ZooKeeperCodec {
         jute::snapshot::verify_snapshot(reader, zxid).map_err(io::Error::other)
     }
 
-    fn applier(&self) -> Option<Apply<ZooKeeper>> {
+    fn applier(&self) -> Option<Apply<TreePayload>> {
         Some(apply)
     }
 
-    fn implies_metadata(&self, history: &History<ZooKeeper>) -> bool {
+    fn implies_metadata(&self, history: &History<TreePayload>) -> bool {
         keepright_service::version::of_history(history) > EnsembleVersion::ZOOKEEPER
     }
 
-    fn without_membership(&self, history: &History<ZooKeeper>) -> Option<History<ZooKeeper>> {
+    fn without_membership(&self, history: &History<TreePayload>) -> Option<History<TreePayload>> {
         if !history.is_reconfigured() {
             return None;
         }
@@ -125,8 +125,11 @@ fn apply(tree: &mut Tree, entry: &Entry<Arc<Txn>>) -> Option<(u64, u64)> {
 
 /// Replays a history up to `to`. Returns the resulting state and, if the last logged digest
 /// is wrong without an explanation, the first transaction from which all digests are wrong.
-pub(crate) fn replay(history: &History<ZooKeeper>, to: Zxid) -> (Snapshot<Tree>, Option<Mismatch>) {
-    let mut replay = Replay::<ZooKeeper>::new(history.snapshot().clone());
+pub(crate) fn replay(
+    history: &History<TreePayload>,
+    to: Zxid,
+) -> (Snapshot<Tree>, Option<Mismatch>) {
+    let mut replay = Replay::<TreePayload>::new(history.snapshot().clone());
     for entry in history
         .after(replay.end.zxid)
         .take_while(|entry| entry.zxid <= to)

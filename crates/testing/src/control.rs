@@ -14,7 +14,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
-use keepright_wire::znode::SessionId;
+use keepright_data::znode::SessionId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -2,8 +2,8 @@
 
 use crate::Error;
 use crate::ports::HOST;
+use keepright_data::members::{Draft, PeerAddress};
 use keepright_types::ServerId;
-use keepright_wire::members::{Draft, PeerAddress};
 use std::net::IpAddr;
 use std::path::PathBuf;
 

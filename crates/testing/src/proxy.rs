@@ -4,9 +4,9 @@
 //! connection from the handshake. Anything else, such as a four-letter command, passes unchanged.
 
 use keepright_client::wire::Credentials;
-use keepright_wire::jute;
-use keepright_wire::jute::{MultiResult, Request, Response};
-use keepright_wire::znode::SessionId;
+use keepright_data::jute;
+use keepright_data::jute::{MultiResult, Request, Response};
+use keepright_data::znode::SessionId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};

@@ -73,7 +73,7 @@ impl<P: Payload> Rename for State<P> {
             // These fields have ids only with features that no symmetric model enables.
             search: _,
             election: _,
-            inflow: _,
+            receive_window: _,
             repair: _,
         } = self;
         match role {

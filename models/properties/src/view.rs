@@ -54,7 +54,7 @@ impl<P: Payload> WithHistory for State<P> {
             transferring: self.transferring.clone(),
             congested: self.congested.clone(),
             repair: None,
-            inflow: Default::default(), // No invariant reads it.
+            receive_window: Default::default(), // No invariant reads it.
             role: match &self.role {
                 Role::Looking => Role::Looking,
                 Role::Following(follower) => Role::Following(follower.clone()),

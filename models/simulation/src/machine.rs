@@ -9,7 +9,7 @@ use crate::user::FromClient;
 use keepright_engine::explore::display::svg::{LaneRole, LaneState};
 use keepright_service::clock::Time;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{Replica, ZooKeeper};
+use keepright_service::{Replica, TreePayload};
 use keepright_storage::metrics::DiskMonitor;
 use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
@@ -23,7 +23,7 @@ const MILLION: u32 = 1_000_000;
 /// The wall-clock time at which every run starts: a day in 2026.
 pub const BEGINNING_MS: i64 = 1_780_000_000_000;
 
-pub type Disk = Storage<ZooKeeper>;
+pub type Disk = Storage<TreePayload>;
 
 /// Each field that ends with `until` is the time at which a fault ends.
 pub struct Machine {
@@ -201,7 +201,7 @@ impl Machine {
     }
 
     /// Returns the state of the protocol, if a keepright server runs.
-    pub fn zab(&self) -> Option<&keepright_zab::State<ZooKeeper>> {
+    pub fn zab(&self) -> Option<&keepright_zab::State<TreePayload>> {
         Some(self.process.as_ref()?.state().zab())
     }
 

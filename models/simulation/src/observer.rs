@@ -2,11 +2,11 @@
 
 use crate::Bug;
 use crate::promises::{Promise, Violation};
+use keepright_data::znode::SessionId;
 use keepright_properties::refinement::{self, Monitor};
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Input, Output, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, Output, PeerMsg, Replica, TreePayload};
 use keepright_types::Zxid;
-use keepright_wire::znode::SessionId;
 use keepright_zab::{Difference, Message, StepOutcome};
 use stateright::actor::{Command, Out};
 use std::hash::{BuildHasher, Hash};
@@ -15,7 +15,7 @@ use std::mem::discriminant;
 pub struct Observer {
     pub bug: Bug,
     pub is_recorded: bool,
-    pub refinement: Option<Monitor<ZooKeeper>>,
+    pub refinement: Option<Monitor<TreePayload>>,
     /// The last two readings of the wall clock, latest first.
     pub stamps_ms: [i64; 2],
 }

@@ -3,7 +3,7 @@
 //! The check computes what a server needs from ZooKeeper's file format. It uses neither the logical
 //! size nor the capacities that the servers report.
 
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_service::capacity::MemoryPressure;
 use keepright_service::replica::State;
 use keepright_types::quorum::Membership;
@@ -107,7 +107,7 @@ impl Hardware {
         let history = &state.zab().storage().history;
         let log = history.after(history.snapshot().zxid);
         let applied = log.take_while(|it| it.zxid <= tree.last_zxid());
-        let log: u64 = applied.map(|it| ZooKeeper::weight(&it.txn) as u64).sum();
+        let log: u64 = applied.map(|it| TreePayload::weight(&it.txn) as u64).sum();
         let Some(rest) = self.disk.data_dir_bytes.checked_sub(2 * snapshot) else {
             return false;
         };

@@ -6,11 +6,11 @@
 use crate::server::directory::Directory;
 use crate::sites::Sites;
 use crate::{Bug, Settings};
+use keepright_data::members::Members;
 use keepright_service::Replica;
 use keepright_service::sessions::secret::SECRET_BYTES;
 use keepright_types::ServerId;
 use keepright_types::rng::Rng;
-use keepright_wire::members::Members;
 use std::time::Duration;
 
 const MAX_MACHINES: usize = 6;

@@ -2,12 +2,12 @@
 
 use crate::promises::client::{Client, Library, Workload};
 use crate::setup::Setup;
+use keepright_data::jute::{self, Request, Response};
+use keepright_data::znode::AuthId;
 use keepright_server_models::reference::privileged_id;
 use keepright_service::ClientInput;
 use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
-use keepright_wire::jute::{self, Request, Response};
-use keepright_wire::znode::AuthId;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 

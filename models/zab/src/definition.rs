@@ -3,9 +3,9 @@
 use crate::bounded::bounds::{Bounds, BoundsError};
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::Environment;
-use crate::convergence::ElectionModel;
+use crate::election_ends::ElectionModel;
 use crate::lifecycle::LifecycleModel;
-use crate::liveness::convergence;
+use crate::liveness::recovery_time;
 use crate::repair::RepairModel;
 use crate::{bugs, mutants};
 use keepright_engine::explore::Error;
@@ -53,7 +53,7 @@ impl Definition for BoundedModel {
             subject: Some(self.0.subject),
             about: self.0.about,
             invariants: with_witnesses(&self.0.invariants()),
-            other_properties: convergence::IDS.to_vec(),
+            other_properties: recovery_time::IDS.to_vec(),
             ..Description::default()
         }
     }
@@ -95,7 +95,7 @@ impl Definition for BoundedModel {
     ) -> Box<dyn Exploration> {
         let mutant = case.map_or(Mutant::Unmodified, |case| case.mutant);
         let mut model =
-            convergence::environment(self.0.setting, bounds, mutant, ids, case.is_none());
+            recovery_time::environment(self.0.setting, bounds, mutant, ids, case.is_none());
         model.mutant = case.map(|case| case.name);
         model.into()
     }

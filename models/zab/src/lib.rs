@@ -6,8 +6,8 @@
 
 pub mod bounded;
 pub mod bugs;
-mod convergence;
 mod definition;
+mod election_ends;
 mod lifecycle;
 pub mod liveness;
 pub mod mutants;

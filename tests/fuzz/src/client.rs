@@ -2,11 +2,11 @@
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target};
 use bytes::BufMut;
+use keepright_data::jute;
+use keepright_data::jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
+use keepright_data::znode;
+use keepright_data::znode::acl;
 use keepright_server::port::connection::frames::Frames;
-use keepright_wire::jute;
-use keepright_wire::jute::{ConnectRequest, CreateMode, Reconfiguration, Request, SetWatches};
-use keepright_wire::znode;
-use keepright_wire::znode::acl;
 
 /// Decodes a connect request or a request, without its length prefix. A decoded value must survive
 /// encoding and decoding.

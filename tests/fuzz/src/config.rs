@@ -1,10 +1,10 @@
 //! Fuzz targets for operator input: configuration, membership lists, JAAS files and PEM files.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces, stores};
+use keepright_data::members::Members;
 use keepright_security::tls;
 use keepright_server::config::Config;
 use keepright_server::config::{ClientAuth, Store, Tls, TlsProtocols, Trust, jaas};
-use keepright_wire::members::Members;
 use rustls::pki_types::CertificateDer;
 use std::fs;
 use tempfile::TempDir;

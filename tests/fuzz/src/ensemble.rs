@@ -2,12 +2,12 @@
 //!
 //! Their states are the starting point for fuzzed messages, and their inputs are the seeds.
 
+use keepright_data::jute::{ConnectRequest, CreateMode, Request};
+use keepright_data::znode::{SessionId, acl};
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Config, Input, Msg, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Config, Input, Msg, PeerMsg, Replica, TreePayload};
 use keepright_types::ServerId;
 use keepright_types::quorum::Membership;
-use keepright_wire::jute::{ConnectRequest, CreateMode, Request};
-use keepright_wire::znode::{SessionId, acl};
 use keepright_zab::{Storage, Zab};
 use stateright::actor::{Command, Out};
 use std::collections::VecDeque;
@@ -87,7 +87,7 @@ pub static SERVERS: LazyLock<[Server; 3]> = LazyLock::new(|| {
         }
     };
     for sid in 1..=3_u8 {
-        let storage = Storage::<ZooKeeper>::default();
+        let storage = Storage::<TreePayload>::default();
         // Discard the first messages, because their recipients may not have started.
         servers[usize::from(sid) - 1].step(Input::Start(Box::new(storage)));
     }

@@ -1,13 +1,13 @@
 //! Fuzz targets for data files: log records, snapshots and whole data directories.
 
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, peers, pieces};
-use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_data::jute;
+use keepright_data::znode;
+use keepright_data::znode::{Tree, Txn, TxnBody};
+use keepright_service::{PeerMsg, TreePayload};
 use keepright_storage::inspect::fsck;
 use keepright_storage::{Compression, DataDir, Layout, LogWriter, Purge, ZooKeeperCodec};
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::jute;
-use keepright_wire::znode;
-use keepright_wire::znode::{Tree, Txn, TxnBody};
 use keepright_zab::{Entry, Message, Snapshot};
 use std::fs;
 use std::path::Path;
@@ -205,7 +205,7 @@ fn directory(count: u32) -> TempDir {
     let dir = scratch();
     let opened = DataDir::open(layout(dir.path()), ZooKeeperCodec::default()).expect("it is new");
     let mut storage = opened.storage().clone();
-    let writer = LogWriter::<ZooKeeper>::spawn(opened, |_| ()).expect("a thread");
+    let writer = LogWriter::<TreePayload>::spawn(opened, |_| ()).expect("a thread");
     (storage.accepted_epoch, storage.current_epoch) = (Epoch(1), Epoch(1));
     let mut state = Tree::default();
     for (txn, counter) in log().into_iter().zip(1..=count) {

@@ -2,6 +2,7 @@
 
 use super::ensemble::SERVERS;
 use super::{BASE_BYTES, BYTES_PER_INPUT_BYTE, Target, pieces};
+use keepright_data::znode::Tree;
 use keepright_server::config;
 use keepright_server::peer::assembly::Assembly;
 use keepright_server::peer::encoding::{Decoder, Frame};
@@ -12,7 +13,6 @@ use keepright_server::peer::transport::{
 use keepright_service::replica::Timer;
 use keepright_service::{Input, PeerMsg};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::Tree;
 use std::net::SocketAddr;
 use std::sync::LazyLock;
 use std::time::Instant;

@@ -4,9 +4,9 @@ use crate::options::{Global, Hosts, NOT_SUPERUSER};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::status;
 use keepright_client::{RequestError, Session};
+use keepright_data::jute::Request;
+use keepright_data::znode::ErrorCode;
 use keepright_types::ServerId;
-use keepright_wire::jute::Request;
-use keepright_wire::znode::ErrorCode;
 use serde_json::json;
 use std::time::{Duration, Instant};
 

@@ -3,8 +3,8 @@
 use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::status::{QueryOptions, Role, query};
+use keepright_data::members::Endpoint;
 use keepright_server::config::Environment;
-use keepright_wire::members::Endpoint;
 
 pub const HELP: &str = "\
 A server is ready if it serves clients, counts toward a quorum, and its disk is not stalled. Unlike

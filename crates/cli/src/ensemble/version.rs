@@ -6,10 +6,10 @@ use anyhow::{Result, anyhow, bail, ensure};
 use keepright_client::status::versions::Versions;
 use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
 use keepright_client::{RequestError, Session};
+use keepright_data::jute::Request;
+use keepright_data::znode::ErrorCode;
 use keepright_platform::outln;
 use keepright_types::version::EnsembleVersion;
-use keepright_wire::jute::Request;
-use keepright_wire::znode::ErrorCode;
 use serde_json::json;
 
 const FINALIZE_HELP: &str = "\

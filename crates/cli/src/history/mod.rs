@@ -9,8 +9,8 @@ use crate::tenants::end_session::parse_session;
 use anyhow::{Result, anyhow, ensure};
 use keepright_client::ConnectString;
 use keepright_client::operator::Writer;
+use keepright_data::znode;
 use keepright_platform::outln;
-use keepright_wire::znode;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

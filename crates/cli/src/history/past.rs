@@ -8,12 +8,12 @@ use crate::options::Login;
 use anyhow::{Error, Result, anyhow, ensure};
 use keepright_client::operator::{Channel, Command, Failure, FailureKind, Writer};
 use keepright_client::status::{Role, ServerStatus, discover};
+use keepright_data::members::Endpoint;
+use keepright_data::znode::{SessionId, Tree};
 use keepright_platform::errln;
-use keepright_storage::past::receive_subtree;
-pub use keepright_storage::past::{Depth, Point};
+use keepright_storage::archive::receive_subtree;
+pub use keepright_storage::archive::{Depth, Point};
 use keepright_types::Zxid;
-use keepright_wire::members::Endpoint;
-use keepright_wire::znode::{SessionId, Tree};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, BufReader};
@@ -82,7 +82,7 @@ impl Archive {
         })
     }
 
-    /// Returns an earlier state, as [`keepright_storage::past::Past::send_subtree`] describes it.
+    /// Returns an earlier state, as [`keepright_storage::archive::Past::send_subtree`] describes it.
     pub fn subtree(&self, path: &str, at: Point, depth: Depth) -> Result<Tree> {
         let command = Command::Subtree {
             path: path.to_owned(),

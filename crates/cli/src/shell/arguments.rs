@@ -2,8 +2,8 @@
 
 use crate::history::past::Point;
 use clap::{Args, Parser, Subcommand};
-use keepright_wire::jute::CreateMode;
-use keepright_wire::znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
+use keepright_data::jute::CreateMode;
+use keepright_data::znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
 use std::path::PathBuf;
 
 /// The commands of the keepright shell.

@@ -8,12 +8,12 @@ use crate::history::past::Point;
 use crate::history::subtree::live::{BATCH_SIZE, Reader, supports};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::{RequestError, requests};
-use keepright_storage::inspect::dump::{acl_names, insert_data};
-use keepright_wire::jute::{
+use keepright_data::jute::{
     CreateMode, KeeperList, KeeperRead, Reconfiguration, Request, Response,
 };
-use keepright_wire::znode;
-use keepright_wire::znode::{Data, ErrorCode, Stat};
+use keepright_data::znode;
+use keepright_data::znode::{Data, ErrorCode, Stat};
+use keepright_storage::inspect::dump::{acl_names, insert_data};
 use serde_json::{Map, Value, json};
 use std::collections::HashSet;
 

@@ -3,7 +3,7 @@
 use super::Shell;
 use super::arguments::{Line, Token, tokens};
 use clap::CommandFactory;
-use keepright_wire::jute::Response;
+use keepright_data::jute::Response;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;

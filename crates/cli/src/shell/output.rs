@@ -3,10 +3,10 @@
 use super::arguments::UsageError;
 use anyhow::anyhow;
 use keepright_client::RequestError;
+use keepright_data::jute::{EventType, WatchEvent};
+use keepright_data::znode::{Acl, AuthId, ErrorCode, Perms, Stat};
 use keepright_platform::console;
 use keepright_storage::inspect::dump::{date, insert_stat};
-use keepright_wire::jute::{EventType, WatchEvent};
-use keepright_wire::znode::{Acl, AuthId, ErrorCode, Perms, Stat};
 use serde_json::{Map, Value};
 use std::io::{self, Write};
 

@@ -7,8 +7,8 @@ use crate::history::past::{Archive, Depth, Point};
 use crate::history::subtree::{self, Action, Change};
 use crate::options::Login;
 use anyhow::{Result, anyhow};
-use keepright_wire::jute::Response;
-use keepright_wire::znode::{Node, Tree};
+use keepright_data::jute::Response;
+use keepright_data::znode::{Node, Tree};
 use serde_json::{Value, json};
 
 impl Shell {

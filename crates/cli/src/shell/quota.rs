@@ -6,9 +6,9 @@ use super::output::{Output, failure};
 use super::{NO_NODE, Shell};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::{RequestError, requests};
-use keepright_wire::jute::Response;
-use keepright_wire::znode::quota::{LIMITS, QUOTAS, STATS, StatsTrack};
-use keepright_wire::znode::{Data, ErrorCode, path};
+use keepright_data::jute::Response;
+use keepright_data::znode::quota::{LIMITS, QUOTAS, STATS, StatsTrack};
+use keepright_data::znode::{Data, ErrorCode, path};
 use serde_json::json;
 
 impl Shell {

@@ -4,9 +4,9 @@ use crate::options::{Global, Hosts};
 use anyhow::{Result, bail};
 use keepright_client::status::discover;
 use keepright_client::{RequestError, Session};
+use keepright_data::jute::Request;
+use keepright_data::znode::{ErrorCode, SessionId};
 use keepright_platform::errln;
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{ErrorCode, SessionId};
 use std::time::Duration;
 
 pub const HELP: &str = "\

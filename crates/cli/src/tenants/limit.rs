@@ -4,10 +4,10 @@ use crate::ensemble::status::{cell, format_table};
 use crate::options::{Global, Hosts};
 use anyhow::{Result, anyhow, bail};
 use keepright_client::{RequestError, Session, requests};
+use keepright_data::jute::{Request, Response};
+use keepright_data::znode::ErrorCode;
 use keepright_platform::outln;
 use keepright_service::tenants::{LIMITS_PATH, Limits, Resource, Tenant};
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::znode::ErrorCode;
 use serde_json::Value;
 
 const HELP: &str = "\

@@ -3,7 +3,7 @@
 //! Spec: `spec/server/server.md`.
 
 use super::*;
-use keepright_wire::jute::Reconfiguration;
+use keepright_data::jute::Reconfiguration;
 use std::net::{TcpListener, UdpSocket};
 use std::os::unix::fs::PermissionsExt;
 

@@ -2,8 +2,8 @@
 
 use super::http::ask;
 use super::*;
-use keepright_wire::jute;
-use keepright_wire::znode::{Node, Tree, TreeBuilder};
+use keepright_data::jute;
+use keepright_data::znode::{Node, Tree, TreeBuilder};
 
 /// Starts a server, and returns it with the port of its status page.
 fn start(dir: TempDir, more: &str) -> (Server, u16) {

@@ -2,9 +2,9 @@
 
 use keepright_client::wire::{Credentials, read_frame};
 use keepright_client::{Connection, requests};
+use keepright_data::jute::{ConnectRequest, Reply, Request};
+use keepright_data::znode::ErrorCode;
 use keepright_types::Zxid;
-use keepright_wire::jute::{ConnectRequest, Reply, Request};
-use keepright_wire::znode::ErrorCode;
 use std::io;
 use std::net::TcpStream;
 use std::ops::{Deref, DerefMut};

@@ -224,8 +224,8 @@ fn a_partitioned_leader_is_replaced_and_stays_out_until_the_partition_heals() {
 #[test]
 #[cfg(target_os = "linux")] // Only Linux keeps the new port reserved.
 fn the_proxy_follows_a_client_port_that_a_reconfig_has_moved() {
+    use keepright_data::jute;
     use keepright_testing::ServerOptions;
-    use keepright_wire::jute;
 
     let reconfigure = |client: &mut Client, line: &str| {
         let request = Request::Reconfig(jute::Reconfiguration {

@@ -1,7 +1,7 @@
 //! Tests the server's diagnostics, the order of its responses, and optional features.
 
 use super::*;
-use keepright_wire::jute;
+use keepright_data::jute;
 
 #[test]
 fn a_client_with_a_later_zxid_is_rejected_and_logged_once() {

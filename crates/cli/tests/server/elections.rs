@@ -1,7 +1,7 @@
 //! Tests of real servers whose member lists differ, and of the reasons that they log.
 
 use super::*;
-use keepright_wire::jute;
+use keepright_data::jute;
 
 /// Waits for a warning about a missing leader that contains all `parts`.
 pub(super) fn await_reason(server: &mut Server, parts: &[&str]) {

@@ -3,10 +3,10 @@
 //! Spec: `spec/server/storage.md`.
 
 use super::run;
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{SessionId, Tree, Txn, TxnBody};
+use keepright_service::TreePayload;
 use keepright_storage::{Compression, DataDir, Layout, LogEvent, LogWriter, Purge, ZooKeeperCodec};
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Snapshot, Storage};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ fn directory() -> (TempDir, PathBuf, PathBuf) {
     let mut storage = opened.storage().clone();
     let (report, events) = std::sync::mpsc::channel();
     let writer = LogWriter::spawn(opened, move |event| report.send(event).unwrap()).unwrap();
-    let save = |storage: &Storage<ZooKeeper>| {
+    let save = |storage: &Storage<TreePayload>| {
         writer.save(storage.clone());
         assert!(matches!(events.recv(), Ok(LogEvent::Saved(1))));
     };

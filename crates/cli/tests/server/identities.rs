@@ -2,7 +2,7 @@
 
 use super::elections::await_reason;
 use super::*;
-use keepright_wire::jute;
+use keepright_data::jute;
 
 fn write(server: &mut Server, path: &str) {
     let reply = server.client().ask(&create(path, b""));

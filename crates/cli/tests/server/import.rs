@@ -2,10 +2,10 @@
 
 use super::*;
 use keepright_client::requests::{create_with_mode, delete, exists, get_children, set_data};
+use keepright_data::jute::{MultiResult, opcode};
+use keepright_data::znode::acl::permits;
+use keepright_data::znode::{Lifetime, path};
 use keepright_types::rng::Rng;
-use keepright_wire::jute::{MultiResult, opcode};
-use keepright_wire::znode::acl::permits;
-use keepright_wire::znode::{Lifetime, path};
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 

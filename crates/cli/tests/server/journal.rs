@@ -4,12 +4,12 @@
 
 use super::fixture::checker;
 use super::*;
+use keepright_data::jute;
 use keepright_service::Input;
 use keepright_service::PeerMsg;
 use keepright_service::journal::{
     ChainDigests, FRAME_HEADER_BYTES, Frame, MAGIC, read_frame, read_header, read_record,
 };
-use keepright_wire::jute;
 use keepright_zab::Message;
 use std::ops::Range;
 use std::path::Path;

@@ -45,13 +45,13 @@ use fixture::{
     Ensemble, LIMIT, Process, Server, eventually, executable, keepright, member_dir, member_line,
     run, shell,
 };
-use keepright_test_support::free_port;
-use keepright_types::Zxid;
-use keepright_wire::jute::{
+use keepright_data::jute::{
     ConnectRequest, CreateMode, EventType, Request, Response, decode_connect_response,
     decode_event, encode_connect, encode_request,
 };
-use keepright_wire::znode::{Acl, AuthId, Data, ErrorCode, Perms, SessionId};
+use keepright_data::znode::{Acl, AuthId, Data, ErrorCode, Perms, SessionId};
+use keepright_test_support::free_port;
+use keepright_types::Zxid;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::fs;

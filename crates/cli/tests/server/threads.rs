@@ -2,7 +2,7 @@
 
 use super::client::{Client, create, get, read_message};
 use super::{LIMIT, Server};
-use keepright_wire::jute::{Request, Response, decode_event, decode_reply};
+use keepright_data::jute::{Request, Response, decode_event, decode_reply};
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Instant;
 

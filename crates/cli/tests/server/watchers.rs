@@ -2,7 +2,7 @@
 
 use super::Server;
 use super::client::{Client, create, get, read_message};
-use keepright_wire::jute::{Request, decode_event};
+use keepright_data::jute::{Request, decode_event};
 
 /// Long paths give many bytes of events for little work.
 const PATH_BYTES: usize = 100_000;

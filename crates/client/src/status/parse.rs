@@ -4,8 +4,8 @@
 //! ZooKeeper.
 
 use super::report::{Role, ServerStatus};
+use keepright_data::members::{Endpoint, PeerAddress, PortKind};
 use keepright_types::Zxid;
-use keepright_wire::members::{Endpoint, PeerAddress, PortKind};
 
 /// The hosts with which a server listens on all addresses.
 const WILDCARD_HOSTS: [&str; 4] = ["", "0.0.0.0", "::", "0:0:0:0:0:0:0:0"];

@@ -7,7 +7,7 @@ use super::report::{Role, ServerStatus, lag, leader};
 use crate::Connector;
 use crate::wire::{send, with_timeout};
 use futures_util::future::join_all;
-use keepright_wire::members::Endpoint;
+use keepright_data::members::Endpoint;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;

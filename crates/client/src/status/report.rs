@@ -2,8 +2,8 @@
 
 use super::alarm::Alarm;
 use super::link::Link;
+use keepright_data::members::Endpoint;
 use keepright_types::Zxid;
-use keepright_wire::members::Endpoint;
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
 

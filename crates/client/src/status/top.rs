@@ -2,7 +2,7 @@
 
 use super::query::{QueryOptions, four_letter_command};
 use futures_util::future::join_all;
-use keepright_wire::members::Endpoint;
+use keepright_data::members::Endpoint;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::io;

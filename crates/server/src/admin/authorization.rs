@@ -8,7 +8,7 @@ use crate::port::auth::{AUTH_FAILURE_DELAY, audit};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::http::uri::Authority;
 use hyper::{HeaderMap, StatusCode};
-use keepright_wire::znode::Identities;
+use keepright_data::znode::Identities;
 use std::net::IpAddr;
 
 /// The suffixes of names that no public name server resolves.

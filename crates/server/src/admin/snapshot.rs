@@ -61,7 +61,7 @@ pub(super) async fn get(
     let (sender, written) = mpsc::channel(1);
     let writer = spawn_writer(&sender, move |out| {
         let _permit = permit;
-        keepright_wire::jute::write_snapshot(&tree, true, out).map_err(Failure::other)
+        keepright_data::jute::write_snapshot(&tree, true, out).map_err(Failure::other)
     });
     let (sender, parts) = mpsc::channel(1);
     let relay = spawn_local(relay(

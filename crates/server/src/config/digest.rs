@@ -2,7 +2,7 @@
 
 use crate::config::error::ConfigError;
 use crate::config::parser::Parser;
-use keepright_wire::znode::AuthId;
+use keepright_data::znode::AuthId;
 
 const KEY: &str = "DigestAuthenticationProvider.digestAlg";
 

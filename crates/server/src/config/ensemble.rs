@@ -5,8 +5,8 @@
 use crate::config::error::{ConfigError, Origin};
 use crate::config::parser::Parser;
 use crate::config::values::{self, is_same_host};
+use keepright_data::members::{Endpoint, Members, PortKind};
 use keepright_types::ServerId;
-use keepright_wire::members::{Endpoint, Members, PortKind};
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;

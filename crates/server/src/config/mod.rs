@@ -46,10 +46,10 @@ pub use throttling::{ConnectionThrottle, Throttling, Weights};
 
 pub use keepright_types::storage::{Compression, Purge, Retention};
 
+use keepright_data::jute::Dialect;
+use keepright_data::members::{Endpoint, Members, PortKind};
 use keepright_types::ServerId;
 use keepright_types::quorum::{Membership, ServerSet};
-use keepright_wire::jute::Dialect;
-use keepright_wire::members::{Endpoint, Members, PortKind};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! `load.rs` fills the [`Parser`]. The modules that combine several keys then read them from it.
 
 use crate::config::error::{ConfigError, Origin};
-use keepright_wire::members::Draft;
+use keepright_data::members::Draft;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 

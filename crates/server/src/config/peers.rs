@@ -7,8 +7,8 @@
 
 use crate::config::error::ConfigError;
 use crate::config::parser::{Parser, items};
+use keepright_data::members::Members;
 use keepright_security::tls::{Store, Trust};
-use keepright_wire::members::Members;
 use std::path::PathBuf;
 use std::time::Duration;
 

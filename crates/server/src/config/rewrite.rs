@@ -9,8 +9,8 @@
 
 use crate::config::keys::{self, DYNAMIC_FILE};
 use crate::config::properties;
+use keepright_data::members::{ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind};
 use keepright_types::ServerId;
-use keepright_wire::members::{ClientPorts, Draft, Endpoint, Members, PeerAddress, PortKind};
 use std::fs::{self, File, Permissions};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};

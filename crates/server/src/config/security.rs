@@ -10,8 +10,8 @@ use crate::config::keys::AUTH_PROVIDER;
 use crate::config::parser::Parser;
 use crate::config::sasl::Mechanism;
 use crate::config::values;
+use keepright_data::znode::AuthId;
 use keepright_security::tls::{ClientAuth, Tls, TlsProtocols};
-use keepright_wire::znode::AuthId;
 use std::collections::BTreeSet;
 
 /// The authentication and TLS settings for clients.

@@ -7,8 +7,8 @@
 use crate::config::error::ConfigError;
 use crate::config::four_letter::all_commands;
 use crate::config::parser::{Parser, items};
+use keepright_data::members;
 use keepright_types::storage::Compression;
-use keepright_wire::members;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use tracing_subscriber::EnvFilter;

@@ -6,12 +6,12 @@
 //! Spec: `spec/server/monitoring.md`.
 
 use super::{Aggregate, Distribution, Sizes};
+use keepright_data::znode::{Txn, TxnBody};
 use keepright_service::leader::NO_CXID;
 use keepright_service::replica::State;
-use keepright_service::{PeerMsg, Replica, ZooKeeper};
+use keepright_service::{PeerMsg, Replica, TreePayload};
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{Txn, TxnBody};
 use keepright_zab::{Difference, ElectionReason, Entry, History, Message, Role, StepOutcome};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -328,7 +328,7 @@ impl ProtocolTracker {
     fn record_progress(
         &mut self,
         now: i64,
-        history: &History<ZooKeeper>,
+        history: &History<TreePayload>,
         from: Positions,
         to: Positions,
     ) {
@@ -425,7 +425,7 @@ impl ProtocolTracker {
 
 /// Returns the transactions with `after < zxid <= through`.
 pub fn between(
-    history: &History<ZooKeeper>,
+    history: &History<TreePayload>,
     after: Zxid,
     through: Zxid,
 ) -> impl Iterator<Item = &Entry<Arc<Txn>>> {

@@ -11,10 +11,10 @@
 
 use super::continuation::{self, Awaited, Base, Kept, Presence, Trial};
 use super::encoding::{self, ChunkId, Frame, Inventory, Item, Logged, TransferId};
+use keepright_data::znode::{BuildError, ReceivedZnode, SessionId, Tree, TreeBuilder};
 use keepright_service::PeerMsg;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::{BuildError, ReceivedZnode, SessionId, Tree, TreeBuilder};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

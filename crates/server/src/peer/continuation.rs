@@ -11,9 +11,9 @@
 //! Spec: `spec/server/server.md`.
 
 use super::encoding::{Logged, TransferId};
-use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_data::znode::Tree;
+use keepright_service::{PeerMsg, TreePayload};
 use keepright_types::{EpochId, ServerId, Zxid};
-use keepright_wire::znode::Tree;
 use keepright_zab::{Difference, EpochRecord, History, Lineage, Message, Snapshot, SyncStep};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -102,7 +102,7 @@ pub(super) struct Kept {
 
 /// The parts of a SNAP.
 struct Snap<'a> {
-    sync: &'a SyncStep<ZooKeeper>,
+    sync: &'a SyncStep<TreePayload>,
     snapshot: &'a Snapshot<Tree>,
     entries: &'a [Logged],
 }
@@ -160,7 +160,7 @@ impl Base {
     pub(super) fn rest_of(
         &self,
         message: &PeerMsg,
-        history: &History<ZooKeeper>,
+        history: &History<TreePayload>,
     ) -> Option<PeerMsg> {
         let snap = Snap::of(message)?;
         let is_continued = history.contains(self.end)

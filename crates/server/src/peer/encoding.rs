@@ -12,9 +12,9 @@
 
 use super::continuation::{Awaited, Base};
 use bytes::Bytes;
-use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_data::znode::{SessionId, Tree, Txn};
+use keepright_service::{PeerMsg, TreePayload};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn};
 use keepright_zab::{Difference, Message, Payload, Proposal, Snapshot};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -99,7 +99,7 @@ pub(super) fn encode_frame(frame: &Frame<&PeerMsg>) -> postcard::Result<Vec<u8>>
 /// Encodes messages. A leader sends the same proposal to all followers, so the encoder keeps the
 /// frame of the last one.
 pub(crate) struct Encoder {
-    proposal: Option<Proposal<ZooKeeper>>,
+    proposal: Option<Proposal<TreePayload>>,
     frame: Vec<u8>,
 }
 
@@ -172,10 +172,10 @@ fn append_frame(bytes: &mut Vec<u8>, frame: &Frame<&PeerMsg>) -> postcard::Resul
 /// Returns whether a message must be sent as a transfer.
 pub(crate) fn is_long(message: &PeerMsg) -> bool {
     let (state, entries) = content(message);
-    let sizes = entries.iter().map(|entry| ZooKeeper::weight(&entry.txn));
+    let sizes = entries.iter().map(|entry| TreePayload::weight(&entry.txn));
     // Each transaction has at least one byte, so this many of them decide the result.
     let bytes: usize = sizes.take(MAX_INLINE_BYTES + 1).sum();
-    bytes + state.map_or(0, ZooKeeper::snapshot_weight) > MAX_INLINE_BYTES
+    bytes + state.map_or(0, TreePayload::snapshot_weight) > MAX_INLINE_BYTES
 }
 
 /// Sets `corruption` if a message has a corrupt snapshot. Its receiver rejects such a snapshot, but

@@ -15,7 +15,7 @@ use crate::peer::transport::links::{MIN_TIMEOUT_TICKS, Pace};
 use crate::peer::transport::schedule::Role;
 use crate::peer::transport::{Datagrams, Transport};
 use crate::peer::versions;
-use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_service::{PeerMsg, TreePayload};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::Build;
@@ -107,7 +107,7 @@ impl LinkLayer {
     }
 
     /// Describes the actor's state to the transport.
-    pub fn describe(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) {
+    pub fn describe(&mut self, zab: &Zab<TreePayload>, state: &State<TreePayload>) {
         let mut transport = self.transport.lock();
         let me = transport.own.from;
         let role = match state.is_ready() {
@@ -141,7 +141,7 @@ impl LinkLayer {
     /// connection, if the queue is full, or if it is a transaction that is already in transit.
     ///
     /// The actor's `history` lets a SNAP [continue](continuation) one that the peer has received.
-    pub fn send(&mut self, to: ServerId, message: &PeerMsg, history: &History<ZooKeeper>) {
+    pub fn send(&mut self, to: ServerId, message: &PeerMsg, history: &History<TreePayload>) {
         let mut transport = self.transport.lock();
         let older = transport
             .older_version(to)
@@ -317,7 +317,11 @@ impl LinkLayer {
     ///
     /// The first report of links waits until all voters are reachable or had time to connect. A
     /// link that was down only briefly is reported as down once.
-    pub fn next_event(&mut self, zab: &Zab<ZooKeeper>, state: &State<ZooKeeper>) -> Option<Event> {
+    pub fn next_event(
+        &mut self,
+        zab: &Zab<TreePayload>,
+        state: &State<TreePayload>,
+    ) -> Option<Event> {
         let mut transport = self.transport.lock();
         if let Some((peer, build)) = transport.builds.pop_first() {
             return Some(Event::Build(peer, build));
@@ -372,7 +376,7 @@ impl LinkLayer {
 
     /// Returns the next time at which there is an input to deliver or a datagram to send, even
     /// without new events.
-    pub fn deadline(&self, now: Instant, state: &State<ZooKeeper>) -> Option<Instant> {
+    pub fn deadline(&self, now: Instant, state: &State<TreePayload>) -> Option<Instant> {
         let transport = self.transport();
         let has_news = are_known(&transport, state) && !transport.lost.is_empty();
         (has_news || self.has_backlog())
@@ -383,6 +387,6 @@ impl LinkLayer {
 
 /// Returns whether the actor already knows its links, or the startup period for detecting them is
 /// over.
-fn are_known(transport: &Transport, state: &State<ZooKeeper>) -> bool {
+fn are_known(transport: &Transport, state: &State<TreePayload>) -> bool {
     state.links().is_some() || transport.own.tick > MIN_TIMEOUT_TICKS
 }

@@ -15,12 +15,12 @@ use super::scheduler::LARGE_RESPONSE_BYTES;
 use super::{Clients, ConnectionId};
 use crate::port::connection::handle::{self, Handle, Outgoing};
 use crate::port::stats::operation::Operation;
+use keepright_data::jute;
+use keepright_data::znode::ErrorCode::{AuthFailed, SessionClosedRequireSaslAuth};
+use keepright_data::znode::SessionId;
 use keepright_service::capacity::REFUSED;
 use keepright_service::requests::view::{self, View};
 use keepright_service::{ClientInput, ClientOutput};
-use keepright_wire::jute;
-use keepright_wire::znode::ErrorCode::{AuthFailed, SessionClosedRequireSaslAuth};
-use keepright_wire::znode::SessionId;
 use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -379,10 +379,10 @@ impl Clients {
 mod tests {
     use super::*;
     use crate::port::tests::{CLIENT, clients, handshake};
+    use keepright_data::jute::Request;
+    use keepright_data::znode::Tree;
     use keepright_service::{Env, Service};
     use keepright_types::{Epoch, ServerId, Zxid};
-    use keepright_wire::jute::Request;
-    use keepright_wire::znode::Tree;
     use std::sync::Arc;
 
     const ID: ConnectionId = ConnectionId::FIRST;

@@ -33,8 +33,8 @@ pub(crate) use threads::Threads;
 
 use crate::admin::Admin;
 use crate::config::Config;
+use keepright_data::members::{Endpoint, PortKind};
 use keepright_security::tls::ReloadingAcceptor;
-use keepright_wire::members::{Endpoint, PortKind};
 use parking_lot::{Mutex, MutexGuard};
 use stateright::actor::Id;
 use std::fmt;
@@ -401,7 +401,7 @@ mod tests {
     mod interleavings;
 
     use super::*;
-    use keepright_wire::jute::ConnectRequest;
+    use keepright_data::jute::ConnectRequest;
     use std::net::IpAddr;
 
     pub(super) const CLIENT: SocketAddr =

@@ -14,8 +14,8 @@
 
 use super::ConnectionId;
 use foldhash::HashMap;
+use keepright_data::jute::Request;
 use keepright_service::ClientInput;
-use keepright_wire::jute::Request;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;

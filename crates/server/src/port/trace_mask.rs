@@ -6,8 +6,8 @@
 //! Spec: `spec/server/monitoring.md`.
 
 use crate::port::stats::operation::Operation;
+use keepright_data::jute::Request;
 use keepright_service::ClientInput;
-use keepright_wire::jute::Request;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 

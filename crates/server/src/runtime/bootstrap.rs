@@ -8,7 +8,7 @@
 
 use crate::config::Config;
 use crate::error::RunError;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_storage::{DataDir, Layout, ZooKeeperCodec};
 use keepright_zab::{Admission, DiskState, Refusal, Startup, Storage};
 
@@ -23,7 +23,7 @@ const SOLE_VOTER_FILE: &str = "keepright.solevoter";
 /// # Errors
 ///
 /// Returns an error if the start could lose data or split an ensemble.
-pub fn admit(config: &Config, storage: &Storage<ZooKeeper>) -> Result<Admission, RunError> {
+pub fn admit(config: &Config, storage: &Storage<TreePayload>) -> Result<Admission, RunError> {
     let confirmation = config.data_dir.join(SOLE_VOTER_FILE);
     let startup = Startup {
         may_have_had_peers: Layout::from(config).has_current_epoch() && !confirmation.exists(),
@@ -53,7 +53,7 @@ fn startup(config: &Config) -> Startup<'_> {
 /// Returns an error if the disk state cannot be written.
 pub fn resolve_disk_state(
     config: &Config,
-    dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
+    dir: &mut DataDir<TreePayload, ZooKeeperCodec>,
 ) -> Result<(), keepright_storage::StorageError> {
     let file = config.data_dir.join(INITIALIZE);
     let startup = startup(config);

@@ -7,12 +7,12 @@
 use super::Event;
 use super::machine::{Server, status};
 use crate::admin::monitoring;
+use keepright_data::znode::{SessionId, Tree};
 use keepright_service::Input;
 use keepright_service::replica::Timer;
 use keepright_storage::StorageError;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree};
 use keepright_zab::DiskState;
 use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, Sender};

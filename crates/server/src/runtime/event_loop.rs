@@ -18,17 +18,17 @@ use crate::peer::status::Shutdown;
 use crate::port::{Clients, ConnectionId, OutputBuffer};
 use crate::shutdown::{DelayedShutdown, View};
 use crate::state_log::StateLogger;
+use keepright_data::members::PeerAddress;
+use keepright_data::znode::Tree;
 use keepright_service::capacity::{MemoryPressure, Resources};
 use keepright_service::clock::Time;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, Msg, Output, PeerMsg, Replica, TreePayload};
 use keepright_storage::{Save, Saves};
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::DiskSpace;
 use keepright_types::version::EnsembleVersion;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::PeerAddress;
-use keepright_wire::znode::Tree;
 use keepright_zab::{DiskHealth, DiskState, ElectionReason, Snapshot, Storage};
 use stateright::actor::{Command, Id, Out};
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +110,7 @@ pub struct EventLoop<S> {
     /// The timers that were set without a delay. They fire at the end of this iteration.
     deferred: BTreeSet<Timer>,
     /// The saves of this iteration. They go to the log writer together.
-    pending_saves: Vec<Save<ZooKeeper>>,
+    pending_saves: Vec<Save<TreePayload>>,
     saves: Saves,
     disk: DiskMonitor,
     /// The time that the current iteration has spent on peer messages.
@@ -138,7 +138,7 @@ impl<S: Io> EventLoop<S> {
     pub fn start(
         replica: Replica,
         journal: Option<Journal>,
-        storage: Storage<ZooKeeper>,
+        storage: Storage<TreePayload>,
         link_layer: LinkLayer,
         clients: Arc<Clients>,
         seed: u64,

@@ -3,12 +3,12 @@
 //! Spec: `spec/server/server.md`.
 
 use crate::peer::transport::Datagrams;
+use keepright_data::members::PeerAddress;
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
-use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, TreePayload};
 use keepright_storage::Save;
 use keepright_types::ServerId;
-use keepright_wire::members::PeerAddress;
 use keepright_zab::StepOutcome;
 use stateright::actor::Out;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub trait Io {
     fn send(&mut self, datagrams: Datagrams<'_>);
     /// Queues the saves of one iteration behind all earlier saves. When saves become durable, the
     /// implementation must call [`super::EventLoop::on_saved`].
-    fn save(&mut self, saves: Vec<Save<ZooKeeper>>);
+    fn save(&mut self, saves: Vec<Save<TreePayload>>);
     /// Sets the servers to communicate with, after a change of membership.
     fn set_peers(&mut self, me: ServerId, servers: &BTreeMap<ServerId, PeerAddress>);
     /// Returns whether a new process follows [`super::Exit::Restart`].

@@ -17,17 +17,17 @@ use crate::port::ClientPort;
 use crate::port::auth::audit;
 use crate::traces::WriteTracer;
 use keepright_client::status::Alarm;
+use keepright_data::members::{ClientPorts, PeerAddress, PortKind};
+use keepright_data::znode::allocated_bytes;
 use keepright_security::tls;
 use keepright_service::capacity::MemoryPressure;
 use keepright_service::clock::Time;
 use keepright_service::quorum::QuorumStatus;
 use keepright_service::replica::State;
-use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, TreePayload};
 use keepright_storage::{LogWriter, Save};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::{ClientPorts, PeerAddress, PortKind};
-use keepright_wire::znode::allocated_bytes;
 use keepright_zab::StepOutcome;
 use stateright::actor::Out;
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ pub(crate) struct Machine {
     /// See [`crate::process::Sockets::on_client_port`].
     pub(crate) on_client_port: Option<Box<dyn Fn(u16) + Send>>,
     pub(crate) admin_tls: crate::admin::Acceptors,
-    pub(crate) log: LogWriter<ZooKeeper>,
+    pub(crate) log: LogWriter<TreePayload>,
     pub(crate) clock: Clock,
     pub(crate) flushes: FsyncMonitor,
     pub(crate) progress: ProtocolTracker,
@@ -102,7 +102,7 @@ impl Io for Machine {
         input.run(replica, state, out);
     }
 
-    fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
+    fn save(&mut self, saves: Vec<Save<TreePayload>>) {
         let now = Instant::now();
         saves.iter().for_each(|_| self.flushes.on_save(now));
         self.has_queued_small_save = matches!(&saves[..], [Save::Append(entries)]

@@ -7,14 +7,14 @@ use crate::peer::link_layer::LinkLayer;
 use crate::peer::tests::{Packet, STEP, address, host_of, packets, receive};
 use crate::peer::transport::Datagrams;
 use crate::port::Clients;
+use keepright_data::members::PeerAddress;
 use keepright_service::capacity::Resources;
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
-use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, TreePayload};
 use keepright_storage::Save;
 use keepright_types::ServerId;
 use keepright_types::storage::DiskSpace;
-use keepright_wire::members::PeerAddress;
 use keepright_zab::{StepOutcome, Storage, Zab};
 use stateright::actor::Out;
 use std::collections::BTreeMap;
@@ -234,7 +234,7 @@ impl Io for Host {
         self.sent.extend(packets(self.id, &datagrams));
     }
 
-    fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
+    fn save(&mut self, saves: Vec<Save<TreePayload>>) {
         self.unsaved += saves.len();
     }
 

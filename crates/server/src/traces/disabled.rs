@@ -6,7 +6,7 @@
 use crate::metrics::Advance;
 use crate::traces::CompletedRequest;
 use crate::traces::mode::{self, Mode};
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::ServerId;
 use keepright_zab::History;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ impl WriteTracer {
         match *traces {}
     }
 
-    pub fn on_iteration(&mut self, _: &History<ZooKeeper>, _: Option<Advance>) {
+    pub fn on_iteration(&mut self, _: &History<TreePayload>, _: Option<Advance>) {
         match *self {}
     }
 }

@@ -18,8 +18,8 @@ pub use disabled::{Traces, WriteTracer};
 #[cfg(feature = "opentelemetry")]
 pub use spans::{Traces, WriteTracer};
 
-use keepright_wire::jute::Reply;
-use keepright_wire::znode::SessionId;
+use keepright_data::jute::Reply;
+use keepright_data::znode::SessionId;
 use std::net::SocketAddr;
 use std::time::Instant;
 

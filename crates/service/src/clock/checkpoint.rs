@@ -12,8 +12,8 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D80 in `spec/deviations.toml`.
 
 use crate::sessions::secret;
+use keepright_data::znode::Tree;
 use keepright_types::Zxid;
-use keepright_wire::znode::Tree;
 
 /// The path of the hidden znode that stores the checkpoint.
 pub const PATH: &str = crate::requests::visible::CHECKPOINT_PATH;

@@ -6,7 +6,7 @@
 //! Spec: `spec/service/service.md`.
 
 use crate::requests::classify::{Submission, Write};
-use keepright_wire::znode::{Identities, SessionId};
+use keepright_data::znode::{Identities, SessionId};
 use serde::{Deserialize, Deserializer, Serializer};
 use stateright::actor::Id;
 use std::sync::Arc;

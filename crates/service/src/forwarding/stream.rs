@@ -281,7 +281,7 @@ impl Inbox {
 mod tests {
     use super::*;
     use crate::requests::classify::{Operation, Write};
-    use keepright_wire::znode::SessionId;
+    use keepright_data::znode::SessionId;
     use proptest::prelude::*;
     use stateright::actor::Id;
 
@@ -325,7 +325,7 @@ mod tests {
             |it| it.connection = Id::from(2 << 32),
             |it| it.session = SessionId(2),
             |it| it.is_local = true,
-            |it| it.auth.add(keepright_wire::znode::AuthId::superuser()),
+            |it| it.auth.add(keepright_data::znode::AuthId::superuser()),
         ];
         for change in changes {
             let mut writes = vec![write(1); 4];

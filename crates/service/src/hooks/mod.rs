@@ -18,8 +18,8 @@ use crate::leader::LeaderState;
 use crate::requests::classify::Disposition;
 use crate::watches::{Events, Watches};
 use crate::{Env, Service};
+use keepright_data::znode::{Applied, Node, SessionId, Tree, Txn, TxnBody};
 use keepright_types::Zxid;
-use keepright_wire::znode::{Applied, Node, SessionId, Tree, Txn, TxnBody};
 use stateright::actor::Id;
 use std::fmt::Debug;
 

@@ -19,7 +19,7 @@
 //! Spec: `spec/server/journal.md`.
 
 use crate::replica::Timer;
-use crate::{ClientOutput, Config, Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
+use crate::{ClientOutput, Config, Input, Msg, Output, PeerMsg, Replica, TreePayload};
 use keepright_types::{Epoch, ServerId, Zxid};
 use keepright_zab::{Difference, Message, Storage, Zab};
 use serde::{Deserialize, Serialize};
@@ -116,7 +116,7 @@ enum Outline {
 }
 
 impl Outline {
-    fn of(step: &Difference<ZooKeeper>) -> Self {
+    fn of(step: &Difference<TreePayload>) -> Self {
         match step {
             Difference::Diff { after, entries } => {
                 Self::Diff(*after, entries.len(), entries.last().map(|e| e.zxid))
@@ -130,7 +130,7 @@ impl Outline {
 }
 
 impl<'a> Action<'a> {
-    fn of(command: &'a Command<Msg, Timer, (), Storage<ZooKeeper>>) -> Option<Self> {
+    fn of(command: &'a Command<Msg, Timer, (), Storage<TreePayload>>) -> Option<Self> {
         let number = |id: Id| usize::from(id) as u64;
         Some(match command {
             Command::Send(to, Msg::Peer(message)) => match message {
@@ -423,14 +423,14 @@ mod tests {
     fn header_with_members_and_large_numbers_round_trips() {
         let lines = "server.1=a:1:2;3\nserver.900=b:1:2\ngroup.1=1:900\nweight.900=2";
         let mut header = header();
-        header.service.members = Some(keepright_wire::members::Members::parse(lines).unwrap());
+        header.service.members = Some(keepright_data::members::Members::parse(lines).unwrap());
         header.service.incarnation = u64::MAX - 1;
         let read = read_header(&serde_json::to_vec(&header).unwrap()).unwrap();
         assert_eq!(format!("{read:?}"), format!("{header:?}"));
     }
 
     /// Returns the digests of a step that saves `storage`.
-    fn seal_of(storage: Storage<ZooKeeper>) -> ChainDigests {
+    fn seal_of(storage: Storage<TreePayload>) -> ChainDigests {
         let mut file = Vec::new();
         let mut out = Out::new();
         out.save(storage);

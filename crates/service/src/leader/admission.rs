@@ -13,9 +13,9 @@ use crate::payload::new_txn;
 use crate::requests::classify::Operation;
 use crate::requests::prepare::{self, Requester};
 use crate::tenants::LIMITS_PATH;
+use keepright_data::jute::KeeperWrite;
+use keepright_data::znode::{ErrorCode, TxnBody};
 use keepright_types::Zxid;
-use keepright_wire::jute::KeeperWrite;
-use keepright_wire::znode::{ErrorCode, TxnBody};
 use std::net::{IpAddr, Ipv4Addr};
 
 /// A write of this size needs no space, because its rejection would be logged too.
@@ -47,6 +47,7 @@ impl LeaderState {
             | TxnBody::Reconfigure { .. }
             | TxnBody::Activate
             | TxnBody::Error(_)
+            | TxnBody::Noop
             | TxnBody::FailedMulti(_) => true,
         };
         self.rejections += u64::from(!fits);

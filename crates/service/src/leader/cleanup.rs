@@ -9,7 +9,7 @@ use super::state::{CheckpointTimes, LeaderState, Queued, Sweep};
 use crate::clock::{self, Clock};
 use crate::jobs::{Job, cost};
 use crate::{Config, Env, Service, ServingRole};
-use keepright_wire::znode::{Tree, Txn, TxnBody, path};
+use keepright_data::znode::{Tree, Txn, TxnBody, path};
 use std::time::Duration;
 
 /// Returns whether the leader should delete the znode at `path`.

@@ -10,8 +10,8 @@ use crate::clock::Clock;
 use crate::clock::checkpoint::Ages;
 use crate::jobs::{Job, cost};
 use crate::{Config, Env};
+use keepright_data::znode::{Lifetime, Node, Tree};
 use keepright_types::persistent::{OrdMap, OrdSet};
-use keepright_wire::znode::{Lifetime, Node, Tree};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 

@@ -14,10 +14,10 @@ use crate::Config;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::requests::classify::Write;
 use crate::requests::prepare::Requester;
+use keepright_data::members::Moves;
+use keepright_data::znode::{CONFIG, Data, TxnBody};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::Moves;
-use keepright_wire::znode::{CONFIG, Data, TxnBody};
 use keepright_zab::Readiness;
 
 /// The number of session ticks for which a reconfiguration may wait. Two are at most one tickTime,

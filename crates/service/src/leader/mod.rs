@@ -39,11 +39,11 @@ use crate::sessions::lifetime::Countdowns;
 use crate::sessions::secret::Secret;
 use crate::state::{LastTransactions, Service};
 use crate::{Config, Env, PeerMsg};
+use keepright_data::members::Moves;
+use keepright_data::znode::quota::Growth;
+use keepright_data::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 use keepright_types::persistent::OrdMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::Moves;
-use keepright_wire::znode::quota::Growth;
-use keepright_wire::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::mutant;
 use state::{Delayed, Differing, Owner, Queued, Transfer};
 use std::sync::Arc;
@@ -229,12 +229,7 @@ impl LeaderState {
                 Queued::Revoked { session } => {
                     self.countdowns.revoke(session);
                     self.owners.remove(&session);
-                    Some(new_txn(
-                        session,
-                        NO_CXID,
-                        time,
-                        TxnBody::Error(Some(REVOKED)),
-                    ))
+                    Some(new_txn(session, NO_CXID, time, TxnBody::Error(REVOKED)))
                 }
                 Queued::Expired { session } => {
                     let body = self.close(session);
@@ -250,10 +245,10 @@ impl LeaderState {
                     .update_members(config, zxid, ensemble, moves)
                     .map(internal),
                 Queued::Confirmation { session, cxid } => {
-                    Some(new_txn(session, cxid, time, TxnBody::Error(None)))
+                    Some(new_txn(session, cxid, time, TxnBody::Noop))
                 }
-                Queued::Probe => Some(internal(TxnBody::Error(None))),
-                Queued::Comparison => config.digests.then(|| internal(TxnBody::Error(None))),
+                Queued::Probe => Some(internal(TxnBody::Noop)),
+                Queued::Comparison => config.digests.then(|| internal(TxnBody::Noop)),
             };
         }
         let mut txn = next?;
@@ -325,7 +320,7 @@ impl LeaderState {
                 self.owners.insert(session, owner);
                 TxnBody::CreateSession { timeout_ms }
             }),
-            Write::Resume { .. } if is_local => Ok(TxnBody::Error(None)),
+            Write::Resume { .. } if is_local => Ok(TxnBody::Noop),
             // A resumption would give the new connection a lease.
             Write::Resume { .. } if is_open && self.countdowns.is_revoked(session) => Err(REVOKED),
             Write::Resume { timeout_ms } if is_open => {
@@ -335,7 +330,7 @@ impl LeaderState {
                     // D60: the session keeps the newly negotiated timeout.
                     Ok(TxnBody::CreateSession { timeout_ms })
                 } else {
-                    Ok(TxnBody::Error(None))
+                    Ok(TxnBody::Noop)
                 }
             }
             Write::Resume { .. } => Err(ErrorCode::SessionExpired),
@@ -345,11 +340,11 @@ impl LeaderState {
                 if is_unchanged {
                     self.owners.insert(session, owner);
                 }
-                Ok(TxnBody::Error(
-                    (!is_unchanged).then_some(ErrorCode::SessionMoved),
-                ))
+                is_unchanged
+                    .then_some(TxnBody::Noop)
+                    .ok_or(ErrorCode::SessionMoved)
             }
-            Write::Reattach { .. } if is_local => Ok(TxnBody::Error(None)),
+            Write::Reattach { .. } if is_local => Ok(TxnBody::Noop),
             Write::Reattach { .. } => Err(ErrorCode::SessionExpired),
             // The session has ended or moved to another connection. The transaction that caused
             // this comes first in the log, and makes the origin fail this request and close the
@@ -361,7 +356,7 @@ impl LeaderState {
             Write::Multi(operations) => Ok(self.admit_multi(zxid, requester, operations)),
             Write::MoveLeader { to } => transfer::validate(requester, ensemble(), to).map(|()| {
                 self.pending_transfer = Some(Transfer { at: zxid, to });
-                TxnBody::Error(None)
+                TxnBody::Noop
             }),
             Write::RaiseVersion { to } => self.raise_version(env, requester, &ensemble(), to),
             Write::EndSession { session } => {
@@ -376,7 +371,7 @@ impl LeaderState {
                 reconfig::prepare(env, &self.tree, zxid, requester, ensemble, moves, &request)
             }
         };
-        Some(prepared.unwrap_or_else(|error| TxnBody::Error(Some(error))))
+        Some(prepared.unwrap_or_else(TxnBody::Error))
     }
 
     /// Logs the quotas that a transaction exceeds. These are soft quotas, because a

@@ -14,9 +14,9 @@
 //! Spec: `spec/service/service.md`.
 
 use crate::requests::fair_queue::FairQueue;
+use keepright_data::znode::SessionId;
 use keepright_types::Zxid;
 use keepright_types::persistent::Vector;
-use keepright_wire::znode::SessionId;
 
 /// Writes up to this size count toward no window. The client port limits their number.
 const UNCOUNTED_BYTES: usize = 512;

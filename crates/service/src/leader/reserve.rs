@@ -8,7 +8,7 @@
 //! Spec: `spec/service/admission.md`.
 
 use crate::capacity::{Capacity, MemoryPressure, is_within_share};
-use keepright_wire::znode::{Lifetime, SessionId, Tree, TxnBody, path};
+use keepright_data::znode::{Lifetime, SessionId, Tree, TxnBody, path};
 
 /// The limit divided by the reserve.
 const LIMIT_PER_RESERVE: u64 = 32;
@@ -103,6 +103,7 @@ impl<'a> Store<'a> {
             | TxnBody::Reconfigure { .. }
             | TxnBody::Activate
             | TxnBody::Error(_)
+            | TxnBody::Noop
             | TxnBody::FailedMulti(_) => return None,
         };
         Some(Self { path, is_ephemeral })

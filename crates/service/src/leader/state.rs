@@ -10,12 +10,12 @@ use crate::requests::classify::Submission;
 use crate::sessions::lifetime::Countdowns;
 use crate::sessions::shares::Shares;
 use crate::state::LastTransactions;
+use keepright_data::znode::{SessionId, Tree, Txn};
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use keepright_types::version::Build;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn};
 use stateright::actor::Id;
 use std::sync::Arc;
 

@@ -10,8 +10,8 @@ use crate::Service;
 use crate::reconfig::EnsembleStatus;
 use crate::requests::prepare::Requester;
 use crate::state::ServingRole;
+use keepright_data::znode::ErrorCode;
 use keepright_types::ServerId;
-use keepright_wire::znode::ErrorCode;
 
 /// Validates a transfer to the server `to`, or to any synchronized voter.
 pub(crate) fn validate(

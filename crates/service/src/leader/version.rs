@@ -9,10 +9,10 @@ use crate::reconfig::EnsembleStatus;
 use crate::requests::prepare::Requester;
 use crate::sessions::secret;
 use crate::{Config, Env, version};
+use keepright_data::znode::{ErrorCode, Txn, TxnBody};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::EnsembleVersion;
-use keepright_wire::znode::{ErrorCode, Txn, TxnBody};
 
 impl LeaderState {
     /// Returns the transaction that gives a new or imported ensemble its secret and its version. It
@@ -48,7 +48,7 @@ impl LeaderState {
     ) -> Result<TxnBody, ErrorCode> {
         requester.require_superuser()?;
         if to == version::of_tree(&self.tree) {
-            return Ok(TxnBody::Error(None)); // The operator can repeat the request.
+            return Ok(TxnBody::Noop); // The operator can repeat the request.
         }
         if let Some((code, problem)) = self.obstacle(env.config, ensemble, to) {
             env.warn("rejected a change of the ensemble version", problem);

@@ -7,11 +7,11 @@
 use crate::capacity::Resources;
 use crate::clock::Time;
 use crate::replica::{State, Timer};
-use crate::{ClientInput, Msg, PeerMsg, Replica, ZooKeeper};
+use crate::{ClientInput, Msg, PeerMsg, Replica, TreePayload};
+use keepright_data::znode::SessionId;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::version::Build;
-use keepright_wire::znode::SessionId;
 use keepright_zab::Timer::{
     Candidate, Commit, Discovery, Establish, Fetch, Finalize, Heartbeat, LeaderTransfer, Peer,
     Penalty,
@@ -25,7 +25,7 @@ use stateright::actor::{Command, Out};
 pub enum Input {
     /// The server starts with the recovered storage. This is always the first input, and occurs
     /// once.
-    Start(Box<Storage<ZooKeeper>>),
+    Start(Box<Storage<TreePayload>>),
     /// A message from another server.
     Peer(ServerId, PeerMsg),
     /// The given number of pending saves, oldest first, have become durable.
@@ -67,8 +67,8 @@ pub enum Input {
 
 /// The saves of a step, and its messages of the replication protocol with their recipients.
 pub type ProtocolOutputs<'a> = (
-    Vec<&'a Storage<ZooKeeper>>,
-    Vec<(ServerId, &'a keepright_zab::Message<ZooKeeper>)>,
+    Vec<&'a Storage<TreePayload>>,
+    Vec<(ServerId, &'a keepright_zab::Message<TreePayload>)>,
 );
 
 impl Replica {
@@ -99,7 +99,7 @@ impl Input {
     }
 
     /// Returns a copy of the input with its sender, if it is a message of the replication protocol.
-    pub fn protocol_message(&self) -> Option<(ServerId, keepright_zab::Message<ZooKeeper>)> {
+    pub fn protocol_message(&self) -> Option<(ServerId, keepright_zab::Message<TreePayload>)> {
         match self {
             Self::Peer(from, PeerMsg::Zab(message)) => Some((*from, message.clone())),
             _ => None,

@@ -8,14 +8,14 @@
 //!
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D90 in `spec/deviations.toml`.
 
-use crate::ZooKeeper;
+use crate::TreePayload;
 use keepright_types::Zxid;
 
 /// Returns the position that a learner has reached.
 ///
 /// After a counter rollover, a learner receives no commit position until it has saved the new
 /// epoch. It reaches no target in that time, because a hung disk would otherwise hide its lag.
-pub fn position(state: &keepright_zab::State<ZooKeeper>) -> Zxid {
+pub fn position(state: &keepright_zab::State<TreePayload>) -> Zxid {
     let is_changing_epoch = state.epoch() > Some(state.durable().current_epoch);
     if is_changing_epoch {
         Zxid::ZERO

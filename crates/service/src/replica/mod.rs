@@ -12,7 +12,7 @@ pub mod read_index;
 
 use crate::forwarding::{Action, Forwarding};
 use crate::jobs::{Job, Paused};
-use crate::payload::ZooKeeper;
+use crate::payload::TreePayload;
 use crate::reconfig::{self, EnsembleStatus};
 use crate::replica::lag::Lag;
 use crate::replica::read_index::ReadIndexes;
@@ -20,10 +20,10 @@ use crate::replication::{self, Replication};
 use crate::sessions::lifetime;
 use crate::stats::{Mode, Stats};
 use crate::{ClientInput, Config, Effect, Env, Input, Msg, Output, PeerMsg, Service};
+use keepright_data::members::PeerAddress;
+use keepright_data::znode::{Tree, Txn};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::PeerAddress;
-use keepright_wire::znode::{Tree, Txn};
 use keepright_zab::{History, Role, Snapshot, StepOutcome, Storage, Zab};
 use serde::{Deserialize, Serialize};
 use stateright::actor::{Actor, Command, Id, Out};
@@ -39,7 +39,7 @@ const JOB_PAUSE: Duration = Duration::from_micros(1);
 /// The actor of one server. Its mutable state is in [`State`].
 #[derive(Clone, Debug)]
 pub struct Replica {
-    zab: Zab<ZooKeeper>,
+    zab: Zab<TreePayload>,
     config: Config,
 }
 
@@ -47,7 +47,7 @@ pub struct Replica {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct State {
     /// Always owned, so Zab changes it in place.
-    zab: Cow<'static, keepright_zab::State<ZooKeeper>>,
+    zab: Cow<'static, keepright_zab::State<TreePayload>>,
     service: Service,
     /// Progress toward the next snapshot, in transactions weighted by their size.
     since_snapshot: u64,
@@ -87,7 +87,7 @@ impl State {
     }
 
     /// Returns the state of the replication protocol.
-    pub fn zab(&self) -> &keepright_zab::State<ZooKeeper> {
+    pub fn zab(&self) -> &keepright_zab::State<TreePayload> {
         &self.zab
     }
 
@@ -116,20 +116,20 @@ impl State {
 }
 
 /// The definition of readiness, from which the service and all reports derive theirs.
-fn is_ready(zab: &keepright_zab::State<ZooKeeper>, lag: &Lag) -> bool {
+fn is_ready(zab: &keepright_zab::State<TreePayload>, lag: &Lag) -> bool {
     zab.is_ready() && (zab.is_leading() || lag.is_caught_up())
 }
 
 impl Replica {
     /// Creates the actor. It must run with the id `config.sid`. The service's setting for
     /// reconfigurations also applies to `zab`.
-    pub fn new(mut zab: Zab<ZooKeeper>, config: Config) -> Self {
+    pub fn new(mut zab: Zab<TreePayload>, config: Config) -> Self {
         zab.config.reconfig_enabled = config.reconfig;
         Self { zab, config }
     }
 
     /// Returns the replication protocol.
-    pub fn zab(&self) -> &Zab<ZooKeeper> {
+    pub fn zab(&self) -> &Zab<TreePayload> {
         &self.zab
     }
 
@@ -200,7 +200,7 @@ impl Actor for Replica {
     type Msg = Msg;
     type Timer = Timer;
     type State = State;
-    type Storage = Storage<ZooKeeper>;
+    type Storage = Storage<TreePayload>;
     type Random = ();
 
     fn on_start(&self, _: Id, storage: &Option<Self::Storage>, o: &mut Out<Self>) -> State {
@@ -228,7 +228,7 @@ impl Actor for Replica {
 
 impl Replica {
     /// Returns the state of a server that has recovered `storage`.
-    fn start(&self, storage: Storage<ZooKeeper>, o: &mut Out<Self>) -> State {
+    fn start(&self, storage: Storage<TreePayload>, o: &mut Out<Self>) -> State {
         let mut commands = Out::new();
         let zab = self
             .zab
@@ -359,10 +359,10 @@ struct ActorStep<'a> {
 
 /// Adapts Zab to the [`Replication`] interface of the service.
 struct ZabLayer<'a> {
-    actor: &'a Zab<ZooKeeper>,
+    actor: &'a Zab<TreePayload>,
     id: Id,
     me: ServerId,
-    state: &'a mut Cow<'static, keepright_zab::State<ZooKeeper>>,
+    state: &'a mut Cow<'static, keepright_zab::State<TreePayload>>,
     lag: &'a mut Lag,
     out: &'a mut Out<Replica>,
 }
@@ -381,7 +381,7 @@ impl Replication for ZabLayer<'_> {
         self.state.storage().current_epoch
     }
 
-    fn history(&self) -> &History<ZooKeeper> {
+    fn history(&self) -> &History<TreePayload> {
         &self.state.storage().history
     }
 
@@ -435,12 +435,12 @@ impl ZabLayer<'_> {
     }
 
     /// Passes a fact or a request from this server to Zab.
-    fn report(&mut self, msg: keepright_zab::Msg<ZooKeeper>) {
+    fn report(&mut self, msg: keepright_zab::Msg<TreePayload>) {
         self.on_msg(self.id, msg);
     }
 
     /// Passes a message to Zab and returns whether Zab handled it.
-    fn on_msg(&mut self, src: Id, msg: keepright_zab::Msg<ZooKeeper>) -> bool {
+    fn on_msg(&mut self, src: Id, msg: keepright_zab::Msg<TreePayload>) -> bool {
         self.step(|zab, id, state, out| zab.handle(id, state, src, msg, out))
     }
 
@@ -466,10 +466,10 @@ impl ZabLayer<'_> {
     fn step(
         &mut self,
         step: impl FnOnce(
-            &Zab<ZooKeeper>,
+            &Zab<TreePayload>,
             Id,
-            &mut Cow<'static, keepright_zab::State<ZooKeeper>>,
-            &mut Out<Zab<ZooKeeper>>,
+            &mut Cow<'static, keepright_zab::State<TreePayload>>,
+            &mut Out<Zab<TreePayload>>,
         ) -> StepOutcome,
     ) -> bool {
         let mut commands = Out::new();
@@ -710,7 +710,7 @@ impl<'a> ActorStep<'a> {
 }
 
 /// Converts Zab's commands to commands of the replica.
-fn translate(commands: Out<Zab<ZooKeeper>>, o: &mut Out<Replica>) {
+fn translate(commands: Out<Zab<TreePayload>>, o: &mut Out<Replica>) {
     for command in commands {
         match command {
             Command::Send(to, keepright_zab::Msg::Peer(message)) => {

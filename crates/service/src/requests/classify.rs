@@ -7,10 +7,10 @@
 //! `spec/deviations.toml`.
 
 use crate::requests::keeper::result::KeeperResultKind;
+use keepright_data::jute;
+use keepright_data::jute::{CreateMode, KeeperWrite, Reconfiguration, Request, Response};
+use keepright_data::znode::{Acl, AclList, Data, ErrorCode, Identities, SessionId, acl};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute;
-use keepright_wire::jute::{CreateMode, KeeperWrite, Reconfiguration, Request, Response};
-use keepright_wire::znode::{Acl, AclList, Data, ErrorCode, Identities, SessionId, acl};
 use serde::{Deserialize, Serialize};
 use stateright::actor::Id;
 

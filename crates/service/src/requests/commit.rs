@@ -12,12 +12,12 @@ use crate::payload::NO_CXID;
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::requests::{response, visible};
 use crate::sessions::end::REVOKED;
-use crate::{Config, Env, Service, ServingRole, ZooKeeper, version};
-use keepright_types::Zxid;
-use keepright_wire::jute::Reply;
-use keepright_wire::znode::{
+use crate::{Config, Env, Service, ServingRole, TreePayload, version};
+use keepright_data::jute::Reply;
+use keepright_data::znode::{
     Applied, ErrorCode, Outcome, SessionId, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, path,
 };
+use keepright_types::Zxid;
 use keepright_zab::{Entry, History, Snapshot, mutant};
 use stateright::actor::Id;
 
@@ -118,7 +118,7 @@ impl Service {
     /// Jumps to the state `to`, which storage computed during recovery. While no clients are
     /// served, this is equivalent to applying each transaction. Their digests were verified during
     /// recovery.
-    pub(crate) fn skip(&mut self, history: &History<ZooKeeper>, to: Snapshot<Tree>) {
+    pub(crate) fn skip(&mut self, history: &History<TreePayload>, to: Snapshot<Tree>) {
         let entries = history.after(self.applied);
         for Entry { zxid, txn } in entries.take_while(|entry| entry.zxid <= to.zxid) {
             self.last_transactions.record(*zxid, txn, &to.state);
@@ -187,7 +187,7 @@ impl Service {
         {
             return; // A local session was upgraded. No request waits for this transaction.
         }
-        if txn.cxid == NO_CXID && txn.body == TxnBody::Error(Some(REFUSED)) {
+        if txn.cxid == NO_CXID && txn.body == TxnBody::Error(REFUSED) {
             // There are too many global sessions for an upgrade, so the local session ends.
             if self.local.forget_upgraded(txn.session)
                 && let Some(&id) = self.connection_of.get(&txn.session)
@@ -213,7 +213,7 @@ impl Service {
         // point, so none of its pending requests will take effect.
         let error = match txn.body {
             TxnBody::CloseSession { .. } => ErrorCode::SessionExpired,
-            TxnBody::Error(Some(REVOKED)) => return self.close(env, id),
+            TxnBody::Error(REVOKED) => return self.close(env, id),
             _ => ErrorCode::SessionMoved,
         };
         self.fail_connection(env, id, error);

@@ -5,10 +5,10 @@
 //! Spec: `spec/service/service.md`.
 
 use crate::requests::classify::{Read, ResponseKind, Submission, Write};
+use keepright_data::jute::ConnectRequest;
+use keepright_data::znode::{AuthId, Identities, SessionId};
 use keepright_types::Zxid;
 use keepright_types::persistent::Vector;
-use keepright_wire::jute::ConnectRequest;
-use keepright_wire::znode::{AuthId, Identities, SessionId};
 use stateright::actor::Id;
 use std::net::IpAddr;
 use std::sync::Arc;

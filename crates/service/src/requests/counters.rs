@@ -7,8 +7,8 @@
 //! Spec: `spec/service/service.md`. Deviations from ZooKeeper: D320 in `spec/deviations.toml`.
 
 use crate::requests::prepare::{self, ANY_VERSION, Requester};
+use keepright_data::znode::{Acl, AuthId, Data, ErrorCode, Lifetime, Perms, Tree, TxnBody, path};
 use keepright_types::Zxid;
-use keepright_wire::znode::{Acl, AuthId, Data, ErrorCode, Lifetime, Perms, Tree, TxnBody, path};
 
 /// The transaction has the path three times, and must stay small enough for ZooKeeper.
 const MAX_PATH_BYTES: usize = 64 << 10;

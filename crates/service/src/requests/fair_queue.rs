@@ -9,8 +9,8 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+use keepright_data::znode::SessionId;
 use keepright_types::persistent::{OrdMap, OrdSet};
-use keepright_wire::znode::SessionId;
 
 /// The cost of a write in addition to its size, which is about the header of its transaction.
 const OVERHEAD_BYTES: u64 = 64;

@@ -12,10 +12,10 @@ use crate::requests::keeper::features::Features;
 use crate::requests::response::{self, Reader};
 use crate::requests::{keeper::listing, size, visible};
 use crate::watches::Watches;
+use keepright_data::jute;
+use keepright_data::jute::{KeeperList, KeeperRead, Reply, Request};
+use keepright_data::znode::{Identities, Node, SessionId, Stat, Tree};
 use keepright_types::Zxid;
-use keepright_wire::jute;
-use keepright_wire::jute::{KeeperList, KeeperRead, Reply, Request};
-use keepright_wire::znode::{Identities, Node, SessionId, Stat, Tree};
 use serde::{Serialize, Serializer};
 use stateright::actor::Id;
 
@@ -295,8 +295,8 @@ impl Serialize for LongRead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keepright_wire::jute::Kinds;
-    use keepright_wire::znode::{TreeBuilder, acl};
+    use keepright_data::jute::Kinds;
+    use keepright_data::znode::{TreeBuilder, acl};
 
     /// Returns a tree whose root has the given number of children.
     fn tree(children: usize) -> Tree {
@@ -325,7 +325,7 @@ mod tests {
             .expect("a path");
         let tree = builder.finish().expect("a tree");
         let version = |scheme, query| {
-            let auth = [keepright_wire::znode::AuthId::new(scheme, "bob")].into();
+            let auth = [keepright_data::znode::AuthId::new(scheme, "bob")].into();
             LongRead::new((SessionId(1), 1, Zxid(1)), &tree, &auth, (query, "/")).version()
         };
         let names = |with_stat| Query::Names { with_stat };

@@ -10,8 +10,8 @@
 use crate::requests::visible;
 use crate::watches::{NO_ZXID, WatchKind};
 use crate::{Env, Service};
+use keepright_data::znode::{Tree, TreeEvent, TreeEventKind, acl, path};
 use keepright_types::Zxid;
-use keepright_wire::znode::{Tree, TreeEvent, TreeEventKind, acl, path};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 

@@ -15,14 +15,14 @@ use crate::requests::classify::Operation;
 use crate::requests::keeper;
 use crate::requests::{counters, visible, work};
 use crate::tenants::{LIMITS_PATH, Limits};
-use keepright_types::Zxid;
-use keepright_wire::jute::CreateMode;
-use keepright_wire::znode;
-use keepright_wire::znode::quota::Growth;
-use keepright_wire::znode::{
+use keepright_data::jute::CreateMode;
+use keepright_data::znode;
+use keepright_data::znode::quota::Growth;
+use keepright_data::znode::{
     Acl, AclList, CONFIG, Data, ErrorCode, Identities, Lifetime, Node, Perms, SessionId, Tree, Ttl,
     TxnBody, acl, path,
 };
+use keepright_types::Zxid;
 use keepright_zab::mutant;
 use std::fmt::Write;
 
@@ -323,9 +323,9 @@ fn next_version(current: i32, expected: i32) -> Result<i32, ErrorCode> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use keepright_data::znode::AuthId;
+    use keepright_data::znode::Txn;
     use keepright_types::{Epoch, ServerId};
-    use keepright_wire::znode::AuthId;
-    use keepright_wire::znode::Txn;
     use std::sync::LazyLock;
     use std::time::Duration;
 

@@ -13,13 +13,13 @@ use crate::requests::keeper::listing;
 use crate::requests::keeper::result::KeeperResultKind;
 use crate::requests::visible;
 use crate::watches::{NO_ZXID, WatchKind, Watches};
-use keepright_types::Zxid;
-use keepright_wire::jute::{
+use keepright_data::jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, MultiResult, Request, Response, SetWatches,
     WatchEvent, opcode,
 };
-use keepright_wire::znode;
-use keepright_wire::znode::{AuthId, ErrorCode, Identities, Outcome, Perms, SessionId, Tree};
+use keepright_data::znode;
+use keepright_data::znode::{AuthId, ErrorCode, Identities, Outcome, Perms, SessionId, Tree};
+use keepright_types::Zxid;
 use stateright::actor::Id;
 
 /// Maximum size of a multiRead response or of a listing with data. Clients accept less by default.

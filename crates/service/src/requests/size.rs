@@ -3,9 +3,9 @@
 //! An estimate costs only a few tree lookups.
 
 use crate::requests::response;
-use keepright_wire::jute;
-use keepright_wire::jute::{Class, KeeperList, KeeperRead, MultiResult, Request, Response};
-use keepright_wire::znode::Tree;
+use keepright_data::jute;
+use keepright_data::jute::{Class, KeeperList, KeeperRead, MultiResult, Request, Response};
+use keepright_data::znode::Tree;
 
 /// Estimates the size in bytes of the response that `tree` gives to `request`.
 pub fn of_response(tree: &Tree, request: &Request) -> usize {

@@ -14,8 +14,8 @@
 use crate::hooks::condition::Condition::SyncsAreServed;
 use crate::requests::connection::{Pending, SessionStage, Waiting};
 use crate::{Env, Service};
+use keepright_data::znode::Txn;
 use keepright_types::Zxid;
-use keepright_wire::znode::Txn;
 use keepright_zab::mutant;
 use stateright::actor::Id;
 

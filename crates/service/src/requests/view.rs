@@ -18,10 +18,10 @@ use crate::requests::response::Reader;
 use crate::sessions::local::LocalSessions;
 use crate::watches::Watches;
 use crate::{ClientOutput, Config, Service, requests::size};
+use keepright_data::jute::{Reply, Request};
+use keepright_data::znode::{SessionId, Tree};
 use keepright_types::Zxid;
 use keepright_types::persistent::{OrdMap, OrdSet};
-use keepright_wire::jute::{Reply, Request};
-use keepright_wire::znode::{SessionId, Tree};
 use stateright::actor::Id;
 
 /// Maximum number of operations in a multiRead that a view serves.

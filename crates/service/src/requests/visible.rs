@@ -6,7 +6,7 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use keepright_wire::znode::{
+use keepright_data::znode::{
     Acl, ErrorCode, Identities, Node, Outcome, Perms, Stat, Tree, TxnBody, acl, path,
 };
 

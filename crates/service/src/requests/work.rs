@@ -6,8 +6,8 @@
 //!
 //! Spec: `spec/service/admission.md`. Deviations from ZooKeeper: D261 in `spec/deviations.toml`.
 
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{Acl, Tree, TxnBody, path};
+use keepright_data::jute::Request;
+use keepright_data::znode::{Acl, Tree, TxnBody, path};
 
 /// The extra work after which a request may cause no more of it.
 pub(crate) const MAX_EXTRA: usize = 50_000;

@@ -20,10 +20,10 @@ use crate::sessions::secret::{self, Secret};
 use crate::watches::restore;
 use crate::{ClientInput, ClientOutput, Config, Env, Service, ServingRole, sessions::tracker};
 use bytes::Bytes;
+use keepright_data::jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
+use keepright_data::znode::{AuthId, ErrorCode, Identities, SessionId};
 use keepright_types::Zxid;
 use keepright_types::quorum::ServerSet;
-use keepright_wire::jute::{ConnectRequest, ConnectResponse, Reply, Request, Response};
-use keepright_wire::znode::{AuthId, ErrorCode, Identities, SessionId};
 use keepright_zab::mutant;
 use stateright::actor::Id;
 

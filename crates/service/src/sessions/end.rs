@@ -9,7 +9,7 @@
 use crate::leader::state::{LeaderState, Queued};
 use crate::requests::prepare::Requester;
 use crate::{Env, Service};
-use keepright_wire::znode::{ErrorCode, SessionId};
+use keepright_data::znode::{ErrorCode, SessionId};
 use stateright::actor::Id;
 
 /// The error of a transaction that closes the connection of a revoked session.

@@ -10,8 +10,8 @@ use crate::requests::classify::Write;
 use crate::requests::connection::Handshake;
 use crate::sessions::secret::Secret;
 use crate::{ClientOutput, Env, Service};
-use keepright_wire::jute::{ConnectResponse, Reply, Response};
-use keepright_wire::znode::{ErrorCode, SessionId};
+use keepright_data::jute::{ConnectResponse, Reply, Response};
+use keepright_data::znode::{ErrorCode, SessionId};
 use stateright::actor::Id;
 
 /// The number of session ticks without a leader before read-only mode starts. This equals two

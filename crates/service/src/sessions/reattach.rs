@@ -21,9 +21,9 @@ use crate::requests::classify::{Submission, Write};
 use crate::requests::connection::Attachment;
 use crate::state::LastTransactions;
 use crate::{Env, Service};
+use keepright_data::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_types::Zxid;
 use keepright_types::persistent::OrdMap;
-use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody};
 use stateright::actor::Id;
 use std::sync::Arc;
 

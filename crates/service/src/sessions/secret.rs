@@ -10,9 +10,9 @@
 use crate::sessions::tracker;
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
+use keepright_data::znode;
+use keepright_data::znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
 use keepright_types::version::EnsembleVersion;
-use keepright_wire::znode;
-use keepright_wire::znode::{Acl, AuthId, Lifetime, Perms, SessionId, Tree, TxnBody};
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
@@ -193,8 +193,8 @@ fn imported_password(session: SessionId) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use keepright_data::znode::{Data, Txn, acl};
     use keepright_types::{Epoch, Zxid};
-    use keepright_wire::znode::{Data, Txn, acl};
 
     fn apply(tree: &mut Tree, session: i64, body: TxnBody) {
         let zxid = Zxid(tree.last_zxid().0.max(Zxid::new(Epoch(1), 0).0) + 1);

@@ -7,8 +7,8 @@
 //! Spec: `spec/service/admission.md`.
 
 use crate::capacity::is_within_share;
+use keepright_data::znode::SessionId;
 use keepright_types::persistent::OrdMap;
-use keepright_wire::znode::SessionId;
 use std::net::IpAddr;
 
 /// The sessions that were opened above half of the limit. There are usually none.

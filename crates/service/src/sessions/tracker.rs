@@ -5,8 +5,8 @@
 //!
 //! Spec: `spec/service/service.md`.
 
+use keepright_data::znode::SessionId;
 use keepright_types::persistent::{OrdMap, OrdSet};
-use keepright_wire::znode::SessionId;
 use std::time::Duration;
 
 /// Growing a wheel moves every session, so a wheel with this many sessions grows to its final size.

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::Output;
+use keepright_data::znode::{Lifetime, Ttl, TxnBody};
 use keepright_types::quorum::{Membership, ServerSet};
-use keepright_wire::znode::{Lifetime, Ttl, TxnBody};
 use keepright_zab::{Storage, Zab};
 use replica::{State, Timer};
 use stateright::actor::{Command, Out};
@@ -239,9 +239,9 @@ fn recovered_state_equals_the_result_of_applying_the_history() {
             version: 1,
         },
         create("/own", Lifetime::Ephemeral),
-        TxnBody::Error(None),
+        TxnBody::Noop,
     ];
-    let mut storage = Storage::<ZooKeeper>::default();
+    let mut storage = Storage::<TreePayload>::default();
     let mut tree = Tree::default();
     for (counter, body) in (1..).zip(bodies) {
         let zxid = Zxid::new(Epoch(1), counter);

@@ -2,8 +2,8 @@
 
 use super::cleanup::{advance, exists_everywhere, extended, with_ttl};
 use super::*;
-use keepright_wire::znode;
-use keepright_wire::znode::TxnBody;
+use keepright_data::znode;
+use keepright_data::znode::TxnBody;
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -106,7 +106,7 @@ fn clock_jump_and_correction_do_not_affect_a_ttl() {
 /// Returns a history of four transactions: a create; one hour later, a znode with a TTL of ten
 /// minutes; a no-op without a timestamp; and a create `after` ms later than the TTL znode. The
 /// snapshot covers the first `snapshot` transactions. The last transaction is in `epochs[1]`.
-fn history(after: i64, snapshot: usize, epochs: [u32; 2]) -> History<ZooKeeper> {
+fn history(after: i64, snapshot: usize, epochs: [u32; 2]) -> History<TreePayload> {
     let txn = |time, path: &str, lifetime| Txn {
         session: SessionId(1),
         cxid: 0,
@@ -124,7 +124,7 @@ fn history(after: i64, snapshot: usize, epochs: [u32; 2]) -> History<ZooKeeper> 
     let zxid = |index: usize| Zxid::new(Epoch(epochs[index / 3]), index as u32 + 1);
     let persistent = znode::Lifetime::Persistent;
     let nothing = Txn {
-        body: TxnBody::Error(None),
+        body: TxnBody::Noop,
         ..txn(0, "", persistent)
     };
     let txns = [
@@ -148,7 +148,7 @@ fn history(after: i64, snapshot: usize, epochs: [u32; 2]) -> History<ZooKeeper> 
 }
 
 /// Returns the idle time of `/t` on a server that recovers from `history` and applies it.
-fn unchanged(history: &History<ZooKeeper>) -> i64 {
+fn unchanged(history: &History<TreePayload>) -> i64 {
     let config = Config::new(ServerId(1), 7, Duration::from_secs(2));
     let mut service = Service::recover(history);
     for entry in history.after(history.snapshot().zxid) {
@@ -281,7 +281,7 @@ fn leader_rejects_a_duplicate_session_id() {
     let id = harness.handshake(2, 2, connect_request());
     harness.settle();
     assert_eq!(harness.receive(id).last(), Some(&ClientOutput::Close));
-    let rejected = TxnBody::Error(Some(ErrorCode::SessionExpired));
+    let rejected = TxnBody::Error(ErrorCode::SessionExpired);
     assert!(harness.log.iter().any(|(_, txn)| txn.body == rejected));
     let new = harness.connect(2, 3);
     assert_ne!(new.session, old.session);

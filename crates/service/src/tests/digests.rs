@@ -2,7 +2,7 @@
 
 use super::replication::StubReplication;
 use super::*;
-use keepright_wire::znode;
+use keepright_data::znode;
 
 /// Returns the leader under which `sid` serves when the replication layer reports `leader` for
 /// `epoch`.
@@ -140,7 +140,7 @@ fn compare(digests: &mut state::Digests, epoch: u32, counter: u32, own: u64) {
         session: SessionId(0),
         cxid: 0,
         time: 0,
-        body: znode::TxnBody::Error(None),
+        body: znode::TxnBody::Noop,
         digest: Some(1),
     };
     digests.compare(Zxid::new(Epoch(epoch), counter), &txn, own);
@@ -223,12 +223,12 @@ fn recovered_transactions_are_not_compared_again() {
     assert_eq!(service.mismatch(), None);
     compare(&mut service.digests, 1, 3, 5);
     assert!(service.mismatch().is_some());
-    let mut history: History<ZooKeeper> = History::default();
+    let mut history: History<TreePayload> = History::default();
     let txn = Txn {
         session: SessionId(0),
         cxid: 0,
         time: 0,
-        body: znode::TxnBody::Error(None),
+        body: znode::TxnBody::Noop,
         digest: Some(1),
     };
     let last = Zxid::new(Epoch(1), 1);
@@ -326,7 +326,7 @@ fn digest_from_the_files_of_zookeeper_is_not_compared() {
             let body = crate::sessions::secret::creation(&tree, &[7; 32]).unwrap();
             tree.apply(Zxid(1), &txn(body, None)).outcome.unwrap();
         }
-        let wrong = txn(znode::TxnBody::Error(None), Some(7));
+        let wrong = txn(znode::TxnBody::Noop, Some(7));
         harness.at(2, |service, env| {
             *service = Service::new(tree, Zxid(1));
             service.epoch = Epoch(2);

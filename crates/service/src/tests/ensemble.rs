@@ -10,8 +10,8 @@ use super::*;
 use crate::Output;
 use crate::replica::{State, Timer};
 use crate::stats::Mode;
-use keepright_wire::jute::Reconfiguration;
-use keepright_wire::znode::TxnBody;
+use keepright_data::jute::Reconfiguration;
+use keepright_data::znode::TxnBody;
 use keepright_zab::{DiskState, Storage, Zab};
 use stateright::actor::{Command, Out};
 
@@ -56,7 +56,7 @@ impl Ensemble {
     }
 
     /// Starts or restarts a server with the configured `members`. It takes frequent snapshots.
-    fn start(&mut self, sid: u64, members: &str, disk: Storage<ZooKeeper>) {
+    fn start(&mut self, sid: u64, members: &str, disk: Storage<TreePayload>) {
         let members = Members::parse(members).unwrap();
         let mut zab = keepright_zab::Config {
             heartbeat: Duration::from_millis(20),
@@ -88,7 +88,7 @@ impl Ensemble {
     }
 
     /// Stops a server and returns its disk.
-    fn stop(&mut self, sid: u64) -> Storage<ZooKeeper> {
+    fn stop(&mut self, sid: u64) -> Storage<TreePayload> {
         let state = self.servers.remove(&sid).unwrap().state.unwrap();
         state.zab().storage().clone()
     }
@@ -255,7 +255,7 @@ impl Ensemble {
 }
 
 /// Returns a disk with a snapshot in which the root has the given data.
-fn disk_with_root(data: &'static [u8]) -> Storage<ZooKeeper> {
+fn disk_with_root(data: &'static [u8]) -> Storage<TreePayload> {
     let zxid = Zxid::new(Epoch(1), 1);
     let mut state = Tree::default();
     let txn = Txn {

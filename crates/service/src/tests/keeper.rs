@@ -1,8 +1,8 @@
 //! Tests of ClickHouse Keeper's operations.
 
 use super::*;
-use keepright_wire::jute::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed, opcode};
-use keepright_wire::znode::Stat;
+use keepright_data::jute::{KeeperList, KeeperRead, KeeperWrite, Kinds, Listed, opcode};
+use keepright_data::znode::Stat;
 
 const PERSISTENT: CreateMode = CreateMode::Persistent;
 const OWNER: &str = "bob:secret";

@@ -37,12 +37,12 @@ mod watches;
 use super::*;
 use crate::sessions::secret;
 use bytes::Bytes;
-use keepright_wire::jute::{
+use keepright_data::jute::{
     ConnectRequest, ConnectResponse, CreateMode, EventType, MultiResult, Reply, Request, Response,
     SetWatches, WatchEvent,
 };
-use keepright_wire::members::Members;
-use keepright_wire::znode::{Acl, AuthId, Data, ErrorCode, Perms, acl};
+use keepright_data::members::Members;
+use keepright_data::znode::{Acl, AuthId, Data, ErrorCode, Perms, acl};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

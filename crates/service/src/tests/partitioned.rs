@@ -1,7 +1,7 @@
 //! Tests of read-only mode.
 
 use super::*;
-use keepright_wire::znode;
+use keepright_data::znode;
 
 /// Returns a server that has the znode `/a`, allows read-only mode and has lost its leader.
 fn partitioned() -> Harness {
@@ -133,7 +133,7 @@ fn read_only_mode_needs_the_option_and_an_earlier_serving_period() {
 fn detect_mismatch(harness: &mut Harness) {
     let txn = Txn {
         digest: Some(!harness.service(1).tree().digest()),
-        ..payload::internal_txn(0, znode::TxnBody::Error(None))
+        ..payload::internal_txn(0, znode::TxnBody::Noop)
     };
     let zxid = Zxid(harness.service(1).applied().0 + 1);
     harness.at(1, |service, env| service.apply(env, zxid, &txn));

@@ -1,7 +1,7 @@
 //! Tests of what a client can learn about a znode that it may not read.
 
 use super::*;
-use keepright_wire::jute::ClientInfo;
+use keepright_data::jute::ClientInfo;
 
 const OWNER: &str = "bob:secret";
 

@@ -1,8 +1,8 @@
 //! Tests of reads whose responses become large while they wait for an earlier request.
 
 use super::*;
-use keepright_wire::jute;
-use keepright_wire::jute::{KeeperList, KeeperRead};
+use keepright_data::jute;
+use keepright_data::jute::{KeeperList, KeeperRead};
 
 const LARGE: usize = 20_000;
 

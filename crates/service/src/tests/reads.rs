@@ -1,7 +1,7 @@
 //! Tests of reads other than plain getData and getChildren.
 
 use super::*;
-use keepright_wire::jute::{ClientInfo, KeeperList, KeeperRead, Kinds};
+use keepright_data::jute::{ClientInfo, KeeperList, KeeperRead, Kinds};
 
 fn children(path: &str, with_stat: bool) -> Request {
     Request::GetChildren {

@@ -2,10 +2,10 @@
 
 use super::super::reconfig::{agreed, change};
 use super::*;
+use keepright_data::jute::Reconfiguration;
+use keepright_data::members::{Address, Move, Moves};
+use keepright_data::znode::{CONFIG, TxnBody};
 use keepright_types::quorum::ServerSet;
-use keepright_wire::jute::Reconfiguration;
-use keepright_wire::members::{Address, Move, Moves};
-use keepright_wire::znode::{CONFIG, TxnBody};
 
 const THREE: &str = "server.1=a:1:2;9\nserver.2=b:1:2;9\nserver.3=c:1:2;9\nversion=0";
 const JOINING: &str = "server.4=d:1:2;9";

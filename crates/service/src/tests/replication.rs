@@ -1,7 +1,7 @@
 //! Tests of the service on top of a stub replication layer.
 
 use super::*;
-use keepright_wire::znode::{Node, TreeBuilder, TxnBody};
+use keepright_data::znode::{Node, TreeBuilder, TxnBody};
 use keepright_zab::Snapshot;
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub(super) struct StubReplication {
     leader: ServerId,
     epoch: Epoch,
-    pub(super) history: History<ZooKeeper>,
+    pub(super) history: History<TreePayload>,
     pub(super) committed: Zxid,
     snapshots: Vec<Zxid>,
 }
@@ -53,7 +53,7 @@ impl crate::replication::Replication for StubReplication {
         self.epoch
     }
 
-    fn history(&self) -> &History<ZooKeeper> {
+    fn history(&self) -> &History<TreePayload> {
         &self.history
     }
 
@@ -119,7 +119,7 @@ fn snapshot_replaces_the_tree_only_if_transactions_are_missing() {
         let zxid = Zxid(5);
         let state = Tree::default();
         stub.history = History::from_snapshot(Snapshot { zxid, state });
-        stub.append(TxnBody::Error(None));
+        stub.append(TxnBody::Noop);
         server.settle(&mut stub);
         let is_own = server.1.tree().contains(secret::PATH);
         assert_eq!(!is_own, is_replaced, "{applied}");
@@ -135,7 +135,7 @@ fn snapshot_is_taken_every_snap_count_transactions() {
     let mut server = Server::new(Zxid::ZERO);
     let mut stub = StubReplication::new(1, 1);
     for _ in 0..7 {
-        stub.append(TxnBody::Error(None));
+        stub.append(TxnBody::Noop);
         server.settle(&mut stub);
     }
     let at = |counter| Zxid::new(Epoch(1), counter);
@@ -179,7 +179,7 @@ fn leader_restarts_its_period_after_an_unknown_transaction() {
     let mut stub = StubReplication::new(ME.0, 1);
     server.settle(&mut stub);
     let stream = server.1.stream();
-    for body in [TxnBody::Error(None), TxnBody::Activate] {
+    for body in [TxnBody::Noop, TxnBody::Activate] {
         stub.append(body);
         server.settle(&mut stub);
         assert_eq!(server.1.stream(), stream);

@@ -1,7 +1,7 @@
 //! Tests of how sessions are created, resumed, expired and closed.
 
 use super::*;
-use keepright_wire::znode::{Node, TreeBuilder, TxnBody};
+use keepright_data::znode::{Node, TreeBuilder, TxnBody};
 
 #[test]
 fn session_is_created_on_every_server_with_a_clamped_timeout() {

@@ -3,7 +3,7 @@
 use super::actor::connect_input;
 use super::replication::StubReplication;
 use super::*;
-use keepright_wire::znode::{Lifetime, TxnBody};
+use keepright_data::znode::{Lifetime, TxnBody};
 use keepright_zab::Snapshot;
 use std::sync::Arc;
 
@@ -97,7 +97,7 @@ fn recovered_tree_is_discarded_if_it_may_differ_or_clients_are_served() {
         ("the next leader truncates the session", |start| {
             let history = &mut start.stub.history;
             let mut txn = Txn::clone(&history.entries()[1].txn);
-            txn.body = TxnBody::Error(None);
+            txn.body = TxnBody::Noop;
             history.truncate(at(2));
             history.append(Zxid::new(Epoch(2), 1), Arc::new(txn));
             start.stub.committed = history.last_zxid();

@@ -53,8 +53,8 @@ fn no_acl_permits_an_operators_request() {
     let (mut harness, superuser) = harness();
     let limits = crate::tenants::LIMITS_PATH;
     let open_config = Request::SetAcl {
-        path: keepright_wire::znode::CONFIG.into(),
-        acl: keepright_wire::znode::acl::open_unsafe().to_vec(),
+        path: keepright_data::znode::CONFIG.into(),
+        acl: keepright_data::znode::acl::open_unsafe().to_vec(),
         version: -1,
     };
     let open_limits = with_data(create(limits, CreateMode::Persistent), Data::default());

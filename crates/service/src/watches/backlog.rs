@@ -6,10 +6,10 @@
 use super::events::{EVENTS_PER_UNIT, Event, Events};
 use super::table::{Key, Watchers, Watches};
 use crate::jobs::cost;
+use keepright_data::jute::{EventType, WatchEvent};
+use keepright_data::znode::{AclList, TreeEvent, TreeEventKind};
 use keepright_types::Zxid;
 use keepright_types::persistent::OrdMap;
-use keepright_wire::jute::{EventType, WatchEvent};
-use keepright_wire::znode::{AclList, TreeEvent, TreeEventKind};
 use stateright::actor::Id;
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -14,7 +14,7 @@
 use crate::hooks::condition::Condition::{EventsArePending, WatcherMayRead};
 use crate::jobs::{Job, cost};
 use crate::{ClientOutput, Config, Env, Service};
-use keepright_wire::znode::{AclList, Perms, acl};
+use keepright_data::znode::{AclList, Perms, acl};
 use keepright_zab::mutant;
 use stateright::actor::Id;
 

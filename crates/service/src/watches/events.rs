@@ -3,8 +3,8 @@
 //! A connection holds one pointer for each event. Connections that receive the same events also
 //! share the list of those pointers.
 
-use keepright_wire::jute;
-use keepright_wire::jute::{EventType, WatchEvent};
+use keepright_data::jute;
+use keepright_data::jute::{EventType, WatchEvent};
 use serde::{Serialize, Serializer};
 use std::cmp::Ordering;
 use std::fmt::{self, Debug, Formatter};

@@ -7,7 +7,7 @@
 
 use crate::watches::WatchKind;
 use crate::{Config, Env, Service};
-use keepright_wire::jute::{KeeperList, Request, SetWatches};
+use keepright_data::jute::{KeeperList, Request, SetWatches};
 use stateright::actor::Id;
 use std::collections::BTreeSet;
 

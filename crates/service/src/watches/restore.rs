@@ -10,7 +10,7 @@ use crate::requests::classify::Read;
 use crate::requests::connection::{Pending, Waiting};
 use crate::requests::response::Reader;
 use crate::{ClientOutput, Env, Service};
-use keepright_wire::jute::{Request, SetWatches};
+use keepright_data::jute::{Request, SetWatches};
 use stateright::actor::Id;
 
 /// The cost of looking up a znode and adding a watch.

@@ -4,8 +4,8 @@
 
 use crate::capacity::is_within_share;
 use crate::jobs::{Budget, Job, cost};
+use keepright_data::znode::{TreeEvent, TreeEventKind, path};
 use keepright_types::persistent::{OrdMap, OrdSet};
-use keepright_wire::znode::{TreeEvent, TreeEventKind, path};
 use stateright::actor::Id;
 use std::sync::Arc;
 

@@ -15,8 +15,8 @@ use crate::recovery::sequence::follows;
 use crate::retention::{AllFiles, retired};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
+use keepright_data::jute;
 use keepright_types::Zxid;
-use keepright_wire::jute;
 use keepright_zab::{Entry, Payload, Snapshot, Storage};
 use std::io::{self, ErrorKind, Read, Write};
 

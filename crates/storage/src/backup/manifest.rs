@@ -12,7 +12,7 @@ use crate::error::StorageError;
 use crate::metadata;
 use crate::recovery::Recovered;
 use crate::zookeeper::replay;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::Zxid;
 use keepright_zab::{History, Payload};
 use std::fmt;
@@ -70,7 +70,7 @@ impl Manifest {
     }
 
     /// Describes the recovered state after the transactions up to `zxid`.
-    pub(crate) fn of(found: &Recovered<ZooKeeper>, zxid: Zxid) -> Self {
+    pub(crate) fn of(found: &Recovered<TreePayload>, zxid: Zxid) -> Self {
         let known = found.end.clone().filter(|end| end.zxid <= zxid);
         let end = known.unwrap_or_else(|| replay(&found.storage.history, zxid).0);
         Self {

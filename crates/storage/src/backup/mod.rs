@@ -46,7 +46,7 @@ use crate::retention::purge_lock::PurgeLock;
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
 use flate2::write::GzEncoder;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::Zxid;
 use keepright_zab::Storage;
 use std::fs::{self, File};
@@ -248,7 +248,7 @@ pub fn backup<'a>(source: impl Into<Source<'a>>, file: &Path) -> Result<ZxidRang
 }
 
 /// Loads the data as a server would, unless it does not fit in the memory.
-fn load(layout: &Layout) -> Result<Option<Recovered<ZooKeeper>>, StorageError> {
+fn load(layout: &Layout) -> Result<Option<Recovered<TreePayload>>, StorageError> {
     let load = || examine_complete(layout, &ZooKeeperCodec::default());
     layout.tree_fits_in_memory().then(load).transpose()
 }
@@ -257,7 +257,7 @@ fn load(layout: &Layout) -> Result<Option<Recovered<ZooKeeper>>, StorageError> {
 ///
 /// An archive from another tool has none. It may lack the end of the history, because that tool may
 /// have copied the log of a running server before its other files.
-fn load_archive(copy: &Layout) -> Result<Recovered<ZooKeeper>, BackupError> {
+fn load_archive(copy: &Layout) -> Result<Recovered<TreePayload>, BackupError> {
     let manifest = Manifest::read(&copy.snapshots())?;
     let loaded = examine(copy, &ZooKeeperCodec::default())?;
     let corruption = loaded.storage.corruption.as_ref();
@@ -281,7 +281,7 @@ fn verify<'a>(
         has_history,
     }: Source<'_>,
     outline: &'a Storage<Outline>,
-    found: Option<&Recovered<ZooKeeper>>,
+    found: Option<&Recovered<TreePayload>>,
     sent: Option<Manifest>,
 ) -> Result<(ZxidRange, Contents<'a>), BackupError> {
     if found.is_some_and(|it| new_ensemble::is_empty(&it.storage.history)) {

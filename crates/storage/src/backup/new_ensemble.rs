@@ -21,11 +21,11 @@ use crate::directory::layout::Layout;
 use crate::error::StorageError;
 use crate::recovery::OnCorruption;
 use crate::zookeeper::{ZooKeeperCodec, replay};
-use keepright_service::ZooKeeper;
+use keepright_data::znode;
+use keepright_data::znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
+use keepright_service::TreePayload;
 use keepright_service::sessions::secret;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_wire::znode;
-use keepright_wire::znode::{CONFIG, Data, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{DiskState, EnsembleId, EpochRecord, History, Lineage, Snapshot, Storage};
 use std::path::PathBuf;
 
@@ -61,7 +61,7 @@ pub(crate) fn default_epoch(accepted: Epoch) -> Epoch {
 }
 
 /// Returns whether a history contains nothing that a server or a client has written.
-pub(crate) fn is_empty(history: &History<ZooKeeper>) -> bool {
+pub(crate) fn is_empty(history: &History<TreePayload>) -> bool {
     let znodes = history.snapshot().state.znode_count();
     history.last_zxid() == Zxid::ZERO && znodes <= Tree::default().znode_count()
 }
@@ -71,11 +71,11 @@ pub(crate) fn is_empty(history: &History<ZooKeeper>) -> bool {
 /// `founder` receives the digest of the new tree, and returns the id of the first epoch. With the
 /// leader in that id, empty servers count toward the first quorum.
 pub(crate) fn derive(
-    old: &Storage<ZooKeeper>,
+    old: &Storage<TreePayload>,
     to: Zxid,
     epoch: Option<Epoch>,
     founder: impl FnOnce(u64) -> EpochId,
-) -> Result<(Storage<ZooKeeper>, Summary), BackupError> {
+) -> Result<(Storage<TreePayload>, Summary), BackupError> {
     let accepted = old.accepted_epoch;
     if accepted >= MAX_FIRST_EPOCH {
         return Err(BackupError::EpochsExhausted(accepted));
@@ -158,7 +158,7 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
         }
     }
     // A snapshot of a tree that nothing else changes must still have the new zxid.
-    changes.push((SessionId::default(), 0, TxnBody::Error(None)));
+    changes.push((SessionId::default(), 0, TxnBody::Noop));
     for (session, time, body) in changes {
         let txn = Txn {
             session,
@@ -175,8 +175,8 @@ fn detach(tree: &mut Tree, zxid: Zxid) {
 /// Replaces the content of a data directory. After a crash, the directory has either the old or the
 /// new history.
 pub(crate) fn install(
-    dir: &mut DataDir<ZooKeeper, ZooKeeperCodec>,
-    storage: Storage<ZooKeeper>,
+    dir: &mut DataDir<TreePayload, ZooKeeperCodec>,
+    storage: Storage<TreePayload>,
 ) -> Result<(), StorageError> {
     dir.store.apply(storage)?;
     dir.store.flush()?;
@@ -187,8 +187,8 @@ pub(crate) fn install(
 ///
 /// The value holds the lock of the data directory, so the server cannot start in the meantime.
 pub struct ForcedEnsemble {
-    dir: DataDir<ZooKeeper, ZooKeeperCodec>,
-    storage: Storage<ZooKeeper>,
+    dir: DataDir<TreePayload, ZooKeeperCodec>,
+    storage: Storage<TreePayload>,
     summary: Summary,
 }
 
@@ -221,7 +221,7 @@ impl ForcedEnsemble {
     }
 
     pub(crate) fn of(
-        dir: DataDir<ZooKeeper, ZooKeeperCodec>,
+        dir: DataDir<TreePayload, ZooKeeperCodec>,
         me: ServerId,
         epoch: Option<Epoch>,
     ) -> Result<Self, BackupError> {
@@ -251,7 +251,7 @@ impl ForcedEnsemble {
     }
 
     /// Returns the state of the server in the old ensemble.
-    pub fn old(&self) -> &Storage<ZooKeeper> {
+    pub fn old(&self) -> &Storage<TreePayload> {
         self.dir.storage()
     }
 

@@ -18,7 +18,7 @@ use crate::recovery::{OnCorruption, examine};
 use crate::retention::{AllFiles, is_from_zookeeper};
 use crate::zookeeper::ZooKeeperCodec;
 use keepright_platform::fs::is_same_file;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
 use keepright_zab::{History, Storage};
 use std::fs;
@@ -75,7 +75,7 @@ pub struct Restoration {
     pub summary: Summary,
     /// The files of the source that contain no data of a server, and were skipped.
     pub skipped: Vec<PathBuf>,
-    storage: Storage<ZooKeeper>,
+    storage: Storage<TreePayload>,
     pub(crate) switch: Switch,
 }
 
@@ -207,7 +207,7 @@ fn restored_state(
     copy: &Layout,
     file: &Path,
     RestorePoint { to, epoch }: RestorePoint,
-) -> Result<(Storage<ZooKeeper>, Summary), BackupError> {
+) -> Result<(Storage<TreePayload>, Summary), BackupError> {
     let snapshots = AllFiles::list(copy)?.snapshots;
     let is_later = |zxid: &Zxid| to.is_some_and(|to| *zxid > to);
     if let Some((first, _)) = snapshots.first().filter(|(first, _)| is_later(first)) {
@@ -249,7 +249,7 @@ fn restored_state(
 
 /// Loads the part of an unpacked backup around `to`, and removes the later files. The transactions of
 /// a whole day would not fit into memory.
-fn history_around(copy: &Layout, to: Zxid) -> Result<History<ZooKeeper>, BackupError> {
+fn history_around(copy: &Layout, to: Zxid) -> Result<History<TreePayload>, BackupError> {
     let all = AllFiles::list(copy)?;
     let (earlier, later) = (all.snapshots).split_at(all.snapshots.partition_point(|it| it.0 <= to));
     let (base, base_file) = earlier.last().ok_or(BackupError::BeforeStart(to))?;

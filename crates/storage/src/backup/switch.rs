@@ -26,7 +26,7 @@ use crate::retention::{AllFiles, purge};
 use crate::zookeeper::ZooKeeperCodec;
 use crate::{metadata, snapshots};
 use keepright_platform::fs::FileId;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::Epoch;
 use keepright_types::storage::{Purge, Retention};
 use keepright_zab::{DiskState, Storage};
@@ -55,7 +55,7 @@ impl Switch {
     ///
     /// Fails if old data has reached the epoch of `new`, because servers that still have such data
     /// would be mistaken for members of the new ensemble.
-    pub(super) fn plan(target: &Layout, new: &Storage<ZooKeeper>) -> Result<Self, BackupError> {
+    pub(super) fn plan(target: &Layout, new: &Storage<TreePayload>) -> Result<Self, BackupError> {
         let resumed = interrupted_number(target);
         let number = resumed.unwrap_or_else(|| target.free_aside_number());
         let metadata = metadata::read(target).ok().flatten();
@@ -107,7 +107,7 @@ impl Switch {
     }
 
     /// Replaces the data, and returns the directories that have the old data.
-    pub(super) fn run(self, new: Storage<ZooKeeper>) -> Result<Vec<PathBuf>, BackupError> {
+    pub(super) fn run(self, new: Storage<TreePayload>) -> Result<Vec<PathBuf>, BackupError> {
         let (target, disk) = (&self.target, &self.disk);
         target.ensure_unused()?;
         let stage = target.data_dir.join(STAGE);
@@ -138,7 +138,7 @@ impl Switch {
     }
 
     /// Checks the space, writes the new snapshot to the directory `stage`, and returns its path.
-    fn prepare(&self, stage: &Path, new: &Storage<ZooKeeper>) -> Result<PathBuf, BackupError> {
+    fn prepare(&self, stage: &Path, new: &Storage<TreePayload>) -> Result<PathBuf, BackupError> {
         let (target, disk) = (&self.target, &self.disk);
         if interrupted_number(target).is_some() {
             self.clear_target()?;
@@ -202,7 +202,7 @@ fn purgeable_bytes(target: &Layout) -> Result<u64, StorageError> {
 }
 
 /// Returns an upper bound on the space for the new state.
-fn needed_bytes(new: &Storage<ZooKeeper>) -> u64 {
+fn needed_bytes(new: &Storage<TreePayload>) -> u64 {
     new.history.snapshot().state.logical_size() + MARGIN_BYTES
 }
 

@@ -9,8 +9,8 @@ use crate::error::StorageError;
 use crate::metadata::epochs::EpochFile;
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
+use keepright_data::znode::Tree;
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::znode::Tree;
 use std::path::Path;
 
 /// The file with which an operator confirms that ZooKeeper has written no log.

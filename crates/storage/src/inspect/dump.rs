@@ -14,9 +14,9 @@ use crate::zookeeper::ZooKeeperCodec;
 use crate::{metadata, snapshots};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{Acl, AclList, Data, Node, Stat, Txn};
+use keepright_service::TreePayload;
 use keepright_types::Zxid;
-use keepright_wire::znode::{Acl, AclList, Data, Node, Stat, Txn};
 use keepright_zab::Snapshot;
 use serde_json::{Map, Value, json};
 use std::io::{self, Write};
@@ -88,7 +88,7 @@ type Show<'a> = &'a mut dyn FnMut(Value) -> io::Result<()>;
 
 /// Prints the newest readable snapshot. Returns the error of a newer snapshot that is unreadable.
 fn dump_snapshot(layout: &Layout, show: Show<'_>) -> Result<Option<StorageError>, DumpError> {
-    let newest = snapshots::read_newest::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
+    let newest = snapshots::read_newest::<TreePayload, _>(layout, &ZooKeeperCodec::default())?;
     if let Some((file, Snapshot { zxid, state: tree })) = newest.readable {
         show(json!({
             "kind": "snapshot",
@@ -318,7 +318,7 @@ pub fn date(millis: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keepright_wire::znode::{SessionId, TxnBody, acl};
+    use keepright_data::znode::{SessionId, TxnBody, acl};
 
     #[test]
     fn time_is_formatted_as_a_date() {
@@ -363,11 +363,11 @@ mod tests {
 
     #[test]
     fn a_failed_request_and_a_sync_are_shown_with_their_result() {
-        use keepright_wire::znode::ErrorCode;
+        use keepright_data::znode::ErrorCode;
         let shown = |body: &TxnBody| body_fields(serde_json::to_value(body).unwrap());
-        let failed = shown(&TxnBody::Error(Some(ErrorCode::NoNode)));
+        let failed = shown(&TxnBody::Error(ErrorCode::NoNode));
         assert_eq!(failed["result"], "NoNode");
-        let sync = shown(&TxnBody::Error(None));
+        let sync = shown(&TxnBody::Noop);
         assert_eq!(sync["type"], "Error");
         let multi = shown(&TxnBody::FailedMulti(vec![None, Some(ErrorCode::NoNode)]));
         assert_eq!(multi["result"], json!([null, "NoNode"]));

@@ -20,10 +20,10 @@ use crate::metadata::{self, Copies, CopyState};
 use crate::recovery::{Recovered, examine_complete, temporary_files};
 use crate::snapshots;
 use crate::zookeeper::ZooKeeperCodec;
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{Tree, acl};
+use keepright_service::TreePayload;
 use keepright_types::Zxid;
 use keepright_types::storage::DiskSpace;
-use keepright_wire::znode::{Tree, acl};
 use std::path::{Path, PathBuf};
 
 /// The result of checking one file.
@@ -74,7 +74,7 @@ pub struct Trial {
     /// The tree after the last transaction.
     pub tree: Tree,
     /// The state from which a server would start.
-    pub storage: keepright_zab::Storage<ZooKeeper>,
+    pub storage: keepright_zab::Storage<TreePayload>,
     /// The warnings that a start would log.
     pub warnings: Vec<String>,
 }
@@ -155,7 +155,7 @@ pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, 
     let attempt = || {
         layout.ensure_no_restore()?;
         pairing::examine(layout)?;
-        let found = examine_complete::<ZooKeeper, _>(layout, codec)?;
+        let found = examine_complete::<TreePayload, _>(layout, codec)?;
         Ok(Trial {
             tree: final_tree(&found),
             warnings: found.warnings,
@@ -165,7 +165,7 @@ pub fn trial_recovery(layout: &Layout, codec: &ZooKeeperCodec) -> Result<Trial, 
     (1..MAX_ATTEMPTS_IN_USE).fold(attempt(), |result, _| result.or_else(|_| attempt()))
 }
 
-fn final_tree(found: &Recovered<ZooKeeper>) -> Tree {
+fn final_tree(found: &Recovered<TreePayload>) -> Tree {
     let history = &found.storage.history;
     let mut end = (found.end.as_ref().unwrap_or(history.snapshot())).clone();
     for entry in history.after(end.zxid) {
@@ -333,7 +333,7 @@ const REPAIR_HINT: &str = "leave the file in place, because its intact parts may
 
 fn snapshot_state(zxid: Zxid, file: &Path, loads_tree: bool) -> (FileState, Option<Tree>) {
     let read = if loads_tree {
-        snapshots::read::<ZooKeeper, _>(&ZooKeeperCodec::default(), zxid, file).map(Some)
+        snapshots::read::<TreePayload, _>(&ZooKeeperCodec::default(), zxid, file).map(Some)
     } else {
         snapshots::read(&Outline, zxid, file).map(|()| None)
     };
@@ -424,7 +424,7 @@ fn start_unloaded(layout: &Layout) -> Result<(String, u64), StorageError> {
 fn start(layout: &Layout) -> Result<(String, u64), StorageError> {
     layout.ensure_no_restore()?;
     pairing::examine(layout)?;
-    let found = examine_complete::<ZooKeeper, _>(layout, &ZooKeeperCodec::default())?;
+    let found = examine_complete::<TreePayload, _>(layout, &ZooKeeperCodec::default())?;
     let history = &found.storage.history;
     let snapshot = history.snapshot();
     let mut text = format!(

@@ -13,7 +13,7 @@
 use crate::directory::layout::file_name;
 use crate::disk::checksummed::{LineFile, parse_line_file};
 use crate::log::format::{END_OF_RECORD, HEADER, RECORD_HEADER_BYTES, checksum_matches, head};
-use keepright_wire::znode::Tree;
+use keepright_data::znode::Tree;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;

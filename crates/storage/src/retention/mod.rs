@@ -1,4 +1,4 @@
-//! Decides which old snapshots and logs a purge keeps as [history](crate::past).
+//! Decides which old snapshots and logs a purge keeps as [history](crate::archive).
 //!
 //! The share of a volume applies to all snapshots and logs together. A server therefore keeps
 //! history only while at least half of its space is free, and the history never lowers its
@@ -18,8 +18,8 @@ use crate::error::StorageError;
 use crate::metadata;
 use crate::retention::retired::Name;
 use crate::snapshots::compress;
+use keepright_data::jute;
 use keepright_types::Zxid;
-use keepright_wire::jute;
 use keepright_zab::EnsembleId;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

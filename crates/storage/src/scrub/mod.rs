@@ -20,7 +20,7 @@ pub(crate) use repair::{Repair, rewrite_lost_log};
 pub(crate) use scan::{Findings, scan};
 
 use crate::error::StorageError;
-use keepright_wire::znode::{CorruptZnode, Tree};
+use keepright_data::znode::{CorruptZnode, Tree};
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

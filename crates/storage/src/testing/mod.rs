@@ -26,7 +26,7 @@ use crate::recovery::OnCorruption;
 use crate::scrub::{self, Repair, ScrubReport};
 use crate::snapshots::write_and_purge;
 use crate::zookeeper::ZooKeeperCodec;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::Zxid;
 use keepright_zab::{Entry, Payload, Snapshot};
 use std::fs::File;
@@ -43,7 +43,7 @@ pub fn open(
     digests: bool,
     faults: &Arc<Faults>,
     on_corruption: OnCorruption,
-) -> Result<DataDir<ZooKeeper, ZooKeeperCodec>, StorageError> {
+) -> Result<DataDir<TreePayload, ZooKeeperCodec>, StorageError> {
     let mut disk = Disk::default();
     disk.faults = Some(Arc::clone(faults));
     DataDir::open_with(
@@ -96,7 +96,7 @@ pub fn log_file<P: Payload>(codec: &impl Codec<P>, entries: &[Entry<P::Txn>]) ->
 
 /// Does the work of the log writer and snapshot threads when a simulator or a model calls it.
 #[derive(Clone)]
-pub struct Log<P: Payload = ZooKeeper, C = ZooKeeperCodec> {
+pub struct Log<P: Payload = TreePayload, C = ZooKeeperCodec> {
     store: Store<P, C>,
     /// Whether the disk has failed. The real log writer exits in that case.
     failed: bool,

@@ -5,8 +5,8 @@ use super::*;
 use crate::backup::{self, BackupError, RestorePoint};
 use crate::directory::layout::file_name;
 use crate::disk::files;
-use keepright_wire::jute;
-use keepright_wire::znode::Tree;
+use keepright_data::jute;
+use keepright_data::znode::Tree;
 
 const LAST: u64 = 9;
 

@@ -7,8 +7,8 @@ use crate::disk::Disk;
 use crate::metadata::tests::edit;
 use crate::recovery::examine;
 use crate::testing::{FileSystem, Memory, break_sector};
-use keepright_wire::jute;
-use keepright_wire::znode;
+use keepright_data::jute;
+use keepright_data::znode;
 
 /// The sizes of the file header and of one record, in bytes.
 const START: usize = 16;

@@ -3,10 +3,10 @@
 use crate::inspect::fsck;
 use crate::log::format::{Codec, HEADER, Mismatch, append_record};
 use crate::{Compression, DataDir, Layout, Purge, StorageError, ZooKeeperCodec};
-use keepright_service::ZooKeeper;
+use keepright_data::jute;
+use keepright_data::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_service::TreePayload;
 use keepright_types::{Epoch, EpochId, Zxid};
-use keepright_wire::jute;
-use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_zab::{EpochRecord, Lineage};
 use std::fs;
 use std::path::Path;
@@ -72,7 +72,7 @@ fn directory_with(suffix: &str, logged_digest: impl Fn(Zxid, &Tree) -> Option<u6
 }
 
 fn start(dir: &TempDir, digests: bool) -> Result<usize, StorageError> {
-    let opened: DataDir<ZooKeeper, _> =
+    let opened: DataDir<TreePayload, _> =
         DataDir::open(layout(dir.path()), ZooKeeperCodec { digests })?;
     Ok(opened.storage().history.entries().len())
 }
@@ -133,7 +133,7 @@ fn transactions_without_digests_are_not_checked() {
 fn all_wrong_digests_are_ignored_only_in_a_zookeeper_directory() {
     let dir = directory(|_, digest| Some(!digest));
     let codec = ZooKeeperCodec { digests: true };
-    let mut opened: DataDir<ZooKeeper, _> = DataDir::open(layout(dir.path()), codec).unwrap();
+    let mut opened: DataDir<TreePayload, _> = DataDir::open(layout(dir.path()), codec).unwrap();
     assert!(opened.warnings()[0].contains("ignoring the digests"));
     opened
         .set_disk_state(keepright_zab::DiskState::Wiped)

@@ -13,12 +13,12 @@
 use super::zookeeper_files::seal;
 use Lifetime::{Container, Ephemeral, Persistent};
 use Op::{Close, Create, Delete, Open, SetAcl, SetData};
-use keepright_types::Zxid;
-use keepright_wire::jute::codec::Writer;
-use keepright_wire::znode;
-use keepright_wire::znode::{
+use keepright_data::jute::codec::Writer;
+use keepright_data::znode;
+use keepright_data::znode::{
     Acl, AclList, AuthId, Lifetime, Perms, SessionId, Tree, Txn, TxnBody, path,
 };
+use keepright_types::Zxid;
 use keepright_zab::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -402,7 +402,7 @@ impl Run {
         ]
         .concat();
         seal(&mut file);
-        keepright_wire::jute::read_snapshot(&mut &file[..], self.moments[0].last_zxid()).unwrap()
+        keepright_data::jute::read_snapshot(&mut &file[..], self.moments[0].last_zxid()).unwrap()
     }
 }
 

@@ -7,11 +7,11 @@ use crate::backup::BackupError;
 use crate::backup::new_ensemble::derive;
 use crate::recovery::examine;
 use crate::zookeeper::replay;
-use keepright_types::{EpochId, ServerId, Zxid};
-use keepright_wire::jute;
-use keepright_wire::znode::{
+use keepright_data::jute;
+use keepright_data::znode::{
     Acl, AclList, AuthId, Lifetime, Perms, SessionId, Tree, Txn, TxnBody, path,
 };
+use keepright_types::{EpochId, ServerId, Zxid};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};

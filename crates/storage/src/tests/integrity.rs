@@ -5,8 +5,8 @@ use super::zookeeper_files::{create, directory, log};
 use super::*;
 use crate::inspect::{FileState, fsck};
 use crate::testing::{FileSystem, Log, Memory};
-use keepright_wire::jute;
-use keepright_wire::znode::Tree;
+use keepright_data::jute;
+use keepright_data::znode::Tree;
 
 #[test]
 fn lost_end_of_a_busy_log_is_reported_exactly() {

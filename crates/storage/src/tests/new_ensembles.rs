@@ -6,10 +6,10 @@ use crate::backup::{BackupError, Restoration, RestorePoint, backup_to_stream, re
 use crate::disk::Disk;
 use crate::testing::{Fault, Faults, Plan};
 use crate::{DataDir, ExaminedDir, Layout, StorageError, ZooKeeperCodec};
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_service::TreePayload;
 use keepright_service::sessions::secret::{self, Secret};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_zab::{DiskState, EpochRecord, Lineage, Storage};
 use std::io::{self, Write};
 use std::path::Path;
@@ -18,12 +18,12 @@ use std::time::Duration;
 
 const ME: ServerId = ServerId(1);
 
-fn open(layout: &Layout) -> DataDir<ZooKeeper, ZooKeeperCodec> {
+fn open(layout: &Layout) -> DataDir<TreePayload, ZooKeeperCodec> {
     DataDir::open(layout.clone(), ZooKeeperCodec::default()).unwrap()
 }
 
 /// Writes a history with a secret, a membership, a persistent znode, and a session with a lock.
-fn fill(layout: &Layout) -> Storage<ZooKeeper> {
+fn fill(layout: &Layout) -> Storage<TreePayload> {
     let create = |path: &str, lifetime| TxnBody::Create {
         path: path.to_owned(),
         data: Default::default(),
@@ -76,7 +76,7 @@ fn fill(layout: &Layout) -> Storage<ZooKeeper> {
     storage
 }
 
-fn assert_is_detached(new: &Storage<ZooKeeper>, old: &Storage<ZooKeeper>) {
+fn assert_is_detached(new: &Storage<TreePayload>, old: &Storage<TreePayload>) {
     let tree = &new.history.snapshot().state;
     assert!(tree.contains("/kept") && !tree.contains("/lock"));
     assert!(tree.sessions().is_empty() && Secret::of(tree).is_none());
@@ -85,7 +85,7 @@ fn assert_is_detached(new: &Storage<ZooKeeper>, old: &Storage<ZooKeeper>) {
     assert!(new.ensemble().is_some() && new.ensemble() != old.ensemble());
 }
 
-fn restored(archive: &[u8], start: RestorePoint) -> Result<Storage<ZooKeeper>, BackupError> {
+fn restored(archive: &[u8], start: RestorePoint) -> Result<Storage<TreePayload>, BackupError> {
     let dir = scratch();
     // The dataDir exists, as it does if it contains the myid file. The dataLogDir does not.
     std::fs::create_dir(layout(&dir).data_dir).unwrap();

@@ -1,20 +1,20 @@
 //! Tests of a directory that ZooKeeper has used after keepright.
 
 use crate::{DataDir, Layout, ZooKeeperCodec};
-use keepright_service::{ZooKeeper, reconfig};
+use keepright_data::members::Members;
+use keepright_data::znode::{SessionId, Txn, TxnBody};
+use keepright_service::{TreePayload, reconfig};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_wire::members::Members;
-use keepright_wire::znode::{SessionId, Txn, TxnBody};
 use keepright_zab::{DiskState, EpochRecord, Lineage, Storage};
 use std::fs;
 use std::sync::Arc;
 
-fn open(layout: &Layout) -> DataDir<ZooKeeper, ZooKeeperCodec> {
+fn open(layout: &Layout) -> DataDir<TreePayload, ZooKeeperCodec> {
     DataDir::open(layout.clone(), ZooKeeperCodec::default()).unwrap()
 }
 
 /// Writes a reconfiguration in epoch 1, and a promise for epoch 2.
-fn write(layout: &Layout) -> Storage<ZooKeeper> {
+fn write(layout: &Layout) -> Storage<TreePayload> {
     let mut dir = open(layout);
     let mut storage = dir.storage().clone();
     storage.accepted_epoch = Epoch(2);
@@ -37,7 +37,7 @@ fn write(layout: &Layout) -> Storage<ZooKeeper> {
     for (counter, body) in (1..).zip([
         TxnBody::Reconfigure { data },
         TxnBody::Activate,
-        TxnBody::Error(None),
+        TxnBody::Noop,
     ]) {
         let txn = Txn {
             session: SessionId::default(),

@@ -4,9 +4,9 @@
 use super::*;
 use crate::inspect::dump::{Selection, dump};
 use crate::inspect::{FileState, fsck};
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{Acl, AuthId, ErrorCode, Perms, SessionId, Tree, TxnBody, acl};
+use keepright_service::TreePayload;
 use keepright_types::Epoch;
-use keepright_wire::znode::{Acl, AuthId, ErrorCode, Perms, SessionId, Tree, TxnBody, acl};
 use std::fs;
 use std::io::Write;
 use tempfile::TempDir;
@@ -140,7 +140,7 @@ pub(super) fn directory(files: &[(&str, Vec<u8>)]) -> (TempDir, Layout) {
 fn tree(files: &[(&str, Vec<u8>)]) -> Result<Tree, StorageError> {
     let (_dir, layout) = directory(files);
     let checked = fsck(&layout).unwrap();
-    let open = || DataDir::<ZooKeeper, _>::open(layout.clone(), ZooKeeperCodec::default());
+    let open = || DataDir::<TreePayload, _>::open(layout.clone(), ZooKeeperCodec::default());
     let first = open().map(|found| replayed(found.storage()));
     assert_eq!(
         checked.start.is_ok(),
@@ -152,7 +152,7 @@ fn tree(files: &[(&str, Vec<u8>)]) -> Result<Tree, StorageError> {
     Ok(first)
 }
 
-fn replayed(storage: &Storage<ZooKeeper>) -> Tree {
+fn replayed(storage: &Storage<TreePayload>) -> Tree {
     let snapshot = storage.history.snapshot();
     let mut tree = snapshot.state.clone();
     for entry in storage.history.after(snapshot.zxid) {
@@ -265,7 +265,7 @@ fn close_session_without_paths_is_decoded_with_any_digest() {
             // here.
             let (_dir, layout) = directory(&files);
             let codec = ZooKeeperCodec::default();
-            let opened = DataDir::<ZooKeeper, _>::open(layout, codec).unwrap();
+            let opened = DataDir::<TreePayload, _>::open(layout, codec).unwrap();
             let tree = replayed(opened.storage());
             assert!(tree.contains("/kept") && !tree.contains("/gone"));
             assert!(tree.sessions().is_empty());
@@ -281,7 +281,7 @@ fn log_whose_digests_do_not_match_the_snapshot_is_rejected() {
         ("log.6", log(&[[create(6, "/a"), digest].concat()])),
     ];
     let (_dir, layout) = directory(&files);
-    let opened = DataDir::<ZooKeeper, _>::open(layout, ZooKeeperCodec::default());
+    let opened = DataDir::<TreePayload, _>::open(layout, ZooKeeperCodec::default());
     assert!(
         matches!(opened, Err(StorageError::DigestMismatch { .. })),
         "recovery must fail"
@@ -494,7 +494,7 @@ fn unknown_error_code_is_read_as_a_system_error() {
         ("log.1", log(&bodies)),
     ];
     let (_dir, layout) = directory(&files);
-    let opened = DataDir::<ZooKeeper, _>::open(layout, ZooKeeperCodec::default()).unwrap();
+    let opened = DataDir::<TreePayload, _>::open(layout, ZooKeeperCodec::default()).unwrap();
     let bodies: Vec<_> = opened
         .storage()
         .history
@@ -502,7 +502,7 @@ fn unknown_error_code_is_read_as_a_system_error() {
         .iter()
         .map(|entry| entry.txn.body.clone())
         .collect();
-    let unknown = Some(ErrorCode::SystemError);
+    let unknown = ErrorCode::SystemError;
     assert_eq!(bodies[1], TxnBody::Error(unknown));
     assert_eq!(bodies[2], TxnBody::FailedMulti(vec![unknown]));
     assert!(replayed(opened.storage()).contains("/a"));
@@ -531,7 +531,7 @@ fn failed_multi_that_was_applied_before_it_was_logged_is_decoded() {
         ),
     ];
     let (_dir, layout) = directory(&files);
-    let opened = DataDir::<ZooKeeper, _>::open(layout, ZooKeeperCodec::default()).unwrap();
+    let opened = DataDir::<TreePayload, _>::open(layout, ZooKeeperCodec::default()).unwrap();
     let results = vec![
         None,
         None,
@@ -687,7 +687,7 @@ fn copies_next_to_the_data_files_are_ignored() {
         fs::create_dir(layout.logs().join(name)).unwrap();
     }
     fs::write(layout.logs().join("log.1.gz"), "compressed").unwrap();
-    let found = DataDir::<ZooKeeper, _>::open(layout, ZooKeeperCodec::default());
+    let found = DataDir::<TreePayload, _>::open(layout, ZooKeeperCodec::default());
     assert!(replayed(found.unwrap().storage()).contains("/a"));
 }
 

@@ -1,7 +1,7 @@
 //! Finds the transactions in a message between servers, and describes the message.
 
-use keepright_service::{PeerMsg, ZooKeeper};
-use keepright_wire::znode::Txn;
+use keepright_data::znode::Txn;
+use keepright_service::{PeerMsg, TreePayload};
 use keepright_zab::{Difference, Entry, Message};
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub fn entries(message: &PeerMsg) -> &[Entry<Arc<Txn>>] {
     }
 }
 
-fn entries_of(step: &Difference<ZooKeeper>) -> &[Entry<Arc<Txn>>] {
+fn entries_of(step: &Difference<TreePayload>) -> &[Entry<Arc<Txn>>] {
     match step {
         Difference::Diff { entries, .. } | Difference::Snap { entries, .. } => entries,
         Difference::Trunc { .. } => &[],

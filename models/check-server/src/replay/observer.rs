@@ -9,7 +9,7 @@ use super::window::{Abridged, Window};
 use keepright_properties::invariants::{self, Ensemble, Invariant, Server};
 use keepright_properties::prelude::*;
 use keepright_properties::refinement::Unrefined;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{ServerId, Zxid};
@@ -23,9 +23,9 @@ const FULL_CHECK_TXNS: usize = 64;
 /// A server's real state, and the abridged form that the invariants see.
 pub struct ObservedServer {
     /// The durable state.
-    pub disk: Storage<ZooKeeper>,
+    pub disk: Storage<TreePayload>,
     /// The volatile state, or `None` while the server is down.
-    pub state: Option<State<ZooKeeper>>,
+    pub state: Option<State<TreePayload>>,
     seen_disk: Storage<Abridged>,
     seen: Option<State<Abridged>>,
 }
@@ -62,7 +62,7 @@ pub struct Finding {
 pub struct Observer {
     /// The protocol actor with the abridged payload. `zab` is the one with the real payload.
     seen_zab: Zab<Abridged>,
-    zab: Zab<ZooKeeper>,
+    zab: Zab<TreePayload>,
     pub window: Window,
     pub servers: VecMap<ServerId, ObservedServer>,
     /// The servers that kept running after their journals ended, so that their disks are unknown.
@@ -80,7 +80,7 @@ pub struct Observer {
 
 impl Observer {
     /// Creates an observer for servers that are down and have the given disks.
-    pub fn new(zab: Zab<ZooKeeper>, disks: VecMap<ServerId, Storage<ZooKeeper>>) -> Self {
+    pub fn new(zab: Zab<TreePayload>, disks: VecMap<ServerId, Storage<TreePayload>>) -> Self {
         let mut window = Window::default();
         disks.values().for_each(|disk| window.give(&disk.history));
         for disk in disks.values() {
@@ -96,13 +96,13 @@ impl Observer {
         if let Some(given) = disks
             .values()
             .max_by_key(|disk| disk.history.snapshot().zxid)
-            && let Some(agreed) = ZooKeeper::membership(&given.history.snapshot().state)
+            && let Some(agreed) = TreePayload::membership(&given.history.snapshot().state)
         {
             config.membership = agreed;
         }
         let mut voters = config.membership.voters.iter();
         let has_all_voters = voters.all(|voter| disks.contains_key(&voter));
-        let observe = |(id, disk): (ServerId, Storage<ZooKeeper>)| {
+        let observe = |(id, disk): (ServerId, Storage<TreePayload>)| {
             let observed = ObservedServer {
                 seen_disk: disk.with_history(window.view(&disk.history)),
                 disk,
@@ -148,7 +148,7 @@ impl Observer {
     }
 
     /// Records that `server` is down after step `number`. Returns the same as [`Self::on_step`].
-    pub fn on_down(&mut self, number: u64, server: ServerId, disk: &Storage<ZooKeeper>) -> bool {
+    pub fn on_down(&mut self, number: u64, server: ServerId, disk: &Storage<TreePayload>) -> bool {
         self.on_step(number, server, None, disk, &[])
     }
 
@@ -159,9 +159,9 @@ impl Observer {
         &mut self,
         number: u64,
         server: ServerId,
-        state: Option<&State<ZooKeeper>>,
-        disk: &Storage<ZooKeeper>,
-        sent: &[(ServerId, &Message<ZooKeeper>)],
+        state: Option<&State<TreePayload>>,
+        disk: &Storage<TreePayload>,
+        sent: &[(ServerId, &Message<TreePayload>)],
     ) -> bool {
         let before = self.servers.remove(&server).expect("an observed server");
         for (_, message) in sent {
@@ -236,7 +236,7 @@ impl Observer {
     /// This is needed whenever `self.window` omits a different set of old transactions.
     fn view_all(&mut self) {
         for server in self.servers.values_mut() {
-            let view = |storage: &Storage<ZooKeeper>| self.window.view(&storage.history);
+            let view = |storage: &Storage<TreePayload>| self.window.view(&storage.history);
             let state = server.state.as_ref();
             server.seen = state.map(|state| state.with_history(view(state.storage())));
             server.seen_disk = server.disk.with_history(view(&server.disk));
@@ -311,20 +311,20 @@ fn needs_all_voters(invariant: &Invariant<Abridged>) -> bool {
 }
 
 /// Returns the bounds of a stored history. The history changes only if they do.
-fn extent(storage: &Storage<ZooKeeper>) -> (DurableMark, Zxid, Zxid) {
+fn extent(storage: &Storage<TreePayload>) -> (DurableMark, Zxid, Zxid) {
     let start = storage.history.start();
     let snapshot = storage.history.snapshot();
     (DurableMark::from(storage), start, snapshot.zxid)
 }
 
 /// Returns everything that the invariants can see of a state.
-fn outline(state: &State<ZooKeeper>) -> impl PartialEq {
+fn outline(state: &State<TreePayload>) -> impl PartialEq {
     let progress = (state.durable(), state.committed(), state.pending_saves());
     (extent(state.storage()), progress, state.role())
 }
 
 /// Summarizes the epochs (current/accepted) and the history.
-fn summary(storage: &Storage<ZooKeeper>) -> String {
+fn summary(storage: &Storage<TreePayload>) -> String {
     let current = storage.current_epoch;
     let accepted = storage.accepted_epoch;
     let last = storage.history.last_zxid();

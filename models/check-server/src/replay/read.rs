@@ -9,7 +9,7 @@ use super::error::Error;
 use keepright_service::journal::{
     ChainDigests, Frame, Header, MAGIC, read_frame, read_header, read_record,
 };
-use keepright_service::{Input, ZooKeeper};
+use keepright_service::{Input, TreePayload};
 use keepright_zab::History;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -146,10 +146,10 @@ impl Journal {
     }
 }
 
-fn is_valid(history: &History<ZooKeeper>) -> bool {
+fn is_valid(history: &History<TreePayload>) -> bool {
     let entries = history.entries().clone();
     let snapshot = history.snapshot().clone();
-    History::<ZooKeeper>::from_parts(history.start(), entries, snapshot).is_some()
+    History::<TreePayload>::from_parts(history.start(), entries, snapshot).is_some()
 }
 
 impl File {

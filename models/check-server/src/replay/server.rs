@@ -7,7 +7,7 @@ use super::read::{Journal, JournalRecord};
 use keepright_properties::refinement::{Monitor, Unrefined};
 use keepright_service::journal::message_digest;
 use keepright_service::replica::State;
-use keepright_service::{Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, Msg, Output, PeerMsg, Replica, TreePayload};
 use keepright_types::ServerId;
 use keepright_zab::Storage;
 use stateright::actor::{Command, Out};
@@ -24,9 +24,9 @@ pub struct Server {
     /// The actor's state, or `None` while the server is down.
     pub state: Option<State>,
     /// The durable state.
-    pub disk: Storage<ZooKeeper>,
+    pub disk: Storage<TreePayload>,
     /// Saves that are not known to be durable, oldest first.
-    pending: Vec<Storage<ZooKeeper>>,
+    pending: Vec<Storage<TreePayload>>,
     /// The number of times that the server has started.
     pub starts: u64,
     /// A description of the first restart that lost durable data, if any.
@@ -36,7 +36,7 @@ pub struct Server {
     pub is_in_gap: bool,
     /// The result of the refinement check for the last step.
     pub unrefined: Unrefined,
-    monitor: Monitor<ZooKeeper>,
+    monitor: Monitor<TreePayload>,
     scratch: Vec<u8>,
 }
 
@@ -143,7 +143,7 @@ impl Server {
         Ok(out)
     }
 
-    fn on_start(&mut self, found: &Storage<ZooKeeper>) {
+    fn on_start(&mut self, found: &Storage<TreePayload>) {
         if !self.is_in_gap
             && let Err(violation) = self.monitor.check_recovery(found)
         {

@@ -4,12 +4,12 @@ mod journals;
 
 use super::observer::Observer;
 use super::window::WINDOW_TXNS;
+use keepright_data::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_properties::refinement::Monitor;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::quorum::Membership;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Entry, Snapshot, Storage, Zab};
 use stateright::actor::{Actor, Out};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ fn entry(counter: u32, cxid: i32) -> Entry<Arc<Txn>> {
         session: SessionId(1),
         cxid,
         time: 0,
-        body: TxnBody::Error(None),
+        body: TxnBody::Noop,
         digest: None,
     };
     let zxid = zxid(counter);
@@ -39,7 +39,7 @@ fn entry(counter: u32, cxid: i32) -> Entry<Arc<Txn>> {
 }
 
 /// Returns a storage whose whole history is committed.
-fn committed(entries: impl Iterator<Item = Entry<Arc<Txn>>>) -> Storage<ZooKeeper> {
+fn committed(entries: impl Iterator<Item = Entry<Arc<Txn>>>) -> Storage<TreePayload> {
     let mut storage = Storage {
         accepted_epoch: Epoch(1),
         current_epoch: Epoch(1),
@@ -54,7 +54,7 @@ fn committed(entries: impl Iterator<Item = Entry<Arc<Txn>>>) -> Storage<ZooKeepe
     storage
 }
 
-fn actor() -> Zab<ZooKeeper> {
+fn actor() -> Zab<TreePayload> {
     let voters = [FIRST, SECOND].into_iter().collect();
     Zab::new(keepright_zab::Config::new(Membership::majority(voters)))
 }
@@ -65,7 +65,7 @@ fn new_observer() -> Observer {
 }
 
 /// Lets one of two servers restart with `disk`, and reports that to the observer.
-fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storage<ZooKeeper>) {
+fn observe(observer: &mut Observer, number: u64, server: ServerId, disk: &Storage<TreePayload>) {
     let state = actor().on_start(server.into(), &Some(disk.clone()), &mut Out::new());
     observer.on_down(number, server, disk);
     observer.on_step(number, server, Some(&state), disk, &[]);

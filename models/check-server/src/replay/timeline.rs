@@ -6,13 +6,13 @@
 //! Spec: `spec/server/journal.md`.
 
 use super::trace::clock;
+use keepright_data::znode::TxnBody;
 use keepright_engine::explore::display::table::counted;
 use keepright_service::leader::NO_CXID;
 use keepright_service::replica::State;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::TxnBody;
 use keepright_zab::ElectionReason;
 use std::time::Duration;
 

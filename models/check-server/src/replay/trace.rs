@@ -264,11 +264,11 @@ mod tests {
     fn diagram_shows_paths_only_on_request() {
         let servers = [1, 2].map(ServerId);
         let epoch = keepright_types::Epoch(1);
-        let txn = keepright_wire::znode::Txn {
-            session: keepright_wire::znode::SessionId(1),
+        let txn = keepright_data::znode::Txn {
+            session: keepright_data::znode::SessionId(1),
             cxid: 0,
             time: 0,
-            body: keepright_wire::znode::TxnBody::Delete {
+            body: keepright_data::znode::TxnBody::Delete {
                 path: "/private".to_owned(),
             },
             digest: None,
@@ -291,7 +291,7 @@ mod tests {
             let mut trace = Trace::new(servers.into_iter(), 1..=1, detail);
             let step = trace.begin(1, servers[1], 0, &input, None).unwrap();
             trace.push(Step {
-                states: vec![role_label::<keepright_service::ZooKeeper>(None); 2],
+                states: vec![role_label::<keepright_service::TreePayload>(None); 2],
                 ..step
             });
             trace.svg()

@@ -17,12 +17,12 @@
 //!
 //! Spec: `spec/server/journal.md`.
 
+use keepright_data::znode::Txn;
 use keepright_properties::invariants::Record;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_service::journal::digest;
 use keepright_types::Zxid;
 use keepright_types::quorum::Membership;
-use keepright_wire::znode::Txn;
 use keepright_zab::{Change, Entry, History, Payload, Snapshot};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -91,14 +91,14 @@ fn abridge(entry: &Entry<Arc<Txn>>) -> Entry<Digest> {
         zxid: entry.zxid,
         txn: Digest {
             digest: digest(entry.zxid.0, &bytes),
-            change: ZooKeeper::change(&entry.txn),
+            change: TreePayload::change(&entry.txn),
         },
     }
 }
 
 impl Window {
     /// Assumes that a server's initial history is correct up to its snapshot.
-    pub fn give(&mut self, history: &History<ZooKeeper>) {
+    pub fn give(&mut self, history: &History<TreePayload>) {
         self.given = self.given.max(history.snapshot().zxid);
         self.base = self.base.max(self.given);
     }
@@ -122,7 +122,7 @@ impl Window {
     }
 
     /// Returns the abridged form of a history.
-    pub fn view(&self, history: &History<ZooKeeper>) -> History<Abridged> {
+    pub fn view(&self, history: &History<TreePayload>) -> History<Abridged> {
         let from = self.shared(history);
         let old = self.pivots.range(..=from);
         let state = old
@@ -138,7 +138,7 @@ impl Window {
 
     /// Returns the last zxid of `history` that can be omitted. It is at or before the base, and the
     /// history matches the delivered transactions there.
-    fn shared(&self, history: &History<ZooKeeper>) -> Zxid {
+    fn shared(&self, history: &History<TreePayload>) -> Zxid {
         let Some(mut from) = history.floor(self.base) else {
             return self.base;
         };
@@ -158,7 +158,7 @@ impl Window {
     }
 
     /// Returns the abridged transaction of `history` at `zxid`.
-    fn entry_of(&self, history: &History<ZooKeeper>, zxid: Zxid) -> Option<Entry<Digest>> {
+    fn entry_of(&self, history: &History<TreePayload>, zxid: Zxid) -> Option<Entry<Digest>> {
         if zxid > history.last_zxid() || !history.covers(zxid) {
             return None;
         }
@@ -202,7 +202,7 @@ impl Window {
 
     /// Compares the transactions that a server has just delivered with the first deliveries. Any
     /// that differ are kept, so that the invariants see both versions.
-    pub fn compare(&mut self, history: &History<ZooKeeper>, after: Zxid, up_to: Zxid) {
+    pub fn compare(&mut self, history: &History<TreePayload>, after: Zxid, up_to: Zxid) {
         let from = after.max(history.start()).max(self.given);
         let to = up_to.min(self.base);
         let own = history.after(from).take_while(|entry| entry.zxid <= to);

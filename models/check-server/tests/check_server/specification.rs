@@ -5,7 +5,7 @@ use keepright_check_server::CHECK_SERVER;
 use keepright_engine::explore::registry::Entry;
 use keepright_engine::spec;
 use keepright_properties::Mutant;
-use keepright_zab_models::liveness::convergence;
+use keepright_zab_models::liveness::recovery_time;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -152,7 +152,7 @@ fn every_invariant_has_a_mutant_or_a_patch_that_violates_it() {
         .iter()
         .flat_map(|model| &model.description.invariants);
     // The patch for `led_if_possible` needs five servers, so its detector is a test.
-    let liveness = convergence::IDS
+    let liveness = recovery_time::IDS
         .into_iter()
         .filter(|id| *id != "led_if_possible");
     for id in invariants.map(|ids| ids.id).chain(liveness) {

@@ -97,7 +97,7 @@ pub const OF_ZAB: Outline = Outline {
         },
         Kind {
             text: "The election alone, from any roles and votes",
-            models: &["convergence"],
+            models: &["election_ends"],
         },
     ],
     only_in_all: "More combinations of faults, and other protocols such as Raft.",

@@ -4,7 +4,7 @@ use crate::{Cli, Command, testing};
 use clap::Parser as _;
 use keepright_zab_models::bounded::bounds::Bounds;
 use keepright_zab_models::bounded::catalogue;
-use keepright_zab_models::liveness::convergence;
+use keepright_zab_models::liveness::recovery_time;
 use std::sync::LazyLock;
 
 /// The arguments of `check` in `tests/regressions/faults.toml`.
@@ -51,7 +51,7 @@ fn recorded_bounds_cover_the_searches_of_the_patches() {
 #[test]
 fn every_configuration_of_reconfig_detects_a_mutant_or_a_patch() {
     let cases = keepright_zab_models::mutants::cases::all().filter(|case| case.model == "reconfig");
-    let safety = cases.filter(|case| !convergence::IDS.contains(&case.invariant));
+    let safety = cases.filter(|case| !recovery_time::IDS.contains(&case.invariant));
     let mut detecting = bounds_of_patches("reconfig");
     detecting.extend(safety.map(|case| case.bounds));
     for bounds in catalogue::find("reconfig").expect("a model").bounds {

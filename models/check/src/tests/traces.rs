@@ -380,7 +380,7 @@ fn the_json_of_the_list_names_every_model_mutant_and_bug() {
         "production",
         "fresh",
         "lifecycle",
-        "convergence",
+        "election_ends",
         "repair",
     ]
     .into_iter();

@@ -4,15 +4,15 @@ use super::TICK_MS;
 use super::bounds::{Bounds, Fault};
 use crate::service::cache::{Store, pack};
 use crate::service::replica::{NOW, line};
+use keepright_data::members::Members;
+use keepright_data::znode::TxnBody;
 use keepright_engine::search::intern::Interned;
 use keepright_engine::search::memo::Memo;
 use keepright_service::clock::Time;
 use keepright_service::message::RenewalStep;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{Config, Input, Msg, Output, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Config, Input, Msg, Output, PeerMsg, Replica, TreePayload};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::members::Members;
-use keepright_wire::znode::TxnBody;
 use keepright_zab::{Feature, Storage, Zab};
 use stateright::actor::{Command, Id, Out};
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Node {
         self.state.zab().is_leading() && self.state.zab().serving()
     }
 
-    pub fn disk(&self) -> &Storage<ZooKeeper> {
+    pub fn disk(&self) -> &Storage<TreePayload> {
         self.state.zab().storage()
     }
 }
@@ -113,7 +113,7 @@ impl Code {
     }
 
     /// Starts a server. Its first messages are lost, so it joins at its next heartbeat.
-    pub fn start(&self, id: ServerId, disk: Storage<ZooKeeper>) -> Interned<Node> {
+    pub fn start(&self, id: ServerId, disk: Storage<TreePayload>) -> Interned<Node> {
         let replica = self.replica(id, disk.incarnation);
         let mut state = None;
         Input::Start(Box::new(disk)).run(replica, &mut state, &mut Out::new());

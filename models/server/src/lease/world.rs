@@ -5,13 +5,13 @@ use super::bounds::{Budget, Fault};
 use super::node::{Addressed, Code, MAX_COUNTER, Node};
 use crate::service::ADDRESS;
 use crate::service::script::{EPHEMERAL, Op};
+use keepright_data::jute::{ConnectRequest, Request};
+use keepright_data::znode::{AuthId, SessionId};
 use keepright_engine::search::intern::Interned;
 use keepright_service::replica::Timer;
 use keepright_service::{ClientInput, ClientOutput, Input, Msg, Output, PeerMsg};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::{ConnectRequest, Request};
-use keepright_wire::znode::{AuthId, SessionId};
 use keepright_zab::Timer::{Candidate, Finalize, Heartbeat, Peer};
 use keepright_zab::{DiskState, Storage};
 use std::collections::VecDeque;
@@ -289,7 +289,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn restart(&mut self, id: ServerId, disk: Storage<keepright_service::ZooKeeper>) {
+    fn restart(&mut self, id: ServerId, disk: Storage<keepright_service::TreePayload>) {
         let disk = disk.for_process(self.next_id());
         self.world.nodes[id.0 as usize - 1] = self.code.start(id, disk);
         self.world.client.connection.take_if(|it| it.server == id);

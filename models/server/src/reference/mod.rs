@@ -10,12 +10,12 @@ mod reads;
 pub use reads::{Watch, WatchKind};
 
 use ErrorCode::{BadArguments, BadVersion, InvalidAcl, NoAuth, NoNode, NodeExists, NotEmpty};
-use keepright_types::Zxid;
-use keepright_wire::jute;
-use keepright_wire::jute::{CreateMode, EventType, KeeperWrite, MultiResult, Request, Response};
-use keepright_wire::znode::{
+use keepright_data::jute;
+use keepright_data::jute::{CreateMode, EventType, KeeperWrite, MultiResult, Request, Response};
+use keepright_data::znode::{
     Acl, AuthId, Data, ErrorCode, Lifetime, Perms, SessionId, Stat, Tree, Ttl, TxnBody,
 };
+use keepright_types::Zxid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

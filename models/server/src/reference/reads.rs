@@ -4,11 +4,11 @@
 
 use super::{ADDRESS, Caller, Change, ReferenceTree, Znode, is_below};
 use WatchKind::{Child, Contents, Data, Exist, Persistent, Recursive};
-use keepright_types::Zxid;
-use keepright_wire::jute::{
+use keepright_data::jute::{
     ClientInfo, EventType, KeeperList, KeeperRead, Kinds, Listed, MultiResult, Request, Response,
 };
-use keepright_wire::znode::{ErrorCode, Lifetime, Perms};
+use keepright_data::znode::{ErrorCode, Lifetime, Perms};
+use keepright_types::Zxid;
 use std::collections::BTreeSet;
 
 /// A kind of watch, as client libraries distinguish them.

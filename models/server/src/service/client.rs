@@ -14,13 +14,13 @@ use super::scenario::Scenario;
 use super::script::{Feature, Op, Script, Sessions, WatchKind, privileged_id};
 use super::state::{Client, Connection, Position, Waiting};
 use crate::reference::{Caller, Change, Watch};
+use keepright_data::jute::{
+    ConnectRequest, ConnectResponse, EventType, Reply, Request, Response, SetWatches, WatchEvent,
+};
+use keepright_data::znode::{AuthId, ErrorCode, SessionId};
 use keepright_service::watches::NO_ZXID;
 use keepright_service::{ClientInput, ClientOutput};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::{
-    ConnectRequest, ConnectResponse, EventType, Reply, Request, Response, SetWatches, WatchEvent,
-};
-use keepright_wire::znode::{AuthId, ErrorCode, SessionId};
 use smallvec::SmallVec;
 use stateright::actor::Id;
 use std::net::{IpAddr, Ipv4Addr};

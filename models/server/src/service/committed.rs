@@ -11,10 +11,10 @@ use super::scenario::Scenario;
 use super::script::Op;
 use super::state::Position;
 use crate::reference::{Caller, Change, ReferenceTree};
+use keepright_data::jute::{Request, Response};
+use keepright_data::znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TxnBody};
 use keepright_service::leader::NO_CXID;
 use keepright_types::Zxid;
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, TxnBody};
 use std::sync::Arc;
 
 /// One committed transaction, with the state after it.
@@ -64,7 +64,8 @@ impl CommittedTxn {
             Some((caller, Request::Reconfig(_) | Request::MoveLeader { .. })) => {
                 reference.apply_internal(txn.session, &txn.body);
                 Some(match txn.body {
-                    TxnBody::Error(error) => error.map_or(Ok(Response::Empty), Err),
+                    TxnBody::Error(error) => Err(error),
+                    TxnBody::Noop => Ok(Response::Empty),
                     _ => reference.read(caller, &Op::Get(CONFIG, false).request(0), &mut [].into()),
                 })
             }
@@ -85,7 +86,7 @@ impl CommittedTxn {
             session: txn.session,
             cxid: txn.cxid,
             closes: matches!(txn.body, TxnBody::CloseSession { .. }),
-            rejects: txn.body == TxnBody::Error(Some(ErrorCode::SessionExpired)),
+            rejects: txn.body == TxnBody::Error(ErrorCode::SessionExpired),
             result,
             difference: reference.difference(&tree),
             reference,

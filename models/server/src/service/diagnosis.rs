@@ -15,8 +15,8 @@ use super::record::{Request, Ret, deletion, of_slot, slot};
 use super::script::Op;
 use super::server::{Node, Server};
 use super::state::World;
+use keepright_data::znode::{SessionId, Tree, Txn};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn};
 
 /// A server, its last applied zxid and its tree.
 pub type At = (ServerId, Zxid, &'static Tree);

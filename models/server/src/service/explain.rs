@@ -7,14 +7,14 @@ use super::script::{Access, Op, Sessions};
 use super::server::{Node, Server};
 use super::state::{Client, Waiting, World};
 use super::steps::{Action, Envelope, Input};
+use keepright_data::jute::{CreateMode, EventType, MultiResult, Request, Response};
+use keepright_data::znode::{Acl, ErrorCode};
 use keepright_engine::explore::checked::StateLine;
 use keepright_engine::search::intern::Interned;
 use keepright_service::requests::classify::Write;
 use keepright_service::watches::NO_ZXID;
 use keepright_service::{ClientOutput, PeerMsg};
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::jute::{CreateMode, EventType, MultiResult, Request, Response};
-use keepright_wire::znode::{Acl, ErrorCode};
 use keepright_zab::Role;
 use std::fmt::{self, Write as _};
 

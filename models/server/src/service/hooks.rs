@@ -8,6 +8,10 @@
 
 use crate::service::scenario::TICKED_TIMEOUTS_MS;
 use crate::service::steps::Output;
+use keepright_data::jute::Request;
+use keepright_data::znode::{
+    Applied, ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, acl,
+};
 use keepright_service::hooks::{Condition, Hooks, watches_mut};
 use keepright_service::leader::{LeaderState, NO_CXID};
 use keepright_service::replica::read_index::{RoundId, RoundStep};
@@ -16,10 +20,6 @@ use keepright_service::requests::classify::{Disposition, Write};
 use keepright_service::watches::{Events, WatchKind, Watches};
 use keepright_service::{ClientInput, ClientOutput, Env, Input, PeerMsg, Service};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{
-    Applied, ErrorCode, Node, Outcome, SessionId, Tree, TreeEvent, TreeEventKind, Txn, TxnBody, acl,
-};
 use stateright::actor::Id;
 use std::sync::Arc;
 use std::time::Duration;

@@ -14,9 +14,9 @@ use super::replica::operators;
 use super::scenario::{Layer, ticks};
 use super::script::Op;
 use super::state::World;
+use keepright_data::znode::{ErrorCode, TxnBody};
 use keepright_engine::explore::checked::{InvariantIds, ids};
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::znode::{ErrorCode, TxnBody};
 
 /// The parts of a state that an invariant and its witness may read, besides the scenario.
 #[derive(Clone, Copy)]

@@ -3,11 +3,11 @@
 //! The oracle decides its content. On Zab, it only records what the servers have committed.
 
 use crate::service::cache::Cached;
+use keepright_data::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_engine::search::intern::Interned;
 use keepright_engine::search::row::Row;
 use keepright_service::leader::NO_CXID;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_zab::Entry;
 use std::sync::Arc;
 

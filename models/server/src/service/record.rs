@@ -8,9 +8,9 @@
 use super::scenario::Scenario;
 use super::script::{Access, Op};
 use crate::reference::{Caller, ReferenceTree};
-use keepright_wire::jute;
-use keepright_wire::jute::{MultiResult, Response};
-use keepright_wire::znode::{ErrorCode, Lifetime, SessionId};
+use keepright_data::jute;
+use keepright_data::jute::{MultiResult, Response};
+use keepright_data::znode::{ErrorCode, Lifetime, SessionId};
 use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
 
 /// The number of slots per client. The last slot is for the expiry of its session. The one before

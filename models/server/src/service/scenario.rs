@@ -7,9 +7,9 @@
 
 use crate::reference::{Caller, Features};
 use crate::service::script::{ExpiringKind, Feature, Script, Sessions, client};
+use keepright_data::znode;
 use keepright_service::PeerMsg;
 use keepright_types::ServerId;
-use keepright_wire::znode;
 use keepright_zab::Message;
 use std::sync::{Mutex, PoisonError};
 

@@ -5,11 +5,11 @@ use crate::service::cache::key;
 use crate::service::log::{SharedLog, Transaction};
 use crate::service::scenario::Scenario;
 use crate::service::script::Op;
+use keepright_data::znode::SessionId;
 use keepright_engine::search::intern::{Interned, fingerprint};
 use keepright_service::replica::Timer;
-use keepright_service::{ClientOutput, PeerMsg, ZooKeeper};
+use keepright_service::{ClientOutput, PeerMsg, TreePayload};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::SessionId;
 use keepright_zab::Storage;
 use stateright::actor::Id;
 use std::ops::Range;
@@ -179,7 +179,7 @@ pub enum Output {
     /// Stops a timer.
     CancelTimer(Timer),
     /// Requests a save.
-    Save(Storage<ZooKeeper>),
+    Save(Storage<TreePayload>),
 }
 
 /// A message between two servers.

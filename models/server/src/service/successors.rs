@@ -13,10 +13,10 @@ use crate::service::state::{
 };
 use crate::service::steps::{Envelope, Input};
 use crate::service::{Action, Model, diagnosis};
+use keepright_data::jute::Request;
 use keepright_engine::search::intern::Interned;
 use keepright_service::{ClientInput, ClientOutput, PeerMsg};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::Request;
 use stateright::actor::Id;
 
 /// The number of timely inputs in a row after which the servers count as never coming to rest.

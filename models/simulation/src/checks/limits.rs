@@ -6,7 +6,7 @@ use crate::promises::client::LEASE_MS;
 use crate::witness::Witness;
 use crate::world::{SAMPLE_INTERVAL, millis};
 use keepright_server::peer::encoding::MAX_INLINE_BYTES;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::small::{VecMap, VecSet};
 use keepright_types::{Epoch, Zxid};
 use keepright_zab::Payload;
@@ -97,7 +97,7 @@ impl Checks {
         };
         let limit = config
             .learner_log_bytes
-            .saturating_add(ZooKeeper::snapshot_weight(&snapshot.state));
+            .saturating_add(TreePayload::snapshot_weight(&snapshot.state));
         if zab.is_leading() {
             let older = history
                 .entries()
@@ -106,7 +106,7 @@ impl Checks {
                 .filter(|it| it.zxid <= snapshot.zxid);
             let bytes: usize = older
                 .skip(config.retain)
-                .map(|it| ZooKeeper::weight(&it.txn))
+                .map(|it| TreePayload::weight(&it.txn))
                 .sum();
             if bytes > limit && zab.serving() {
                 self.fail(Violation::new(
@@ -119,7 +119,7 @@ impl Checks {
         } else if receives_snapshot && extent.response_at <= view.now {
             // Only a transfer of the transport keeps a leader from responding to the requests that
             // were repeated before the first snapshot arrived.
-            let is_inline = ZooKeeper::snapshot_weight(&snapshot.state) <= MAX_INLINE_BYTES;
+            let is_inline = TreePayload::snapshot_weight(&snapshot.state) <= MAX_INLINE_BYTES;
             if !view.setup.runs_servers || is_inline {
                 extent.response_at = view.now + 2 * view.network.latency(view.now, index, leader);
             }
@@ -172,7 +172,7 @@ impl Checks {
                 .map(|it| transport.buffered_bytes(it))
                 .max()?;
             let tree = server.event_loop.state().service().tree();
-            (bytes.checked_sub(MAX_PEER_BUFFER_BYTES)? > ZooKeeper::snapshot_weight(tree))
+            (bytes.checked_sub(MAX_PEER_BUFFER_BYTES)? > TreePayload::snapshot_weight(tree))
                 .then_some(bytes)
         });
         if let Some(bytes) = excess {

@@ -5,11 +5,11 @@ use crate::network::Network;
 use crate::promises::oracle::Oracle;
 use crate::setup::Setup;
 use crate::user::{Connection, User};
+use keepright_data::members::Members;
+use keepright_data::znode::SessionId;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::Members;
-use keepright_wire::znode::SessionId;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 

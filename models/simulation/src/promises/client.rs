@@ -16,15 +16,15 @@ use super::oracle::Oracle;
 use super::specification::caller;
 use crate::promises::{Promise, Violation};
 use bytes::Bytes;
+use keepright_data::jute;
+use keepright_data::jute::{
+    ConnectRequest, CreateMode, KeeperWrite, Reconfiguration, Request, SetWatches,
+};
+use keepright_data::znode::{Acl, AuthId, CONFIG, ErrorCode, Perms, SessionId, acl};
 use keepright_server_models::reference::Caller;
 use keepright_service::ClientOutput;
 use keepright_types::rng::Rng;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute;
-use keepright_wire::jute::{
-    ConnectRequest, CreateMode, KeeperWrite, Reconfiguration, Request, SetWatches,
-};
-use keepright_wire::znode::{Acl, AuthId, CONFIG, ErrorCode, Perms, SessionId, acl};
 use library::Traffic;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
@@ -447,7 +447,8 @@ impl Client {
     /// Handles a lost connection, whose server has paused until `resumed`. The outcome of the
     /// outstanding requests is unknown.
     pub fn lose_connection(&mut self, resumed: Instant) {
-        if self.stream.take().is_some() && !self.opened {
+        // A request for a new session cannot move any session.
+        if self.stream.take().is_some() && !self.opened && self.session != SessionId(0) {
             let arrival = self.last_sent.max(resumed);
             self.abandoned_handshake = self.abandoned_handshake.max(Some(arrival));
         }
@@ -464,6 +465,7 @@ impl Client {
         self.session = SessionId(0);
         self.password = Bytes::from_static(&[0; 16]);
         self.watches = Watches::default();
+        self.abandoned_handshake = None;
         self.is_closing = false;
     }
 

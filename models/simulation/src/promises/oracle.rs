@@ -7,15 +7,15 @@
 
 use crate::promises::specification::{Specification, is_rejected};
 use crate::promises::{Promise, Violation};
+use keepright_data::jute::{MultiResult, Reply, Request, Response};
+use keepright_data::members::Members;
+use keepright_data::znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody};
 use keepright_server_models::reference::Caller;
 use keepright_service::replica::State;
-use keepright_service::{ZooKeeper, reconfig};
+use keepright_service::{TreePayload, reconfig};
 use keepright_types::quorum::Membership;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::jute::{MultiResult, Reply, Request, Response};
-use keepright_wire::members::Members;
-use keepright_wire::znode::{CONFIG, ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{Broadcast, Change, Entry, History, Payload};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::Excluded;
@@ -38,7 +38,7 @@ pub struct Oracle {
     /// The last zxid that each server has committed since it started.
     server_commits: VecMap<u64, Zxid>,
     /// Each server's history after its last step, including uncommitted transactions.
-    histories: VecMap<u64, History<ZooKeeper>>,
+    histories: VecMap<u64, History<TreePayload>>,
     leaders: BTreeMap<Epoch, u64>,
     /// The xid of the last committed request of each session.
     last_xids: VecMap<SessionId, i32>,
@@ -132,7 +132,7 @@ impl Oracle {
     pub fn deciding_memberships<'a>(
         &self,
         initial: &Members,
-        histories: impl IntoIterator<Item = &'a History<ZooKeeper>>,
+        histories: impl IntoIterator<Item = &'a History<TreePayload>>,
     ) -> Vec<Membership> {
         let committed = self
             .memberships
@@ -180,7 +180,7 @@ impl Oracle {
     pub fn bytes_after(&self, zxid: Zxid) -> usize {
         let entries = self.commits.iter().rev().map(|commit| &commit.entry);
         let later = entries.take_while(|entry| entry.zxid > zxid);
-        later.map(|entry| ZooKeeper::weight(&entry.txn)).sum()
+        later.map(|entry| TreePayload::weight(&entry.txn)).sum()
     }
 
     /// Resets the record of a server that restarts.
@@ -423,7 +423,7 @@ impl Oracle {
             |commit: &Commit| matches!(commit.entry.txn.body, TxnBody::CreateSession { .. });
         // Another server rejects a local session, even if a delayed upgrade commits afterward.
         let mut while_local = own.clone().take_while(|commit| !begins(commit));
-        let rejected = TxnBody::Error(Some(ErrorCode::SessionExpired));
+        let rejected = TxnBody::Error(ErrorCode::SessionExpired);
         own.clone().any(ends)
             || !own.any(begins)
             || while_local.any(|commit| commit.entry.txn.body == rejected)
@@ -471,7 +471,8 @@ impl Oracle {
             return wrong(&format!("it was sent after a client had seen zxid {floor}"));
         }
         let failed = match &entry.txn.body {
-            TxnBody::Error(error) => error.is_some(),
+            TxnBody::Error(_) => true,
+            TxnBody::Noop => false,
             TxnBody::FailedMulti(_) => true,
             _ => false,
         };

@@ -8,11 +8,11 @@
 use crate::promises::client::EVENT;
 use crate::promises::oracle::Oracle;
 use crate::promises::{Promise, Violation};
+use keepright_data::jute;
+use keepright_data::znode::SessionId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::small::VecMap;
 use keepright_types::{Epoch, ServerId};
-use keepright_wire::jute;
-use keepright_wire::znode::SessionId;
 use std::time::Duration;
 
 /// The multiple of its limit under one leader after which a silent session must have ended,

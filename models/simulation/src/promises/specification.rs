@@ -3,11 +3,11 @@
 //! The specification executes the request, and not the transaction that the leader made from it. A
 //! wrong decision of the leader therefore shows as a difference.
 
+use keepright_data::jute::{KeeperWrite, Request, Response};
+use keepright_data::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 use keepright_server_models::reference::{Caller, Change, Features, ReferenceTree};
 use keepright_types::Zxid;
 use keepright_types::small::VecMap;
-use keepright_wire::jute::{KeeperWrite, Request, Response};
-use keepright_wire::znode::{ErrorCode, SessionId, Tree, Txn, TxnBody};
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ pub fn is_rejected(txn: &Txn) -> bool {
     let full = Some(ErrorCode::SystemError);
     match &txn.body {
         TxnBody::FailedMulti(errors) => errors.contains(&full),
-        body => *body == TxnBody::Error(full),
+        body => *body == full.map_or(TxnBody::Noop, TxnBody::Error),
     }
 }
 

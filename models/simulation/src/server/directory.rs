@@ -4,16 +4,16 @@ use crate::machine::Disk;
 use crate::setup::Setup;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use keepright_data::members::Members;
 use keepright_properties::refinement::Monitor;
 use keepright_server::config::{Config, escape_path};
 use keepright_server::on_corruption;
 use keepright_server::runtime::bootstrap;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_storage::testing::{self, Faults, Plan};
 use keepright_storage::{DataDir, Layout, StorageError, ZooKeeperCodec};
 use keepright_types::ServerId;
 use keepright_types::rng::Rng;
-use keepright_wire::members::Members;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -27,7 +27,7 @@ pub struct Directory {
     separates_logs: bool,
     pub faults: Arc<Faults>,
     /// The monitor of the last process, unless something else has changed the files since.
-    pub monitor: Option<Monitor<ZooKeeper>>,
+    pub monitor: Option<Monitor<TreePayload>>,
     /// Whether the simulator has corrupted any file. Recovery may not need that file.
     pub was_corrupt: bool,
     /// The contents of the snapshot files after their corruption.
@@ -108,7 +108,7 @@ impl Directory {
     pub fn open(
         &self,
         config: &Config,
-    ) -> Result<DataDir<ZooKeeper, ZooKeeperCodec>, StorageError> {
+    ) -> Result<DataDir<TreePayload, ZooKeeperCodec>, StorageError> {
         self.faults.arm(Plan::None);
         let digests = config.service.digests;
         let mut dir = testing::open(

@@ -11,6 +11,7 @@ pub mod sockets;
 use crate::machine::Disk;
 use crate::observer::{Observation, Observer};
 use directory::Directory;
+use keepright_data::members::PeerAddress;
 use keepright_server::config::Config;
 use keepright_server::peer::encoding::Encoding;
 use keepright_server::peer::link_layer::LinkLayer;
@@ -19,13 +20,12 @@ use keepright_server::port::Clients;
 use keepright_server::runtime::{EventLoop, Io, setup};
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
-use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, TreePayload};
 use keepright_storage::testing::{Fault, Log, Plan};
 use keepright_storage::{DataDir, Save, ZooKeeperCodec};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_types::rng::Rng;
-use keepright_wire::members::PeerAddress;
 use keepright_zab::StepOutcome;
 use port::Port;
 use routes::Route;
@@ -75,7 +75,7 @@ pub struct SimulatedIo {
     pub time: Time,
     pub sockets: Sockets,
     /// The saves that are not durable, oldest first.
-    pub saves: VecDeque<Save<ZooKeeper>>,
+    pub saves: VecDeque<Save<TreePayload>>,
     /// The result of each save of the current iteration.
     pub disks: Vec<Disk>,
     pub observer: Observer,
@@ -86,7 +86,7 @@ impl Server {
     /// Starts a server with the storage `disk`, which it has recovered from `dir`.
     pub fn start(
         config: &Config,
-        mut dir: DataDir<ZooKeeper, ZooKeeperCodec>,
+        mut dir: DataDir<TreePayload, ZooKeeperCodec>,
         disk: Disk,
         replica: Replica,
         io: SimulatedIo,
@@ -180,7 +180,7 @@ impl Io for SimulatedIo {
 
     fn on_iteration_end(&mut self, _: &Replica, _: &State) {}
 
-    fn save(&mut self, saves: Vec<Save<ZooKeeper>>) {
+    fn save(&mut self, saves: Vec<Save<TreePayload>>) {
         self.saves.extend(saves);
     }
 

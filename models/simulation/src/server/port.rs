@@ -5,13 +5,13 @@
 
 use crate::user::FromClient;
 use bytes::BufMut;
+use keepright_data::members::PortKind;
+use keepright_data::znode::AuthId;
 use keepright_server::port::connection::frames::Frames;
 use keepright_server::port::connection::{Accepted, Build, Connection, Error, Read, Write};
 use keepright_server::port::{Clients, ConnectionId};
 use keepright_types::rng::Rng;
 use keepright_types::small::VecMap;
-use keepright_wire::members::PortKind;
-use keepright_wire::znode::AuthId;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;

@@ -10,13 +10,13 @@ use crate::promises::Promise;
 use crate::promises::client::{LOCKS, Workload, persistent_create};
 use crate::subject::CapacityMutant;
 use crate::witness::Witness;
+use keepright_data::jute::Request;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_server::runtime::Event;
 use keepright_service::Input;
 use keepright_service::capacity::{REFUSED, Resources};
 use keepright_types::quorum::ServerSet;
 use keepright_types::storage::DiskSpace;
-use keepright_wire::jute::Request;
 use std::time::Duration;
 
 /// The znode whose creation ends a run.

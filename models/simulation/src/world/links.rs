@@ -7,7 +7,7 @@ use super::{ProcessEvent, SAMPLE_INTERVAL, World};
 use crate::network::{Envelope, Link, Transfer};
 use crate::observer::kind_of_state;
 use keepright_engine::explore::display::svg::Mark;
-use keepright_service::{Input, PeerMsg, ZooKeeper};
+use keepright_service::{Input, PeerMsg, TreePayload};
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
 use keepright_zab::{Contact, Difference, Message, Payload, RoundTrip};
@@ -323,7 +323,7 @@ impl World<'_> {
     }
 }
 
-fn difference_in(message: &PeerMsg) -> Option<&Difference<ZooKeeper>> {
+fn difference_in(message: &PeerMsg) -> Option<&Difference<TreePayload>> {
     match message {
         PeerMsg::Zab(Message::Sync(sync)) => Some(&sync.step),
         PeerMsg::Zab(Message::AckEpoch(ack)) => ack.newer.as_deref(),
@@ -336,7 +336,7 @@ fn difference_in(message: &PeerMsg) -> Option<&Difference<ZooKeeper>> {
 fn message_bytes(message: &PeerMsg, tree_bytes: usize) -> usize {
     let (other, entries): (usize, &[_]) = match (message, difference_in(message)) {
         (_, Some(Difference::Snap { snapshot, entries })) => (
-            tree_bytes + ZooKeeper::snapshot_weight(&snapshot.state),
+            tree_bytes + TreePayload::snapshot_weight(&snapshot.state),
             entries,
         ),
         (_, Some(Difference::Diff { entries, .. })) => (0, entries),
@@ -344,6 +344,6 @@ fn message_bytes(message: &PeerMsg, tree_bytes: usize) -> usize {
         (PeerMsg::Forward(it), _) => (it.writes.iter().map(|it| it.write.weight()).sum(), &[]),
         _ => (0, &[]),
     };
-    let weights = entries.iter().map(|it| ZooKeeper::weight(&it.txn));
+    let weights = entries.iter().map(|it| TreePayload::weight(&it.txn));
     HEADER_BYTES + other + weights.sum::<usize>()
 }

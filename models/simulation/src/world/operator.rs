@@ -14,12 +14,12 @@ use crate::server::routes::Route;
 use crate::setup::Setup;
 use crate::setup::{File, describe_members, draw_members, line, with_server};
 use crate::user::ADMINISTRATOR;
+use keepright_data::jute::{Reconfiguration, Request};
+use keepright_data::members::Members;
+use keepright_data::znode;
 use keepright_types::Zxid;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::rng::Rng;
-use keepright_wire::jute::{Reconfiguration, Request};
-use keepright_wire::members::Members;
-use keepright_wire::znode;
 use std::time::Duration;
 
 /// The interval at which the operator repeats a reconfiguration that has failed.

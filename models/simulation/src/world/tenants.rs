@@ -4,10 +4,10 @@
 
 use super::{World, millis};
 use crate::user::ADMINISTRATOR;
+use keepright_data::jute::Request;
+use keepright_data::znode::SessionId;
 use keepright_engine::explore::display::svg::Mark;
 use keepright_types::rng::Rng;
-use keepright_wire::jute::Request;
-use keepright_wire::znode::SessionId;
 use std::time::Duration;
 
 /// The longest time between two actions.

@@ -2,7 +2,7 @@
 //! slowing the other servers.
 
 use super::{Ensemble, USUAL};
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_simulation::Settings;
 use keepright_simulation::promises::client::persistent_create;
 use keepright_types::ServerId;
@@ -252,7 +252,7 @@ fn follower_with_a_hung_disk_needs_bounded_memory_and_does_not_count() {
         .history
         .entries()
         .iter();
-    assert!(log.map(|it| ZooKeeper::weight(&it.txn)).sum::<usize>() <= 4 * MEMORY_LIMIT);
+    assert!(log.map(|it| TreePayload::weight(&it.txn)).sum::<usize>() <= 4 * MEMORY_LIMIT);
     let zab = ensemble.state(hung).zab();
     assert!(zab.summary().last_zxid.0 - zab.durable().last_zxid.0 <= 2000);
     assert!(!counts(&ensemble));

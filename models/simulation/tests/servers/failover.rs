@@ -2,9 +2,9 @@
 //! `initLimit`.
 
 use super::{Ensemble, FIVE, USUAL};
+use keepright_data::jute::Request;
 use keepright_simulation::Settings;
 use keepright_types::{Epoch, ServerId};
-use keepright_wire::jute::Request;
 
 /// Three voters and one observer.
 const WITH_OBSERVER: Settings = Settings {

@@ -12,12 +12,12 @@ mod membership;
 mod partitions;
 mod paths;
 
+use keepright_data::jute::{ConnectRequest, Request};
+use keepright_data::znode::{AuthId, SessionId};
 use keepright_service::replica::State;
 use keepright_service::{ClientInput, Input};
 use keepright_simulation::{Script, Settings};
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::jute::{ConnectRequest, Request};
-use keepright_wire::znode::{AuthId, SessionId};
 use std::net::Ipv4Addr;
 use std::ops::{Deref, DerefMut, RangeInclusive};
 use std::time::Duration;

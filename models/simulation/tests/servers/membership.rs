@@ -1,9 +1,9 @@
 //! An operator can rely on a reconfiguration from the moment of its acknowledgement.
 
 use super::{Ensemble, USUAL};
+use keepright_data::jute::{Reconfiguration, Request};
 use keepright_service::reconfig;
 use keepright_types::ServerId;
-use keepright_wire::jute::{Reconfiguration, Request};
 use std::time::Duration;
 
 const JOINER: &str = "server.4=host4:2888:3888:participant;2181";

@@ -27,7 +27,7 @@ pub enum Action {
     /// A leader or follower times out on all its peers and goes LOOKING, or a LOOKING server times
     /// out on its candidate.
     Timeout(ServerId),
-    /// A `timer` of the backstop or of a leader transfer fires at `server`.
+    /// A `timer` of the leader backoff or of a leader transfer fires at `server`.
     Expire { server: ServerId, timer: Timer },
     /// A leader times out on the learner `peer` and disconnects it.
     PeerTimeout { server: ServerId, peer: ServerId },

@@ -134,7 +134,7 @@ impl Environment {
             actions.push(Action::Flush(server));
         }
         // The other models fail a leader only by `Timer::Establish`, which has the same effect.
-        let has_backstop = self.setting.health || self.setting.election_alone;
+        let has_backoff = self.setting.health || self.setting.election_alone;
         match state.role() {
             Role::Looking if self.setting.elections == Elections::External => {
                 let joining = self.bounds.reconfigure.map(Reconfiguration::all_voters);
@@ -150,7 +150,7 @@ impl Environment {
                         .is_finalizing
                         .then_some(Action::Finalize(server)),
                 );
-                let is_waiting = |candidate| candidate != server || has_backstop;
+                let is_waiting = |candidate| candidate != server || has_backoff;
                 let may_time_out = budget.timeouts > 0 && state.candidate().is_some_and(is_waiting);
                 actions.extend(may_time_out.then_some(Action::Timeout(server)));
             }
@@ -158,7 +158,7 @@ impl Environment {
                 actions.extend((budget.timeouts > 0).then_some(Action::Timeout(server)));
             }
         }
-        let may_fail = has_backstop && budget.timeouts > 0 && state.is_leading();
+        let may_fail = has_backoff && budget.timeouts > 0 && state.is_leading();
         // An offer does not expire here, because failed leader transfers could start any number of
         // epochs.
         for (timer, is_enabled) in [
@@ -209,7 +209,7 @@ fn waits_for_transfer(state: &State<Writes>) -> bool {
         .broadcast()
         .into_iter()
         .flat_map(|it| it.acked.values());
-    state.inflow.has_gap() || acked.any(|zxid| *zxid < last)
+    state.receive_window.has_gap() || acked.any(|zxid| *zxid < last)
 }
 
 /// Appends the writes and snapshots that the service of a running server can request.

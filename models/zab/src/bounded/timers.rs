@@ -40,7 +40,7 @@ impl Environment {
         let mut needed = SmallVec::new();
         let Some(state) = state else { return needed };
         needed.push(Timer::Heartbeat);
-        if state.inflow.has_gap() && !self.zab.is_disk_behind(state) {
+        if state.receive_window.has_gap() && !self.zab.is_disk_behind(state) {
             needed.push(Timer::Fetch);
         }
         if state.election.leader_transfer != LeaderTransfer::None {

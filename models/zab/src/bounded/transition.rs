@@ -300,7 +300,7 @@ fn inputs(action: Action, state: &State<Writes>) -> SmallVec<[Input<'static>; 1]
             return timers.into_iter().map(Input::Timeout).collect();
         }
         // The timers of flow control fire at least as often as the heartbeat.
-        (Action::Heartbeat(_), _) if state.inflow.has_gap() => {
+        (Action::Heartbeat(_), _) if state.receive_window.has_gap() => {
             return [Timer::Heartbeat, Timer::Fetch]
                 .map(Input::Timeout)
                 .into_iter()

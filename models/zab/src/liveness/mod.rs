@@ -2,7 +2,7 @@
 //!
 //! The faults can end in any state of a model. There are two ways to continue from there:
 //!
-//! * `convergence` follows a few deterministic schedules of the `scheduler`, and measures the rounds
+//! * `recovery_time` follows a few deterministic schedules of the `scheduler`, and measures the rounds
 //!   until recovery. It covers all features. Spec: `spec/verification/convergence.md`.
 //! * `fair_runs` covers every fair run of the model `production`. Spec:
 //!   `spec/verification/liveness.md`.
@@ -13,9 +13,9 @@
 //!
 //! This module may depend on `bounded`, `explore` and `search`.
 
-pub mod convergence;
 mod fair_runs;
 mod outcome;
+pub mod recovery_time;
 pub mod report;
 pub(crate) mod scheduler;
 #[cfg(test)]

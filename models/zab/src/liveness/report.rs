@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/verification/convergence.md`.
 
-use super::convergence::{self, ConvergenceModel};
 use super::fair_runs;
 use super::outcome::{BUCKETS, Outcome, Runs};
+use super::recovery_time::{self, ConvergenceModel};
 use crate::bounded::bounds::{Bounds, BoundsError};
 use crate::bounded::catalogue::{self, Spec};
 use keepright_engine::explore;
@@ -43,7 +43,7 @@ pub enum Detail {
 /// Returns the default convergence checks of `model`, or of all models if it is `None`.
 pub fn default_checks(model: Option<&str>) -> Vec<Check> {
     let spec = |name| catalogue::find(name).expect("a model of the catalogue");
-    convergence::DEFAULT
+    recovery_time::DEFAULT
         .iter()
         .filter(|(name, _)| model.is_none_or(|model| model == *name))
         .map(|(name, bounds)| Check::Convergence(spec(name), *bounds))

@@ -77,7 +77,7 @@ pub enum Schedule {
     Links(LinkGraph),
     /// This server's disk completes no further save, and no long timeout fires.
     HungDisk(ServerId),
-    /// The same, but the server reports a healthy disk, so only the backstop can replace it.
+    /// The same, but the server reports a healthy disk, so only the leader backoff can replace it.
     UnreportedHang(ServerId),
     /// Leadership is transferred to this server, which has just stopped, and no long timeout fires.
     DeadSuccessor(ServerId),
@@ -221,7 +221,7 @@ struct Inputs {
     /// Whether the timers that last for syncLimit or initLimit fire.
     has_long_timeouts: bool,
     /// Whether the timer that limits a discovery fires.
-    has_backstop: bool,
+    has_backoff: bool,
 }
 
 /// One step of a server in a round.
@@ -468,7 +468,7 @@ impl Scheduler<'_> {
                 }),
                 hangs: faulty == Some(id),
                 // The oracle ignores penalties, so it would choose the same leader again.
-                has_backstop: self.model.setting.elections == Elections::Held
+                has_backoff: self.model.setting.elections == Elections::Held
                     && faulty.is_none_or(|it| self.schedule == Schedule::UnreportedHang(it)),
                 has_long_timeouts: faulty.is_none(),
                 elected: elected.filter(|_| state.is_some_and(is_looking)),
@@ -623,7 +623,7 @@ impl<'a> RoundRunner<'a> {
             .into_iter()
             .chain(peer_timers);
         let long = long.filter(|_| inputs.has_long_timeouts);
-        let long = long.chain(inputs.has_backstop.then_some(Timer::Discovery));
+        let long = long.chain(inputs.has_backoff.then_some(Timer::Discovery));
         let all_timers: SmallVec<[Timer; 16]> = short.into_iter().chain(long).collect();
         runner.timers.advance(&all_timers);
         if inputs.start {

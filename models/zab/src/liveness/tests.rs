@@ -1,6 +1,6 @@
 //! Tests of the fair scheduler and of convergence within small bounds.
 
-use super::convergence::ConvergenceModel;
+use super::recovery_time::ConvergenceModel;
 use super::scheduler::{Length, RoundState, Schedule};
 use crate::bounded::bounds::Bounds;
 use crate::bounded::catalogue;
@@ -171,7 +171,7 @@ fn five_servers_elect_a_leader_whenever_one_is_connected_to_a_quorum() {
 const LED: usize = 1024 - 26;
 
 /// Server 2 votes for server 1. Server 3 has the most recent history, whose quorum needs server 4,
-/// which has another leader. The model `convergence` has too few servers for this.
+/// which has another leader. The model `election_ends` has too few servers for this.
 #[test]
 fn candidate_does_not_start_if_the_stop_rule_would_apply() {
     let majority = |ids: &[u64]| Membership::majority(ids.iter().copied().map(ServerId).collect());

@@ -4,7 +4,7 @@ use crate::bounded::bounds::Bounds;
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::{Environment, Setting};
 use crate::bugs::{self, case::Case};
-use crate::liveness::convergence;
+use crate::liveness::recovery_time;
 use keepright_properties::Mutant;
 
 /// Returns the cases of all mutants and reproduced bugs of the Zab actor.
@@ -24,7 +24,7 @@ pub fn environment(
     let matches = |case: &&Case| case.mutant == mutant && case.model == setting.name;
     Environment {
         mutant: all().find(matches).map(|case| case.name),
-        ..convergence::environment(setting, bounds, mutant, ids, witnesses)
+        ..recovery_time::environment(setting, bounds, mutant, ids, witnesses)
     }
 }
 
@@ -45,8 +45,9 @@ impl Case {
     /// this case is about liveness, and otherwise every invariant, with partial-order reduction.
     pub fn unmodified(&self) -> Environment {
         let spec = self.spec();
-        if convergence::IDS.contains(&self.invariant) {
-            return convergence::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified).model;
+        if recovery_time::IDS.contains(&self.invariant) {
+            return recovery_time::ConvergenceModel::new(spec, self.bounds, Mutant::Unmodified)
+                .model;
         }
         let reduced = spec.validate(self.bounds.with_por());
         spec.unmodified(reduced.unwrap_or(self.bounds))

@@ -4,7 +4,7 @@
 
 use super::cases;
 use crate::bugs::case::Case;
-use crate::liveness::convergence;
+use crate::liveness::recovery_time;
 use keepright_engine::search::engine::{self, End, Limits, Progress};
 use keepright_properties::refinement::ID;
 
@@ -20,7 +20,7 @@ const NOT_SAFETY: &[(&str, &str)] = &[
 
 fn is_about_safety(case: &Case) -> bool {
     let is_listed = NOT_SAFETY.iter().any(|(id, _)| *id == case.invariant);
-    !is_listed && !convergence::IDS.contains(&case.invariant)
+    !is_listed && !recovery_time::IDS.contains(&case.invariant)
 }
 
 #[test]

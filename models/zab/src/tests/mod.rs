@@ -8,7 +8,7 @@ use crate::bounded::bounds::{Bounds, Reconfiguration, Weights};
 use crate::bounded::catalogue::{self, Spec};
 use crate::bounded::model::{Environment, Setting};
 use crate::bounded::state::World;
-use crate::liveness::convergence;
+use crate::liveness::recovery_time;
 use crate::mutants::{self, cases};
 use keepright_engine::search::engine::{self, End, Limits, Outcome, Progress};
 use keepright_properties::Mutant;
@@ -331,10 +331,10 @@ fn the_default_bounds_would_have_caught_every_mutant_and_every_bug() {
     for case in cases::all() {
         let name = case.name;
         let spec = case.spec();
-        let for_convergence = convergence::DEFAULT.iter();
+        let for_convergence = recovery_time::DEFAULT.iter();
         let mut for_convergence = for_convergence.filter(|(model, _)| *model == case.model);
         assert!(
-            if convergence::IDS.contains(&case.invariant) {
+            if recovery_time::IDS.contains(&case.invariant) {
                 for_convergence.any(|(_, bounds)| bounds.covers(&case.bounds))
             } else {
                 spec.bounds.iter().any(|bounds| bounds.covers(&case.bounds))

@@ -8,7 +8,7 @@ use crate::bounded::features::*;
 use crate::bounded::model::Environment;
 use crate::bounded::state::World;
 use crate::bounded::successors::SuccessorCache;
-use crate::liveness::convergence::environment;
+use crate::liveness::recovery_time::environment;
 use crate::mutants::cases;
 use keepright_engine::search::engine::{self, End, Limits, Outcome, Progress};
 use keepright_engine::search::intern::fingerprint;
@@ -130,7 +130,7 @@ fn one_batch_and_one_delay_exercise_flow_control() {
             .iter()
             .flat_map(|it| it.ids().filter_map(|id| it.state(id)))
     };
-    let early = || servers().filter_map(|it| it.inflow.early());
+    let early = || servers().filter_map(|it| it.receive_window.early());
     assert!(early().any(|it| it.commit.is_some() && !it.proposals.is_empty()));
     assert!(servers().any(|it| it.progress(keepright_types::ServerId(1)).is_stalled));
     assert!(

@@ -5,10 +5,10 @@
 //! same ICMP error as a host on which no process listens.
 
 use super::{Finding, Outcome, servers};
+use keepright_data::members::Endpoint;
 use keepright_server::config::Config;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_wire::members::Endpoint;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::time::{Duration, Instant};

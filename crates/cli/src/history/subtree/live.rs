@@ -3,9 +3,9 @@
 use super::{Subtree, Znode, belongs_to};
 use anyhow::{Result, bail};
 use keepright_client::{RequestError, Session, requests};
+use keepright_data::jute::{Request, Response};
+use keepright_data::znode::{ErrorCode, Lifetime, acl, path};
 use keepright_platform::errln;
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::znode::{ErrorCode, Lifetime, acl, path};
 use std::collections::BTreeSet;
 
 /// The number of znodes whose requests are pipelined.

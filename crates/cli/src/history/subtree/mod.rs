@@ -2,7 +2,7 @@
 
 pub mod live;
 
-use keepright_wire::znode::{AclList, Data, Lifetime, Node, Stat, Tree, path};
+use keepright_data::znode::{AclList, Data, Lifetime, Node, Stat, Tree, path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 

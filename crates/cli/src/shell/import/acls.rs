@@ -5,7 +5,7 @@
 //! later run distinguish such a znode from one that another client has written.
 
 use crate::shell::transfer::is_masked;
-use keepright_wire::znode::{Acl, AuthId, Identities, Perms, acl};
+use keepright_data::znode::{Acl, AuthId, Identities, Perms, acl};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 

@@ -7,7 +7,7 @@ use crate::shell::transfer::is_masked;
 use anyhow::{Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use keepright_wire::znode::{Data, Lifetime, Stat, Ttl, acl, path};
+use keepright_data::znode::{Data, Lifetime, Stat, Ttl, acl, path};
 use serde_json::Value;
 use std::collections::BTreeSet;
 

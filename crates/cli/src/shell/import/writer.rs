@@ -7,10 +7,10 @@ use crate::history::subtree::live::{BATCH_SIZE, supports};
 use crate::history::subtree::{RESERVED, Subtree, Znode, belongs_to};
 use anyhow::{Result, anyhow, ensure};
 use keepright_client::{RequestError, Session};
+use keepright_data::jute::{CreateMode, KeeperWrite, MultiResult, Request, Response};
+use keepright_data::znode::{Acl, Data, ErrorCode, Lifetime, Perms, Stat, path};
 use keepright_platform::errln;
 use keepright_types::Zxid;
-use keepright_wire::jute::{CreateMode, KeeperWrite, MultiResult, Request, Response};
-use keepright_wire::znode::{Acl, Data, ErrorCode, Lifetime, Perms, Stat, path};
 use std::collections::BTreeMap;
 
 /// The usual size of a batch. A multi delays the writes of other clients while it is applied.

@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::header::AUTHORIZATION;
 use hyper::{HeaderMap, StatusCode};
-use keepright_wire::znode::{AuthId, Identities};
+use keepright_data::znode::{AuthId, Identities};
 use std::net::IpAddr;
 
 /// The headers with which a proxy marks a request that it forwards.

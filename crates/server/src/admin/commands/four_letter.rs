@@ -16,7 +16,7 @@ use crate::admin::{NOT_SERVING, VERSION, environment};
 use crate::config::{LISTING_COMMANDS, all_commands};
 use crate::port::ConnectionId;
 use crate::port::connection::handle::Handle;
-use keepright_wire::members;
+use keepright_data::members;
 
 use keepright_service::stats::Mode;
 use keepright_storage::inspect::dump::date;
@@ -145,7 +145,7 @@ fn threads() -> String {
 
 /// Formats the line of `quor` that shows how far back the history reaches.
 fn history_line(status: &Status) -> String {
-    let line = |it: keepright_storage::past::Start| {
+    let line = |it: keepright_storage::archive::Start| {
         format!("Retained since: {}, zxid {:#x}\n", date(it.time), it.zxid.0)
     };
     status.history.map(line).unwrap_or_default()

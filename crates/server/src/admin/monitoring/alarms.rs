@@ -8,10 +8,10 @@
 use crate::config::Config;
 use crate::state_log::{FORCE_NEW_CLUSTER, describe_members, list};
 use keepright_client::status::{Alarm, AlarmKind};
+use keepright_data::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_security::tls::Expiry;
 use keepright_service::capacity::{ALARM_PERCENT, MemoryPressure, Resources};
 use keepright_service::quorum::{FileRequest, QuorumStatus};
-use keepright_wire::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_zab::{DiskHealth, DiskState, Gap};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -38,7 +38,7 @@ pub struct AlarmInputs<'a> {
     /// The first expiry in each store that the server has loaded.
     pub expiries: Vec<Expiry>,
     /// The start of the retained history.
-    pub history: Option<keepright_storage::past::Start>,
+    pub history: Option<keepright_storage::archive::Start>,
     /// The time since the Unix epoch.
     pub now: Duration,
 }

@@ -111,7 +111,7 @@ fn add_data(out: &mut Metrics, admin: &Admin, status: &Status) {
     out.gauge("logical_data_size", status.quorum.logical_size);
     out.gauge(
         "znode_memory_bytes",
-        keepright_wire::znode::allocated_bytes(),
+        keepright_data::znode::allocated_bytes(),
     );
     for (name, bytes) in [
         (

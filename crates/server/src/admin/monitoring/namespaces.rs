@@ -3,8 +3,8 @@
 use crate::metrics::{Metrics, Value};
 use crate::port::stats::frequent::Frequent;
 use crate::port::stats::usage::{MAX_NAMESPACES, Usage, namespace};
-use keepright_wire::znode::Tree;
-use keepright_wire::znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
+use keepright_data::znode::Tree;
+use keepright_data::znode::quota::{BYTES, BYTES_HARD, COUNT, COUNT_HARD};
 use std::collections::BTreeMap;
 
 /// The label of the namespaces that have none of their own.

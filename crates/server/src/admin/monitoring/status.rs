@@ -9,14 +9,14 @@ use crate::metrics::{Distribution, ProtocolMetrics};
 use crate::peer::status::PeerStatus;
 use crate::peer::transport::Counters;
 use keepright_client::status::{Alarm, Link};
+use keepright_data::members::{Endpoint, PeerAddress, PortKind};
+use keepright_data::znode::Tree;
 use keepright_service::Stats;
 use keepright_service::quorum::{QuorumStatus, ServerRole};
 use keepright_service::watches::Watches;
 use keepright_storage::{LoadStats, ScrubReport};
 use keepright_types::persistent::Vector;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::members::{Endpoint, PeerAddress, PortKind};
-use keepright_wire::znode::Tree;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub struct Status {
     /// The results of the scrubber, if it runs.
     pub scrub: Option<ScrubReport>,
     /// The start of the retained history, if the server has files.
-    pub history: Option<keepright_storage::past::Start>,
+    pub history: Option<keepright_storage::archive::Start>,
     /// The duration of startup.
     pub start: StartupTimes,
     /// The conditions that need an operator, most urgent first.

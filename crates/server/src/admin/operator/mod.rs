@@ -17,11 +17,11 @@ use crate::port::auth::{AUTH_FAILURE_DELAY, Admission, Authenticator, EnsembleMa
 use crate::port::socket::Messages;
 use crate::runtime::control::Control;
 use keepright_client::operator::{Command, Failure, FailureKind, Greeting, frame};
+use keepright_data::jute::{self, Reply, Response};
+use keepright_data::znode::{AuthId, ErrorCode, Identities};
 use keepright_storage::Layout;
 use keepright_storage::backup::{self, Source};
 use keepright_types::Zxid;
-use keepright_wire::jute::{self, Reply, Response};
-use keepright_wire::znode::{AuthId, ErrorCode, Identities};
 use parking_lot::Mutex;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};

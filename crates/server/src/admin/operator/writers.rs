@@ -5,7 +5,7 @@ use crate::admin::monitoring::sample::identity;
 use crate::config::Security;
 use crate::port::connection::handle::Handle;
 use keepright_client::operator::Writer;
-use keepright_wire::znode::{AuthId, Identities};
+use keepright_data::znode::{AuthId, Identities};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 

@@ -9,18 +9,18 @@ use super::ids;
 use crate::peer::encoding::encode;
 use crate::peer::transport::links::Heartbeat;
 use crate::peer::versions;
+use keepright_data::jute::{CreateMode, Reconfiguration};
+use keepright_data::members;
+use keepright_data::znode::{
+    AuthId, Data, ErrorCode, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl,
+};
 use keepright_service::forwarding::{Forward, StreamId};
 use keepright_service::message::{RenewalId, RenewalStep, Touch};
 use keepright_service::replica::read_index::{RoundId, RoundStep};
 use keepright_service::requests::classify::{Operation, Submission, Write};
-use keepright_service::{PeerMsg, ZooKeeper};
+use keepright_service::{PeerMsg, TreePayload};
 use keepright_types::version::{Build, EnsembleVersion};
 use keepright_types::{Epoch, EpochId, ServerId, Zxid};
-use keepright_wire::jute::{CreateMode, Reconfiguration};
-use keepright_wire::members;
-use keepright_wire::znode::{
-    AuthId, Data, ErrorCode, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl,
-};
 use keepright_zab::lineage::Reason;
 use keepright_zab::{
     Difference, DiskState, Divergence, Entry, EpochRecord, Lineage, Message, PeerRole, Snapshot,
@@ -75,7 +75,7 @@ fn txns() -> Vec<TxnBody> {
         TxnBody::CloseSession {
             ephemerals: vec![path()],
         },
-        TxnBody::Error(Some(ErrorCode::NoNode)),
+        TxnBody::Error(ErrorCode::NoNode),
         TxnBody::Multi(vec![delete]),
         TxnBody::FailedMulti(vec![None, Some(ErrorCode::NoNode)]),
     ]
@@ -151,7 +151,7 @@ fn writes() -> Vec<Write> {
     ]
 }
 
-fn zab_messages() -> Vec<Message<ZooKeeper>> {
+fn zab_messages() -> Vec<Message<TreePayload>> {
     let name = EpochId {
         leader: ServerId(1),
         incarnation: 8,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::peer::link_layer::Event;
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::quorum::Membership;
 use keepright_zab::{Follower, Role, State, StateSummary, Storage, Zab};
 use std::collections::BTreeSet;
@@ -261,7 +261,7 @@ fn actor_learns_its_links_when_all_voters_are_up_or_had_time_to_connect() {
         leader_summary: StateSummary::default(),
         serving: false,
     });
-    let mut state = State::<ZooKeeper>::restored(Storage::default(), role);
+    let mut state = State::<TreePayload>::restored(Storage::default(), role);
     let report = |net: &mut Net, voters, state: &State<_>| {
         let zab = Zab::new(keepright_zab::Config::new(Membership::majority(voters)));
         loop {

@@ -3,8 +3,8 @@
 use super::*;
 use crate::peer::encoding::{Decoder, Frame, LARGE_FRAME_BYTES, Received, encode};
 use crate::peer::transport::outgoing::{CONGESTED_BYTES, MAX_QUEUED_BYTES, WINDOW_BYTES};
-use keepright_service::ZooKeeper;
-use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_data::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_service::TreePayload;
 use keepright_zab::{Difference, Entry, History, Lineage, Snapshot};
 use std::sync::Arc;
 
@@ -192,7 +192,7 @@ fn after_interrupted_transfer() -> Net {
 
 /// Returns the SNAP of a leader of `epoch`, and its history. The snapshot has 100 znodes of 50 kB and
 /// `rewrites` later changes of them. The id of the first epoch has this `incarnation`.
-fn rewritten(epoch: u32, rewrites: u32, incarnation: u64) -> (PeerMsg, History<ZooKeeper>) {
+fn rewritten(epoch: u32, rewrites: u32, incarnation: u64) -> (PeerMsg, History<TreePayload>) {
     let mut history = History::default();
     let mut state = Tree::default();
     for counter in 1..=100 + rewrites {

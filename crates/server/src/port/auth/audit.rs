@@ -6,10 +6,10 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
-use keepright_service::{ClientInput, ZooKeeper};
+use keepright_data::jute::{CreateMode, KeeperWrite, MultiResult, Reply, Request, Response};
+use keepright_data::znode::{Acl, AuthId, SessionId, TxnBody};
+use keepright_service::{ClientInput, TreePayload};
 use keepright_types::Zxid;
-use keepright_wire::jute::{CreateMode, KeeperWrite, MultiResult, Reply, Request, Response};
-use keepright_wire::znode::{Acl, AuthId, SessionId, TxnBody};
 use keepright_zab::History;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -258,7 +258,7 @@ fn entry(Acl { perms, who }: &Acl) -> String {
 
 /// Logs the ephemeral znodes that closed sessions deleted in the transactions with
 /// `after < zxid <= through`.
-pub fn on_applied(history: &History<ZooKeeper>, after: Zxid, through: Zxid) {
+pub fn on_applied(history: &History<TreePayload>, after: Zxid, through: Zxid) {
     for entry in crate::metrics::between(history, after, through) {
         if let TxnBody::CloseSession { ephemerals } = &entry.txn.body {
             for path in ephemerals {
@@ -304,7 +304,7 @@ fn owner() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use keepright_wire::znode::{ErrorCode, Perms, acl};
+    use keepright_data::znode::{ErrorCode, Perms, acl};
 
     fn create(path: &str, mode: CreateMode) -> Request {
         Request::Create {

@@ -12,9 +12,9 @@ pub(crate) mod owner;
 
 use crate::config::{Mechanism, Security};
 use crate::port::auth::digest_md5::{DigestMd5, TokenOutcome, hex};
+use keepright_data::jute::{Request, Response};
+use keepright_data::znode::{AuthId, Data, ErrorCode};
 use keepright_security::kerberos::{Acceptor, Exchange, Step};
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::znode::{AuthId, Data, ErrorCode};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::net::SocketAddr;

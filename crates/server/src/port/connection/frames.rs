@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn pings_overtake_other_messages_but_are_not_found_in_their_data() {
-        let ping = keepright_wire::jute::encode_request(-2, &keepright_wire::jute::Request::Ping);
+        let ping = keepright_data::jute::encode_request(-2, &keepright_data::jute::Request::Ping);
         let stream = [&[0, 0, 0, 12], &ping[..], &ping].concat().repeat(3);
         for split in 1..stream.len() {
             let mut frames = Frames::default();

@@ -31,7 +31,7 @@ use super::auth::audit::AuditTrail;
 use super::{Clients, ConnectionId};
 use frames::Frames;
 use handle::Handle;
-use keepright_wire::znode::AuthId;
+use keepright_data::znode::AuthId;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -5,13 +5,13 @@ use super::*;
 use crate::port::OutputBuffer;
 use crate::port::tests::{CLIENT, clients, handshake};
 use bytes::BufMut;
+use keepright_data::jute::{self, EventType, Reply, Request, WatchEvent};
+use keepright_data::members::PortKind;
+use keepright_data::znode::{SessionId, Tree};
 use keepright_service::requests::long_read::Query;
 use keepright_service::watches::Events;
 use keepright_service::{ClientInput, ClientOutput, LongRead};
 use keepright_types::Zxid;
-use keepright_wire::jute::{self, EventType, Reply, Request, WatchEvent};
-use keepright_wire::members::PortKind;
-use keepright_wire::znode::{SessionId, Tree};
 use proptest::prelude::*;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@
 //! Spec: `spec/server/clients.md`.
 
 use crate::config::DEFAULT_COMMANDS;
+use keepright_data::jute;
+use keepright_data::znode;
 use keepright_types::spelling;
-use keepright_wire::jute;
-use keepright_wire::znode;
 
 /// A protocol other than ZooKeeper's, as identified by the first four bytes of a connection.
 #[derive(Debug, PartialEq, Eq)]

@@ -11,10 +11,10 @@
 //! Spec: `spec/service/tenants.md`.
 
 use crate::port::stats::operation::{operations, request_bytes};
+use keepright_data::jute::Request;
+use keepright_data::znode::{Identities, Perms, Tree, acl, path};
 use keepright_service::ClientInput;
 use keepright_service::tenants::{Limits, Resource, Tenant};
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{Identities, Perms, Tree, acl, path};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -235,7 +235,7 @@ mod tests {
 
     impl Client for Anna {
         fn identities(&self) -> Identities {
-            [keepright_wire::znode::AuthId::digest(b"anna:secret")].into()
+            [keepright_data::znode::AuthId::digest(b"anna:secret")].into()
         }
 
         fn checks_acls(&self) -> bool {

@@ -4,7 +4,7 @@
 
 use crate::config::Config;
 use crate::port::ConnectionId;
-use keepright_wire::members::PortKind;
+use keepright_data::members::PortKind;
 use std::collections::{BTreeMap, HashMap, hash_map::Entry};
 use std::net::{IpAddr, SocketAddr};
 

@@ -12,10 +12,10 @@ use crate::metrics::{Aggregate, Distribution, Sizes};
 use crate::port::auth::EnsembleMatch;
 use crate::port::stats::operation::{Kind, Operation};
 use crate::port::stats::usage::{ConnectionUsage, Usage};
+use keepright_data::jute::{EventType, Reply};
+use keepright_data::znode::SessionId;
 use keepright_service::watches::{Event, Events};
 use keepright_types::Zxid;
-use keepright_wire::jute::{EventType, Reply};
-use keepright_wire::znode::SessionId;
 use std::collections::VecDeque;
 use std::time::Instant;
 

@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/server/monitoring.md`.
 
+use keepright_data::jute::{Class, KeeperWrite, Request};
+use keepright_data::znode::Acl;
 use keepright_service::ClientInput;
-use keepright_wire::jute::{Class, KeeperWrite, Request};
-use keepright_wire::znode::Acl;
 
 /// The type of a request, without its arguments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,10 +11,10 @@ use crate::metrics::Aggregate;
 use crate::port::stats::operation::{operations, request_bytes};
 use foldhash::HashMap;
 use keepright_client::status::top::{Load, MAX_DEPTH};
+use keepright_data::jute::{Class, MultiResult, Reply, Request, Response};
+use keepright_data::znode::{ErrorCode, SessionId, TxnBody};
 use keepright_service::ClientInput;
 use keepright_service::capacity::REFUSED;
-use keepright_wire::jute::{Class, MultiResult, Reply, Request, Response};
-use keepright_wire::znode::{ErrorCode, SessionId, TxnBody};
 use std::collections::VecDeque;
 use std::sync::Arc;
 

@@ -9,8 +9,8 @@ pub use writes::WriteTracer;
 
 use crate::traces::CompletedRequest;
 use crate::traces::mode::{self, Mode};
+use keepright_data::znode::SessionId;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::SessionId;
 use opentelemetry::trace::{
     SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
 };

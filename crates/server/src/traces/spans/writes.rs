@@ -8,9 +8,9 @@
 
 use super::{Ids, Traces};
 use crate::metrics::{Advance, between};
-use keepright_service::ZooKeeper;
+use keepright_data::znode::Txn;
+use keepright_service::TreePayload;
 use keepright_types::Zxid;
-use keepright_wire::znode::Txn;
 use keepright_zab::{Entry, History};
 use opentelemetry::KeyValue;
 use opentelemetry::trace::SpanId;
@@ -46,7 +46,7 @@ impl WriteTracer {
 
     /// Starts and finishes spans at the end of an event loop iteration. `advance` is `None` if the
     /// server is not serving.
-    pub fn on_iteration(&mut self, history: &History<ZooKeeper>, advance: Option<Advance>) {
+    pub fn on_iteration(&mut self, history: &History<TreePayload>, advance: Option<Advance>) {
         let Some(Advance { leads, from, to }) = advance else {
             return self.in_flight.clear();
         };

@@ -6,8 +6,8 @@
 //!
 //! Spec: `spec/service/service.md`.
 
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::znode::{Data, Stat};
+use keepright_data::jute::{Request, Response};
+use keepright_data::znode::{Data, Stat};
 
 /// The parent of the generated znodes.
 const PARENT: &str = "/keeper";

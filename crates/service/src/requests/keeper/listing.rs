@@ -6,8 +6,8 @@
 
 use crate::requests::response::MAX_RESPONSE_BYTES;
 use crate::requests::visible;
-use keepright_wire::jute::{KeeperList, Kinds, Listed, Response};
-use keepright_wire::znode::{ErrorCode, Identities, Node, Tree, path};
+use keepright_data::jute::{KeeperList, Kinds, Listed, Response};
+use keepright_data::znode::{ErrorCode, Identities, Node, Tree, path};
 
 /// Returns the response to a listing of `path`.
 pub(crate) fn list(
@@ -97,9 +97,9 @@ fn below(tree: &Tree, auth: &Identities, top: &str, limit: usize) -> Result<Resp
 #[cfg(test)]
 mod tests {
     use super::*;
+    use keepright_data::jute::Kinds;
+    use keepright_data::znode::{Data, SessionId, TreeBuilder};
     use keepright_types::Zxid;
-    use keepright_wire::jute::Kinds;
-    use keepright_wire::znode::{Data, SessionId, TreeBuilder};
 
     #[test]
     fn listing_larger_than_64_mib_is_rejected() {

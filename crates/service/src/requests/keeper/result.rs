@@ -1,7 +1,7 @@
 //! The results of ClickHouse Keeper's write operations.
 
-use keepright_wire::jute::{KeeperWrite, MultiResult};
-use keepright_wire::znode::Outcome;
+use keepright_data::jute::{KeeperWrite, MultiResult};
+use keepright_data::znode::Outcome;
 
 /// Describes how to build the result of a successful Keeper operation in a multi.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

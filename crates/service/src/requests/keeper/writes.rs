@@ -9,8 +9,8 @@
 use crate::hooks::condition::Condition::RemovalHasChildren;
 use crate::requests::prepare::{self, ANY_VERSION, Requester};
 use crate::requests::visible;
-use keepright_wire::jute::{CreateMode, KeeperWrite};
-use keepright_wire::znode::{ErrorCode, Perms, Stat, Tree, TxnBody, path};
+use keepright_data::jute::{CreateMode, KeeperWrite};
+use keepright_data::znode::{ErrorCode, Perms, Stat, Tree, TxnBody, path};
 use keepright_zab::mutant;
 
 /// Maximum size of the transaction for one recursive removal. ZooKeeper cannot read transactions

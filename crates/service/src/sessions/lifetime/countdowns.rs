@@ -9,10 +9,10 @@
 use crate::Config;
 use crate::jobs::{Budget, Job, cost};
 use crate::sessions::tracker::{Expiry, countdown_ticks};
+use keepright_data::znode::{SessionId, Tree};
 use keepright_types::ServerId;
 use keepright_types::persistent::OrdMap;
 use keepright_types::quorum::ServerSet;
-use keepright_wire::znode::{SessionId, Tree};
 
 /// The time that each global session has left under one leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

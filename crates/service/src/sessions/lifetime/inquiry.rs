@@ -11,9 +11,9 @@
 use super::{MAX_SESSIONS_PER_MESSAGE, Step};
 use crate::PeerMsg;
 use crate::message::SilentSessions;
+use keepright_data::znode::SessionId;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_wire::znode::SessionId;
 
 impl Step<'_> {
     /// Records a message as a contact: a learner needs one from its leader, and a leader one from

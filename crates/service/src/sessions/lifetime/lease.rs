@@ -23,8 +23,8 @@ use super::{Effect, Step};
 use crate::jobs::{Job, cost};
 use crate::requests::connection::Connection;
 use crate::{ClientInput, ClientOutput};
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{ErrorCode, SessionId};
+use keepright_data::jute::Request;
+use keepright_data::znode::{ErrorCode, SessionId};
 use keepright_zab::mutant;
 use stateright::actor::Id;
 

@@ -35,11 +35,11 @@ use crate::forwarding::StreamId;
 use crate::jobs::Budget;
 use crate::requests::connection::Connection;
 use crate::state::{LocalSessions, ServingRole};
-use crate::{ClientOutput, Config, Env, PeerMsg, Service, Warning, ZooKeeper};
+use crate::{ClientOutput, Config, Env, PeerMsg, Service, TreePayload, Warning};
+use keepright_data::znode::{SessionId, Tree, Txn};
 use keepright_types::persistent::{OrdMap, OrdSet};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId};
-use keepright_wire::znode::{SessionId, Tree, Txn};
 use keepright_zab::Zab;
 use renewal::Renewals;
 use silence::Silences;
@@ -77,8 +77,8 @@ pub(crate) enum Effect {
 /// The replication protocol, as a step may read it.
 #[derive(Clone, Copy)]
 pub(crate) struct Protocol<'a> {
-    pub(crate) actor: &'a Zab<ZooKeeper>,
-    pub(crate) state: &'a keepright_zab::State<ZooKeeper>,
+    pub(crate) actor: &'a Zab<TreePayload>,
+    pub(crate) state: &'a keepright_zab::State<TreePayload>,
 }
 
 /// The parts of the service that a step may read.

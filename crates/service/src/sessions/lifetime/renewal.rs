@@ -23,10 +23,10 @@ use super::{Effect, MAX_SESSIONS_PER_MESSAGE, Step};
 use crate::jobs::{Job, cost};
 use crate::message::{RenewalId, RenewalStep, Touch};
 use crate::{Config, PeerMsg};
+use keepright_data::znode::SessionId;
 use keepright_types::persistent::{OrdMap, OrdSet};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId};
-use keepright_wire::znode::SessionId;
 use std::time::Duration;
 
 /// The renewals that one server takes part in. Times are values of `Clock::now_ms`.

@@ -8,10 +8,10 @@
 //! Spec: `spec/service/leases.md`. Deviations from ZooKeeper: D162 in `spec/deviations.toml`.
 
 use crate::sessions::tracker::countdown_ticks;
+use keepright_data::znode::{SessionId, Txn, TxnBody};
 use keepright_types::ServerId;
 use keepright_types::persistent::OrdMap;
 use keepright_types::quorum::ServerSet;
-use keepright_wire::znode::{SessionId, Txn, TxnBody};
 use std::time::Duration;
 
 /// The ticks for which a contact with the ensemble is evidence that it could renew a session.
@@ -153,9 +153,9 @@ mod tests {
     #[test]
     fn handshakes_and_new_memberships_restart_the_countdown() {
         let cases = [
-            (-7, TxnBody::Error(None), COUNTDOWN),
+            (-7, TxnBody::Noop, COUNTDOWN),
             (0, TxnBody::Activate, COUNTDOWN),
-            (7, TxnBody::Error(None), COUNTDOWN - 3),
+            (7, TxnBody::Noop, COUNTDOWN - 3),
         ];
         for (cxid, body, expected) in cases {
             let mut silences = Silences::default();

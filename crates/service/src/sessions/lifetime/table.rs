@@ -3,8 +3,8 @@
 use crate::jobs::{Budget, Job, cost};
 use crate::watches::events::{EVENTS_PER_UNIT, Events};
 use crate::{ClientOutput, Config};
+use keepright_data::znode::SessionId;
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
-use keepright_wire::znode::SessionId;
 use stateright::actor::Id;
 use std::time::Duration;
 

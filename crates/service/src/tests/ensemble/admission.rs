@@ -121,7 +121,7 @@ impl Ensemble {
                     client = self.connect(1, number as u64);
                 }
                 let path = name(number);
-                let parent = keepright_wire::znode::path::parent(&path).unwrap();
+                let parent = keepright_data::znode::path::parent(&path).unwrap();
                 self.send(1, client, create_of(parent, 0));
                 self.send(1, client, create_of(&path, bytes));
                 !self.service(1).tree().contains(&path)

@@ -231,8 +231,8 @@ impl Run {
         let connection = self.ensemble.connect(leader, operator);
         let input = ClientInput::Auth {
             xid: -4,
-            auth_ids: vec![keepright_wire::znode::AuthId::superuser()],
-            result: Ok(keepright_wire::jute::Response::Empty),
+            auth_ids: vec![keepright_data::znode::AuthId::superuser()],
+            result: Ok(keepright_data::jute::Response::Empty),
         };
         self.ensemble.run(leader, Input::Client(connection, input));
         self.ensemble.send(leader, connection, transfer);

@@ -23,7 +23,7 @@ impl Ensemble {
     }
 
     /// Starts a server, and reports its versions as the transport does.
-    fn install(&mut self, sid: u64, program: Program, disk: Storage<ZooKeeper>) {
+    fn install(&mut self, sid: u64, program: Program, disk: Storage<TreePayload>) {
         self.configure = Some(match program {
             Old => |config, _| config.versions = EnsembleVersion(1)..=EnsembleVersion(1),
             New => |config, _| config.versions = EnsembleVersion(1)..=EnsembleVersion(2),

@@ -1,14 +1,14 @@
 //! Tests the replay of incomplete and incompatible journals from a deterministic run.
 
 use crate::replay::{Error, Run};
+use keepright_data::jute;
+use keepright_data::znode;
 use keepright_service::journal;
 use keepright_service::journal::{ChainDigests, FRAME_HEADER_BYTES, Header, MAGIC};
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Config, Input, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Config, Input, Replica, TreePayload};
 use keepright_types::quorum::Membership;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::jute;
-use keepright_wire::znode;
 use keepright_zab::{Storage, Zab};
 use stateright::actor::Out;
 use std::collections::VecDeque;
@@ -23,7 +23,7 @@ type File = Vec<Vec<u8>>;
 #[derive(Clone, Default)]
 struct Server {
     state: Option<State>,
-    disk: Storage<ZooKeeper>,
+    disk: Storage<TreePayload>,
     files: Vec<File>,
     digests: ChainDigests,
 }
@@ -175,7 +175,7 @@ fn journal_may_end_at_any_record_before_a_restart() {
 
 #[test]
 fn torn_journal_does_not_hide_lost_data() {
-    let losses: [fn(&mut Storage<ZooKeeper>); 3] = [
+    let losses: [fn(&mut Storage<TreePayload>); 3] = [
         |disk| disk.current_epoch = Epoch(0),
         |disk| disk.history = Default::default(),
         |disk| {

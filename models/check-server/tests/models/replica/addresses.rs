@@ -2,11 +2,11 @@
 
 use super::bench::{Bench, ME, Outcome, set_data};
 use super::random::Random;
+use keepright_data::members::{Address, Members, Move};
+use keepright_data::znode::CONFIG;
 use keepright_server_models::service::replica::run;
 use keepright_service::{Input, PeerMsg, Replica, Service};
 use keepright_types::ServerId;
-use keepright_wire::members::{Address, Members, Move};
-use keepright_wire::znode::CONFIG;
 use std::collections::BTreeMap;
 
 const PEERS: [&str; 5] = [

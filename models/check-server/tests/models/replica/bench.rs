@@ -1,15 +1,15 @@
 //! The service of one server on a replicated log whose status a check can set freely.
 
+use keepright_data::jute::{ConnectRequest, Request, Response};
+use keepright_data::members::Members;
+use keepright_data::znode::{AuthId, CONFIG, ErrorCode, SessionId, Tree, Txn, TxnBody};
 use keepright_service::reconfig::EnsembleStatus;
 use keepright_service::replication::{Replication, settle};
 use keepright_service::{
-    ClientInput, ClientOutput, Config, Effect, Env, PeerMsg, Service, ZooKeeper,
+    ClientInput, ClientOutput, Config, Effect, Env, PeerMsg, Service, TreePayload,
 };
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::jute::{ConnectRequest, Request, Response};
-use keepright_wire::members::Members;
-use keepright_wire::znode::{AuthId, CONFIG, ErrorCode, SessionId, Tree, Txn, TxnBody};
 use keepright_zab::{History, Snapshot};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub struct Bench {
 /// A log that commits each transaction at once, up to `limit`.
 #[derive(Default)]
 pub struct Log {
-    pub history: History<ZooKeeper>,
+    pub history: History<TreePayload>,
     pub limit: Option<Zxid>,
     pub leader: Option<ServerId>,
     pub epoch: Epoch,
@@ -182,7 +182,7 @@ impl Replication for Log {
         self.epoch
     }
 
-    fn history(&self) -> &History<ZooKeeper> {
+    fn history(&self) -> &History<TreePayload> {
         &self.history
     }
 

@@ -2,9 +2,9 @@
 //! specification needs no parser.
 
 use super::random::{Random, some_servers};
+use keepright_data::jute::Reconfiguration;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use keepright_wire::jute::Reconfiguration;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HOSTS: &[&str] = &[

@@ -3,17 +3,17 @@
 use super::bench::{Bench, ME, Outcome, set_data};
 use super::grammar::List;
 use super::random::{Random, some_servers};
+use keepright_data::znode::TxnBody;
 use keepright_properties::prelude::*;
 use keepright_service::replica::State;
 use keepright_service::replication::skip_to_recovered;
-use keepright_service::{Env, PeerMsg, Service, ZooKeeper, reconfig};
+use keepright_service::{Env, PeerMsg, Service, TreePayload, reconfig};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::znode::TxnBody;
 use keepright_zab::{History, Payload, Zab};
 use std::collections::BTreeMap;
 
-const NOOP: TxnBody = TxnBody::Error(None);
+const NOOP: TxnBody = TxnBody::Noop;
 
 /// Proposes, activates, truncates, compacts and reloads lists. After each step, checks the
 /// addresses, and the roles, quorums and deliverable transactions at each position.
@@ -23,7 +23,7 @@ pub fn check_memberships(random: &mut Random, state: &State) -> Outcome {
         config, mut log, ..
     } = Bench::new(&lists[0].text());
     let configured = config.members.as_ref().ok_or("a valid list is rejected")?;
-    let zab = Zab::<ZooKeeper>::new(keepright_zab::Config::new(configured.membership().clone()));
+    let zab = Zab::<TreePayload>::new(keepright_zab::Config::new(configured.membership().clone()));
     // Each position since the snapshot has its zxid, the active list and any proposed one.
     let mut positions = vec![(Zxid::ZERO, 0, None)];
     for _ in 0..14 {
@@ -202,7 +202,7 @@ pub fn check_snapshots(random: &mut Random) -> Outcome {
     let body = set_data("/a", vec![0; bytes - 2]);
     for _ in 0..100 {
         let zxid = bench.log.append(body.clone(), None);
-        let is_light = |txn| ZooKeeper::weight(txn) <= bytes;
+        let is_light = |txn| TreePayload::weight(txn) <= bytes;
         let found = bench
             .log
             .history

@@ -2,15 +2,15 @@
 
 use super::bench::{Log, Outcome};
 use super::random::{Random, some_servers};
+use keepright_data::znode::TxnBody;
 use keepright_server_models::service::Output;
 use keepright_server_models::service::replica::{Actor, NOW, run};
 use keepright_server_models::service::script::Op;
 use keepright_service::replica::read_index::{RoundId, RoundStep};
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{ClientInput, Input, PeerMsg, Replica, TreePayload};
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::TxnBody;
 use keepright_zab::{Ack, Commit, Message, Zab};
 use stateright::actor::Out;
 use std::borrow::Cow;
@@ -140,7 +140,7 @@ pub fn check_acks(random: &mut Random, (actor, first): (&Actor, &State)) -> Outc
 fn check_proposal(
     random: &mut Random,
     actor: &Actor,
-    state: keepright_zab::State<ZooKeeper>,
+    state: keepright_zab::State<TreePayload>,
     ready: ServerSet,
 ) -> Outcome {
     let all = ServerSet::from_iter((1..=5).map(ServerId));

@@ -3,16 +3,16 @@
 use super::bench::{Bench, ME, Outcome};
 use super::grammar::{self, Flaw, List};
 use super::random::{Random, some_servers};
-use keepright_service::Service;
-use keepright_types::quorum::ServerSet;
-use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::jute::{Request, Response};
-use keepright_wire::members::{Draft, Members};
-use keepright_wire::znode::ErrorCode::{
+use keepright_data::jute::{Request, Response};
+use keepright_data::members::{Draft, Members};
+use keepright_data::znode::ErrorCode::{
     self, BadArguments, BadVersion, NewConfigNoQuorum, NoAuth, ReconfigDisabled,
     ReconfigInProgress, Unimplemented,
 };
-use keepright_wire::znode::{Acl, AuthId, CONFIG, Perms, TxnBody};
+use keepright_data::znode::{Acl, AuthId, CONFIG, Perms, TxnBody};
+use keepright_service::Service;
+use keepright_types::quorum::ServerSet;
+use keepright_types::{Epoch, ServerId, Zxid};
 
 /// Checks the lines, the roles, all quorums and the version of a parsed list.
 pub fn check_list(random: &mut Random) -> Outcome {
@@ -236,7 +236,7 @@ fn leader(random: &mut Random) -> (Bench, List, Rights) {
     if random.one_in(2) {
         list = List::valid(random);
         bench.log.append_list(&list.text(), 16);
-        let active = keepright_wire::members::Members::parse(&list.text());
+        let active = keepright_data::members::Members::parse(&list.text());
         bench.log.status.unlisted = active.ok().map(|it| it.membership().clone());
     }
     let perms = Perms(random.below(32) as i32);

@@ -3,6 +3,8 @@
 //! Some duties of a leader take too many steps for an exhaustive search. The tests instead start
 //! deterministic runs from states of the model.
 
+use keepright_data::jute::{ConnectRequest, ConnectResponse, Request};
+use keepright_data::znode::{AuthId, SessionId, Txn, TxnBody};
 use keepright_server_models::service::ADDRESS;
 use keepright_server_models::service::bounds::Bounds;
 use keepright_server_models::service::oracle::{BelievedRole, Copy, Oracle};
@@ -13,8 +15,6 @@ use keepright_service::clock::Time;
 use keepright_service::replication::settle;
 use keepright_service::{ClientInput, ClientOutput, Config, Effect, Env, Service};
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::jute::{ConnectRequest, ConnectResponse, Request};
-use keepright_wire::znode::{AuthId, SessionId, Txn, TxnBody};
 use keepright_zab::{History, Snapshot};
 use stateright::Model as _;
 use stateright::actor::Id;

@@ -15,6 +15,7 @@ mod startup;
 mod sweeps;
 mod tables;
 
+use keepright_data::jute::CreateMode::{Container, Ephemeral};
 use keepright_engine::explore::checked::Checked;
 use keepright_engine::explore::exploration::Exploration;
 use keepright_engine::search::engine::{Limits, Outcome};
@@ -28,7 +29,6 @@ use keepright_server_models::service::script::Op::{Close, Create, Multi, Set};
 use keepright_server_models::service::script::{ExpiringKind, client};
 use keepright_server_models::service::{Action, Model, Mutant, Server, World, mutants, replica};
 use keepright_types::ServerId;
-use keepright_wire::jute::CreateMode::{Container, Ephemeral};
 use stateright::Model as _;
 use std::collections::HashSet;
 

@@ -4,6 +4,8 @@
 //! Spec: `spec/verification/service-model.md`.
 
 use super::alone::{Alone, Reload, connection, handshake, new_session, resumption, txn};
+use keepright_data::jute::ConnectRequest;
+use keepright_data::znode::{ErrorCode, Lifetime, SessionId, Tree, TxnBody, acl};
 use keepright_server_models::service::Server;
 use keepright_server_models::service::script::Op;
 use keepright_service::forwarding::{Forward, StreamId};
@@ -12,8 +14,6 @@ use keepright_service::requests::classify::{Submission, Write};
 use keepright_service::sessions::secret;
 use keepright_service::{ClientInput, ClientOutput, Config, Effect, Env, PeerMsg, Service};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::ConnectRequest;
-use keepright_wire::znode::{ErrorCode, Lifetime, SessionId, Tree, TxnBody, acl};
 use keepright_zab::{History, Snapshot};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -119,7 +119,7 @@ fn keeps_ids_apart(mut alone: Alone) -> Option<bool> {
         .run(&|service, env| service.on_peer(env, OTHER_SERVER, PeerMsg::Forward(forward.clone())));
     let is_rejected = matches!(
         alone.copy.history.entries().last()?.txn.body,
-        TxnBody::Error(Some(_))
+        TxnBody::Error(_)
     );
     Some(is_rejected && second.timeout_ms > 0 && second.session != session)
 }

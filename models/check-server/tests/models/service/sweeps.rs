@@ -6,12 +6,12 @@
 //! Spec: `spec/verification/service-model.md`.
 
 use super::alone::{Alone, Reload, new_session};
+use keepright_data::znode::{Lifetime, Node};
 use keepright_server_models::service::Server;
 use keepright_server_models::service::deletes_unused;
 use keepright_server_models::service::oracle::TTL_MS;
 use keepright_server_models::service::script::{Op, WatchKind};
 use keepright_service::{ClientOutput, Config};
-use keepright_wire::znode::{Lifetime, Node};
 
 /// The time between two session ticks.
 const TICK_MS: i64 = 50;

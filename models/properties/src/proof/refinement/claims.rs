@@ -167,7 +167,7 @@ pub fn of_state<P: Payload>(
     let accepted = disk.accepted_epoch;
     of_storage(&state.storage, claim);
     claim(Fact::Chosen, &[state.committed.0]);
-    if let Some(commit) = state.inflow.early().and_then(|early| early.commit) {
+    if let Some(commit) = state.receive_window.early().and_then(|early| early.commit) {
         of_commit(epoch(commit.epoch), commit.zxid, claim);
     }
     let stage = match &state.role {

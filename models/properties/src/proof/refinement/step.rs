@@ -114,7 +114,7 @@ impl<'a, P: Payload> Step<'a, P> {
                 outline(&it.storage),
                 &it.role,
                 &it.search,
-                it.inflow.has_gap(),
+                it.receive_window.has_gap(),
             )
         };
         let is_quiet = self.received.is_none() && self.saves.is_empty() && self.sent.is_empty();
@@ -308,7 +308,7 @@ impl<'a, P: Payload> Step<'a, P> {
     ) -> Verdict {
         // The messages that arrived early and start before `end`, with the latest start first.
         let early = |end: Zxid| {
-            let kept = self.before.and_then(|before| before.inflow.early());
+            let kept = self.before.and_then(|before| before.receive_window.early());
             let all = kept
                 .into_iter()
                 .flat_map(move |it| it.proposals.range(..end).rev());
@@ -357,8 +357,8 @@ impl<'a, P: Payload> Step<'a, P> {
     fn check_buffers(&self) -> Verdict {
         let message = self.received.map(|(_, message)| message);
         let mut is_received = true;
-        if let Some(early) = self.after.inflow.early() {
-            let old = self.before.and_then(|it| it.inflow.early());
+        if let Some(early) = self.after.receive_window.early() {
+            let old = self.before.and_then(|it| it.receive_window.early());
             is_received &= early.proposals.iter().all(|(after, kept)| {
                 let earlier = old.as_ref().and_then(|old| old.proposals.get(after));
                 [earlier, message].contains(&Some(kept))

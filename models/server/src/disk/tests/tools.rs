@@ -3,13 +3,13 @@
 
 use super::random::{COMPRESSIONS, Random, Verdict};
 use super::trees::{EPOCH, Step, generate};
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{CONFIG, Tree};
+use keepright_service::TreePayload;
 use keepright_service::sessions::secret;
 use keepright_storage::backup::new_ensemble::ForcedEnsemble;
 use keepright_storage::backup::{RestorePoint, backup, backup_to_stream, restore};
 use keepright_storage::{DataDir, Layout, LogEvent, LogWriter, Purge, Saves, ZooKeeperCodec};
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{CONFIG, Tree};
 use keepright_zab::{DiskState, Storage};
 use std::fs;
 use std::io::{self, Write};
@@ -147,7 +147,7 @@ pub fn scratch_dir() -> io::Result<tempfile::TempDir> {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir())
 }
 
-fn recover(layout: &Layout) -> Verdict<Storage<ZooKeeper>> {
+fn recover(layout: &Layout) -> Verdict<Storage<TreePayload>> {
     Ok(DataDir::open(layout.clone(), CODEC)?.storage().clone())
 }
 
@@ -248,7 +248,7 @@ fn check_restore(random: &mut Random, archive: &[u8], dir: &Path, steps: &[Step]
 
 /// Checks that a new ensemble has the persistent znodes of `old`, and nothing else from it.
 fn check_new_ensemble(
-    new: &Storage<ZooKeeper>,
+    new: &Storage<TreePayload>,
     old: &Step,
     epoch: Epoch,
     voter: ServerId,

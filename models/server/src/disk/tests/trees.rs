@@ -5,14 +5,14 @@ use super::random::{COMPRESSIONS, Random, Verdict};
 use crate::disk::bounds::{Bounds, Start};
 use crate::disk::changes::epoch_record;
 use crate::disk::model::Model;
-use keepright_service::ZooKeeper;
+use keepright_data::znode::{ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody, acl};
+use keepright_service::TreePayload;
 use keepright_service::sessions::secret;
 use keepright_storage::testing::{Log, Memory};
 use keepright_storage::{
     Codec, Compression, DataDir, Layout, Purge, Saves, StorageError, ZooKeeperCodec,
 };
 use keepright_types::{Epoch, Zxid};
-use keepright_wire::znode::{ErrorCode, Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_zab::{DiskState, History, Lineage, Payload, Snapshot, Storage};
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub const EPOCH: Epoch = Epoch(26);
 
 /// The state of a server after one more transaction.
 pub struct Step {
-    pub storage: Storage<ZooKeeper>,
+    pub storage: Storage<TreePayload>,
     pub tree: Snapshot<Tree>,
     txn: Arc<Txn>,
 }
@@ -33,7 +33,7 @@ pub fn generate(
     max_bytes: usize,
     errors: &[Option<u64>],
 ) -> Vec<Step> {
-    let mut storage = Storage::<ZooKeeper>::default();
+    let mut storage = Storage::<TreePayload>::default();
     let mut state = Tree::default();
     (storage.accepted_epoch, storage.current_epoch) = (Epoch(EPOCH.0 + 1), EPOCH);
     storage.lineage = Lineage::new_ensemble(epoch_record(EPOCH, Zxid::ZERO));
@@ -50,7 +50,7 @@ pub fn generate(
         };
         let body = match random.below(7) {
             0 => TxnBody::CreateSession { timeout_ms: 4000 },
-            1 => TxnBody::Error(Some(ErrorCode::NoNode)),
+            1 => TxnBody::Error(ErrorCode::NoNode),
             2 => TxnBody::Reconfigure {
                 data: b"server.1=a:1:2\nversion=1".as_slice().into(),
             },
@@ -198,15 +198,15 @@ fn write(random: &mut Random, layout: &Layout, codec: ZooKeeperCodec, steps: &[S
             (log, logged) = (Log::new(dir), usize::MAX);
             log.write_snapshot();
         }
-        let is_error = matches!(txn.body, TxnBody::Error(_));
+        let is_error = matches!(txn.body, TxnBody::Error(_) | TxnBody::Noop);
         require!(
             codec.changes_nothing(txn) == is_error,
             "the codec misjudges {txn:?}"
         );
         log.save([saves.next(storage.clone())].into_iter())?;
-        logged = logged.saturating_add(ZooKeeper::weight(txn));
+        logged = logged.saturating_add(TreePayload::weight(txn));
         let is_due = storage.history.snapshot().zxid == tree.zxid
-            && logged >= ZooKeeper::snapshot_weight(&tree.state).min(limit);
+            && logged >= TreePayload::snapshot_weight(&tree.state).min(limit);
         require!(
             log.has_pending_snapshot() == is_due,
             "the wrong snapshot is deferred"

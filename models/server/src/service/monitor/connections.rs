@@ -6,10 +6,10 @@
 use super::transition::{Transition, Verdict};
 use crate::service::log::{is_expiry, is_handshake};
 use crate::service::steps::Output;
+use keepright_data::jute::Request;
+use keepright_data::znode::{ErrorCode, SessionId, TxnBody};
 use keepright_service::sessions::secret::Secret;
 use keepright_service::{ClientInput, ClientOutput, Input, PeerMsg, reconfig};
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{ErrorCode, SessionId, TxnBody};
 use stateright::actor::Id;
 
 const NEED_SERVICE: &str = "connections_need_service";
@@ -129,7 +129,7 @@ impl Connections {
         };
         let error = match entry.txn.body {
             _ if is_expiry(entry) => ErrorCode::SessionExpired,
-            TxnBody::CreateSession { .. } | TxnBody::Error(None) if is_handshake(&entry.txn) => {
+            TxnBody::CreateSession { .. } | TxnBody::Noop if is_handshake(&entry.txn) => {
                 ErrorCode::SessionMoved
             }
             _ => return Ok(()),

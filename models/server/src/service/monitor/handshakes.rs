@@ -10,11 +10,11 @@ use crate::service::client::ADDRESS;
 use crate::service::oracle::BelievedRole;
 use crate::service::script::Op;
 use crate::service::server::Server;
+use keepright_data::jute::{ConnectRequest, Request};
+use keepright_data::znode::{ErrorCode, Lifetime, SessionId};
 use keepright_service::sessions::secret;
 use keepright_service::{ClientInput, ClientOutput, Config, Effect, Env, Service};
 use keepright_types::{ServerId, Zxid};
-use keepright_wire::jute::{ConnectRequest, Request};
-use keepright_wire::znode::{ErrorCode, Lifetime, SessionId};
 use stateright::actor::Id;
 
 /// The number of session ticks without a leader after which read-only mode starts.

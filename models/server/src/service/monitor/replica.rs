@@ -4,10 +4,10 @@ use super::transition::{ReplicaStep, Transition, Verdict};
 use crate::service::log::is_expiry;
 use crate::service::replica::NOW;
 use crate::service::steps::Output;
+use keepright_data::znode::SessionId;
 use keepright_service::replica::Timer;
-use keepright_service::{Input, PeerMsg, ZooKeeper};
+use keepright_service::{Input, PeerMsg, TreePayload};
 use keepright_types::Zxid;
-use keepright_wire::znode::SessionId;
 use keepright_zab::History;
 
 /// The ticks that a session gets in addition to its timeout. The first tick can follow a request
@@ -79,7 +79,7 @@ impl Snapshots {
     pub fn check(&mut self, t: &Transition<'_>, step: &ReplicaStep<'_>) -> Verdict {
         let id = t.id;
         let limit = t.config.snap_count;
-        let progress = |history: &History<ZooKeeper>, since, until| -> u64 {
+        let progress = |history: &History<TreePayload>, since, until| -> u64 {
             let entries = history.after(since).filter(|entry| entry.zxid <= until);
             let sizes = entries.map(|entry| entry.txn.body.weight() as u64);
             sizes

@@ -4,7 +4,7 @@ use crate::service::log::Transaction;
 use crate::service::replica::Actor;
 use crate::service::steps::Output;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{ClientInput, ClientOutput, Config, Input, PeerMsg, Service, ZooKeeper};
+use keepright_service::{ClientInput, ClientOutput, Config, Input, PeerMsg, Service, TreePayload};
 use keepright_types::ServerId;
 use keepright_zab::{History, Msg};
 use stateright::actor::{Actor as _, Command, Id, Out};
@@ -25,7 +25,7 @@ pub struct Transition<'a> {
     pub after: &'a Service,
     pub outputs: &'a [Output],
     /// The history from which the service has applied transactions.
-    pub history: &'a History<ZooKeeper>,
+    pub history: &'a History<TreePayload>,
     /// The transactions that Zab has committed. A sole voter's own proposals are not in `history`.
     pub committed: &'a [Transaction],
     pub proposed: &'a [Transaction],
@@ -83,7 +83,7 @@ pub struct ReplicaStep<'a> {
     pub before: &'a State,
     pub after: &'a State,
     /// The state that Zab alone reaches, before the service reacts.
-    pub plain: Cow<'a, keepright_zab::State<ZooKeeper>>,
+    pub plain: Cow<'a, keepright_zab::State<TreePayload>>,
     /// The commands that Zab alone gives.
     pub plain_outputs: Vec<Output>,
 }

@@ -14,7 +14,7 @@ use crate::service::script::Op::{
 use crate::service::script::{
     EPHEMERAL, ExpiringKind, PERSISTENT, SEQUENTIAL, Sessions, client, without_reconnect,
 };
-use keepright_wire::jute::CreateMode;
+use keepright_data::jute::CreateMode;
 
 /// Returns the bounds of the scenario called `name` that allow exactly these faults.
 ///

@@ -18,9 +18,9 @@ use crate::service::script::{
     EPHEMERAL, Feature, Op, PERSISTENT, SEQUENTIAL, Script, Sessions, client, privileged,
     privileged_id, without_reconnect,
 };
+use keepright_data::jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request};
+use keepright_data::znode::{Acl, AuthId, Data, Perms, SessionId, Stat};
 use keepright_types::Zxid;
-use keepright_wire::jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request};
-use keepright_wire::znode::{Acl, AuthId, Data, Perms, SessionId, Stat};
 
 /// The smallest number of children whose listing is a long read.
 pub const LONG_LISTING: usize = 2049;

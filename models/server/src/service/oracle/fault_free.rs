@@ -11,11 +11,11 @@ use crate::service::state::{Client, World};
 use crate::service::steps::Input;
 use crate::service::successors::ClientAction;
 use crate::service::{Action, Model, Mutant};
+use keepright_data::znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 use keepright_engine::search::intern::fingerprint;
 use keepright_service::replica::Timer;
 use keepright_service::sessions::secret;
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{Data, Lifetime, SessionId, Tree, Ttl, Txn, TxnBody, acl};
 use keepright_zab::Entry;
 use std::sync::Arc;
 

@@ -19,12 +19,12 @@ mod timeouts;
 pub use families::LONG_LISTING;
 
 use crate::service::log::Log;
+use keepright_data::znode::{Tree, Txn};
 use keepright_service::jobs::Paused;
 use keepright_service::reconfig::EnsembleStatus;
 use keepright_service::replication::Replication;
-use keepright_service::{Service, ZooKeeper};
+use keepright_service::{Service, TreePayload};
 use keepright_types::{Epoch, ServerId, Zxid};
-use keepright_wire::znode::{Tree, Txn};
 use keepright_zab::{History, Snapshot};
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ pub enum BelievedRole {
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Copy {
     /// The snapshot and the later transactions.
-    pub history: History<ZooKeeper>,
+    pub history: History<TreePayload>,
     /// The last transaction that the server knows to be committed.
     pub committed: Zxid,
     /// The last epoch that the server has joined.
@@ -114,7 +114,7 @@ impl Replication for Oracle<'_> {
         self.copy.epoch
     }
 
-    fn history(&self) -> &History<ZooKeeper> {
+    fn history(&self) -> &History<TreePayload> {
         &self.copy.history
     }
 

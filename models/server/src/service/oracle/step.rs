@@ -7,13 +7,13 @@ use crate::service::scenario::{TICK_MS, ticks};
 use crate::service::server::Server;
 use crate::service::steps::{Input, Output};
 use crate::service::transition::Run;
+use keepright_data::znode::Tree;
 use keepright_service::clock::Time;
 use keepright_service::replica::Timer;
 use keepright_service::replication::{Replication, settle};
 use keepright_service::requests::view::is_plain_read;
-use keepright_service::{ClientInput, Config, Effect, Env, Service, ZooKeeper};
+use keepright_service::{ClientInput, Config, Effect, Env, Service, TreePayload};
 use keepright_types::Zxid;
-use keepright_wire::znode::Tree;
 use keepright_zab::{History, Payload, Snapshot};
 use stateright::actor::Id;
 use std::time::Duration;
@@ -158,7 +158,7 @@ fn take(
         ),
         Input::Leads(log) => {
             copy.join(&log, BelievedRole::Leading);
-            if zab_proposes && let Some(txn) = ZooKeeper::noop() {
+            if zab_proposes && let Some(txn) = TreePayload::noop() {
                 Oracle {
                     me: env.config.sid,
                     copy,

@@ -16,10 +16,10 @@ use crate::service::log::is_expiry;
 use crate::service::scenario::ticks;
 use crate::service::state::{Client, Timer, World};
 use crate::service::steps::Input;
+use keepright_data::znode::SessionId;
 use keepright_service::PeerMsg;
 use keepright_service::replica::Timer::Session;
 use keepright_types::ServerId;
-use keepright_wire::znode::SessionId;
 
 impl Model {
     /// Starts the timer of `client` after a handshake with `server`, or stops it for `None`.

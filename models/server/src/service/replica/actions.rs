@@ -94,7 +94,7 @@ impl Model {
         let heartbeat = config.flow_control.and(resend).filter(|_| !is_looking);
         fire(true, Timer::Zab(keepright_zab::Timer::Heartbeat), heartbeat);
         fire(is_looking, Timer::Zab(keepright_zab::Timer::Finalize), None);
-        let has_gap = state.zab().inflow.has_gap();
+        let has_gap = state.zab().receive_window.has_gap();
         fire(has_gap, Timer::Zab(keepright_zab::Timer::Fetch), resend);
         fire(timers.accept, Timer::Accept, None);
         fire(timers.jobs, Timer::Jobs, None);

@@ -11,10 +11,10 @@ use crate::service::server::{Node, Server};
 use crate::service::state::World;
 use crate::service::steps::Input;
 use crate::service::{Action, Model};
+use keepright_data::znode::CONFIG;
 use keepright_service::ClientInput;
 use keepright_service::replica::{State, Timer};
 use keepright_types::ServerId;
-use keepright_wire::znode::CONFIG;
 
 /// The first round with session ticks. Most runs end earlier.
 const FIRST_TICK_ROUND: usize = 2;

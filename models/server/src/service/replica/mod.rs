@@ -15,7 +15,7 @@ mod step;
 use crate::service::steps::Output;
 use keepright_service::clock::Time;
 use keepright_service::replica::State;
-use keepright_service::{Config, Input, Msg, Replica, ZooKeeper};
+use keepright_service::{Config, Input, Msg, Replica, TreePayload};
 use keepright_types::ServerId;
 use keepright_zab::Storage;
 use stateright::actor::{Command, Out};
@@ -33,9 +33,9 @@ pub(crate) const SYNC_LIMIT_TICKS: u8 = 3;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Node {
     /// The storage that would survive a crash.
-    pub(crate) disk: Storage<ZooKeeper>,
+    pub(crate) disk: Storage<TreePayload>,
     /// The saves that are not durable yet, oldest first.
-    unsaved: Vec<Storage<ZooKeeper>>,
+    unsaved: Vec<Storage<TreePayload>>,
     /// The state of the production actor, or `None` while the server is down.
     pub(crate) state: Option<State>,
 }

@@ -9,9 +9,9 @@ use crate::service::committed::Cause;
 use crate::service::log::Transaction;
 use crate::service::script::{MembershipChange, Op};
 use crate::service::state::World;
+use keepright_data::members::Members;
+use keepright_data::znode::{CONFIG, ErrorCode, Tree, TxnBody};
 use keepright_types::Zxid;
-use keepright_wire::members::Members;
-use keepright_wire::znode::{CONFIG, ErrorCode, Tree, TxnBody};
 use keepright_zab::Fitness;
 
 /// Returns the member list that clients can read in `tree`.
@@ -47,10 +47,10 @@ pub fn reconfig_validated(model: &Model, world: &World) -> Option<String> {
         let expected = requested(&before.tree, change, *zxid).filter(|_| cause.caller.is_superuser);
         let is_correct = match &txn.body {
             TxnBody::Reconfigure { data } => expected.is_some() && parse(data) == expected,
-            TxnBody::Error(Some(
+            TxnBody::Error(
                 NewConfigNoQuorum | ReconfigInProgress | SessionExpired | SessionMoved,
-            )) => true,
-            TxnBody::Error(Some(_)) => expected.is_none(),
+            ) => true,
+            TxnBody::Error(_) => expected.is_none(),
             _ => false,
         };
         (!is_correct).then(|| {
@@ -92,7 +92,7 @@ fn requested(tree: &Tree, change: &MembershipChange, zxid: Zxid) -> Option<Membe
 pub fn transfer_as_requested(model: &Model, world: &World) -> Option<String> {
     let has_faults = model.bounds.budget != Budget::default() || world.scenario.unreliable != 0;
     requests(world).find_map(|(Transaction { zxid, txn }, cause)| {
-        let (Op::MoveLeader(to), TxnBody::Error(None)) = (cause.op, &txn.body) else {
+        let (Op::MoveLeader(to), TxnBody::Noop) = (cause.op, &txn.body) else {
             return None;
         };
         if !cause.caller.is_superuser {

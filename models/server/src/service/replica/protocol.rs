@@ -15,7 +15,7 @@ use keepright_engine::search::memo::Memo;
 use keepright_properties::invariants::{self, Ensemble, Invariant, Record};
 use keepright_properties::prelude::*;
 use keepright_properties::{Mutant, Process, Writes, transaction};
-use keepright_service::ZooKeeper;
+use keepright_service::TreePayload;
 use keepright_types::ServerId;
 use keepright_zab::{Change, Entry, History, Payload, Snapshot, Zab};
 use std::sync::OnceLock;
@@ -135,7 +135,7 @@ impl Model {
 
 /// Converts a history. The transactions of its snapshot are taken from `log`, and the invariant
 /// `tree_matches_reference` checks that the snapshot is their result.
-fn abridge(history: &History<ZooKeeper>, log: &Log) -> History<Writes> {
+fn abridge(history: &History<TreePayload>, log: &Log) -> History<Writes> {
     let zxid = history.snapshot().zxid;
     let covered = log.committed.iter().take_while(|entry| entry.zxid <= zxid);
     let state = covered.map(|entry| to_byte(entry)).collect();
@@ -147,7 +147,7 @@ fn abridge(history: &History<ZooKeeper>, log: &Log) -> History<Writes> {
 /// Encodes a transaction in one byte. Two different writes can get the same byte, but their zxids
 /// usually differ, and the trees are compared in full.
 fn to_byte(Transaction { zxid, txn }: &Transaction) -> Entry<u8> {
-    let txn = match ZooKeeper::change(txn) {
+    let txn = match TreePayload::change(txn) {
         Some(Change::Activate) => transaction::ACTIVATE,
         Some(Change::Propose(next)) => transaction::proposing(next.voters),
         None => ((txn.session.0 >> 56) as u8 & 7) << 4 | txn.cxid as u8 & 15,

@@ -7,14 +7,14 @@ use crate::service::monitor::{ReplicaStep, Transition};
 use crate::service::scenario::Layer;
 use crate::service::steps::{self, Output};
 use crate::service::transition::{Run, without_progress};
+use keepright_data::members::Members;
 use keepright_engine::explore::differences::Differences;
 use keepright_engine::search::memo::Memo;
 use keepright_properties::invariants::is_durable;
 use keepright_properties::refinement;
 use keepright_service::replica::{State, Timer};
-use keepright_service::{Input, PeerMsg, Replica, ZooKeeper};
+use keepright_service::{Input, PeerMsg, Replica, TreePayload};
 use keepright_types::ServerId;
-use keepright_wire::members::Members;
 use keepright_zab::{Bootstrap, DiskState, Message, Snapshot, Storage, Zab};
 use std::sync::Arc;
 use std::time::Duration;
@@ -219,8 +219,8 @@ impl Run<'_> {
 
 /// Returns the transactions that a server has committed in a transition.
 fn committed(
-    before: &keepright_zab::State<ZooKeeper>,
-    after: &keepright_zab::State<ZooKeeper>,
+    before: &keepright_zab::State<TreePayload>,
+    after: &keepright_zab::State<TreePayload>,
 ) -> Vec<Transaction> {
     let old = &before.storage().history;
     let new = &after.storage().history;
@@ -234,8 +234,8 @@ fn committed(
 
 /// Returns the transactions that a server has proposed in a transition.
 fn proposed(
-    before: &keepright_zab::State<ZooKeeper>,
-    after: &keepright_zab::State<ZooKeeper>,
+    before: &keepright_zab::State<TreePayload>,
+    after: &keepright_zab::State<TreePayload>,
 ) -> Vec<Transaction> {
     let leads = before.is_leading() || after.is_leading();
     let storage = after.storage();

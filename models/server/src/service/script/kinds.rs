@@ -1,7 +1,7 @@
 //! The kinds of ACLs, watches, znodes and sessions that scripts use.
 
 pub use crate::reference::{WatchKind, privileged_id};
-use keepright_wire::znode::{Acl, AclList, Perms, acl};
+use keepright_data::znode::{Acl, AclList, Perms, acl};
 
 /// The ACL of a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

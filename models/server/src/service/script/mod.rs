@@ -8,7 +8,7 @@ mod op;
 pub use kinds::{Access, ExpiringKind, Feature, Sessions, WatchKind, privileged_id};
 pub use op::{MembershipChange, Op};
 
-use keepright_wire::jute::CreateMode;
+use keepright_data::jute::CreateMode;
 
 pub(crate) const PERSISTENT: CreateMode = CreateMode::Persistent;
 pub(crate) const EPHEMERAL: CreateMode = CreateMode::Ephemeral;

@@ -3,10 +3,10 @@
 //! Spec: `spec/verification/service-model.md`.
 
 use super::{Access, WatchKind, privileged_id};
+use keepright_data::jute;
+use keepright_data::jute::{CreateMode, Reconfiguration, Request};
+use keepright_data::znode::acl;
 use keepright_types::ServerId;
-use keepright_wire::jute;
-use keepright_wire::jute::{CreateMode, Reconfiguration, Request};
-use keepright_wire::znode::acl;
 
 /// One request of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -1,10 +1,10 @@
 //! Generates every operation that an application can request, with ACLs that deny some of them.
 
 use super::SHARED_ZNODES;
+use keepright_data::jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request};
+use keepright_data::znode::{Acl, AuthId, Perms, Stat};
 use keepright_server_models::reference::privileged_id;
 use keepright_types::rng::Rng;
-use keepright_wire::jute::{CreateMode, KeeperList, KeeperRead, KeeperWrite, Kinds, Request};
-use keepright_wire::znode::{Acl, AuthId, Perms, Stat};
 
 /// Draws a request.
 pub fn draw(rng: &mut Rng) -> Request {

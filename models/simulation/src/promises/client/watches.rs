@@ -3,12 +3,12 @@
 //! Spec: `spec/service/service.md`.
 
 use crate::promises::specification::{CommittedChange, Specification};
+use keepright_data::jute::{
+    EventType, MultiResult, Reply, Request, Response, SetWatches, WatchEvent,
+};
 use keepright_server_models::reference::{Caller, Watch, WatchKind};
 use keepright_service::watches::NO_ZXID;
 use keepright_types::Zxid;
-use keepright_wire::jute::{
-    EventType, MultiResult, Reply, Request, Response, SetWatches, WatchEvent,
-};
 use std::collections::BTreeSet;
 
 /// Each error of a check completes a sentence whose subject is the client.

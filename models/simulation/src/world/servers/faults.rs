@@ -7,10 +7,10 @@ use crate::promises::client::persistent_create;
 use crate::promises::faults::FaultKind;
 use crate::world::procedures::Action;
 use crate::world::{Event, World, millis};
+use keepright_data::jute::Request;
 use keepright_server::runtime;
 use keepright_storage::testing::{Fault, Plan};
 use keepright_types::rng::Rng;
-use keepright_wire::jute::Request;
 use std::time::Duration;
 
 /// The choices for the largest UDP payload of a path: the minimum of QUIC, an MTU of 1,280 with

@@ -134,7 +134,7 @@ impl<'a> Suffix<'a> {
             .filter(|id| !world.server(*id).unsaved.is_empty());
         enabled.extend(saving.map(Action::Flush));
         enabled.retain(changes_server);
-        // The model `convergence` covers all delays of statuses. Here they would multiply the
+        // The model `election_ends` covers all delays of statuses. Here they would multiply the
         // states of the later phases.
         let delivers_status =
             |it: &Action| matches!(it, Action::Deliver(envelope) if is_status(envelope));

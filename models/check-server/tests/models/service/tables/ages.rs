@@ -5,8 +5,8 @@
 
 use super::{Run, Verdict};
 use crate::service::alone::{Alone, Reload};
+use keepright_data::jute::CreateMode;
 use keepright_server_models::service::script::Op;
-use keepright_wire::jute::CreateMode;
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
 const DAY_MS: i64 = 24 * HOUR_MS;

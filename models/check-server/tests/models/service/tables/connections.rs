@@ -4,12 +4,12 @@
 
 use super::{Run, Verdict};
 use crate::service::alone::{Alone, connection, handshake, new_session, resumption, txn};
+use keepright_data::jute::{ConnectRequest, CreateMode, Request};
+use keepright_data::znode::{SessionId, TxnBody};
 use keepright_server_models::service::oracle::BelievedRole;
 use keepright_server_models::service::scenario::TICK_MS;
 use keepright_server_models::service::script::Op;
 use keepright_service::{ClientInput, ClientOutput, Effect, Env, Service};
-use keepright_wire::jute::{ConnectRequest, CreateMode, Request};
-use keepright_wire::znode::{SessionId, TxnBody};
 use stateright::actor::Id;
 use std::collections::VecDeque;
 
@@ -263,7 +263,7 @@ impl Crowd {
                     client.has_gap = client.has_session
                         && !alone.service.local_sessions().contains(request.session);
                 }
-                alone.append(txn(SessionId::default(), 0, TxnBody::Error(None)));
+                alone.append(txn(SessionId::default(), 0, TxnBody::Noop));
                 alone.compact();
             }
             _ => {

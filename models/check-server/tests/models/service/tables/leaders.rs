@@ -2,14 +2,14 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, Reload, connection, new_session};
+use keepright_data::jute::{ConnectRequest, CreateMode, Request, Response};
+use keepright_data::znode::{AuthId, SessionId, TxnBody};
 use keepright_server_models::service::scenario::TICK_MS;
 use keepright_server_models::service::script::{Access, Op};
 use keepright_service::forwarding::{Forward, Inbox, Limits, Outbox, StreamId};
 use keepright_service::requests::classify::{Operation, Submission, Write};
 use keepright_service::{ClientInput, PeerMsg, Service};
 use keepright_types::ServerId;
-use keepright_wire::jute::{ConnectRequest, CreateMode, Request, Response};
-use keepright_wire::znode::{AuthId, SessionId, TxnBody};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ pub fn check_owners(mut alone: Alone) -> Verdict {
                     .copy
                     .history
                     .after(seen)
-                    .all(|it| it.txn.body == TxnBody::Error(None));
+                    .all(|it| it.txn.body == TxnBody::Noop);
                 ensure!(
                     is_granted != is_accepted,
                     "misjudges whether a session can reattach"

@@ -2,14 +2,14 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, Reload, connection, new_session, txn};
+use keepright_data::jute::{ConnectRequest, CreateMode, KeeperList, KeeperRead, Kinds, Request};
+use keepright_data::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_server_models::service::oracle::{BelievedRole, LEARNERS, Oracle};
 use keepright_server_models::service::script::Op;
 use keepright_service::replication::skip_to_recovered;
 use keepright_service::sessions::secret;
 use keepright_service::{ClientInput, ClientOutput, Effect, Env, PeerMsg, Service};
 use keepright_types::{Epoch, ServerId};
-use keepright_wire::jute::{ConnectRequest, CreateMode, KeeperList, KeeperRead, Kinds, Request};
-use keepright_wire::znode::{Lifetime, SessionId, Tree, Txn, TxnBody, acl};
 use keepright_zab::{History, Snapshot};
 
 const FOLLOWING: BelievedRole = BelievedRole::Following(ServerId(9));
@@ -174,7 +174,7 @@ pub fn check_digests(mut alone: Alone) -> Verdict {
                 alone.copy.epoch.0 += u32::from(index == 2);
                 let zxid = alone.append(Txn {
                     digest,
-                    ..txn(SessionId::default(), 0, TxnBody::Error(None))
+                    ..txn(SessionId::default(), 0, TxnBody::Noop)
                 });
                 alone.run(&|_, _| {});
                 if let Some(digest) = digest.filter(|_| alone.config.digests) {
@@ -228,7 +228,7 @@ pub fn check_outvoting(mut alone: Alone) -> Verdict {
         alone.copy.epoch.0 += u32::from(is_later);
         alone.append(Txn {
             digest,
-            ..txn(SessionId::default(), 0, TxnBody::Error(None))
+            ..txn(SessionId::default(), 0, TxnBody::Noop)
         });
         if is_snapshot {
             alone.compact();

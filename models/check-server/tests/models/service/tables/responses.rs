@@ -2,13 +2,13 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, connection, new_session, outputs_to};
+use keepright_data::jute;
+use keepright_data::jute::{CreateMode, Request, Response};
+use keepright_data::znode::AuthId;
 use keepright_server_models::service::oracle::BelievedRole;
 use keepright_server_models::service::oracle::LONG_LISTING;
 use keepright_server_models::service::script::{Access, Op, privileged_id};
 use keepright_service::{ClientInput, ClientOutput};
-use keepright_wire::jute;
-use keepright_wire::jute::{CreateMode, Request, Response};
-use keepright_wire::znode::AuthId;
 use std::collections::BTreeSet;
 
 /// Checks that long listings hide only the hidden znode, also in the runtime's direct encoding.

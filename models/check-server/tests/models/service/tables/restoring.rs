@@ -2,14 +2,14 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, Reload};
+use keepright_data::jute::CreateMode::{
+    Container, Ephemeral, Persistent, PersistentSequential, Ttl,
+};
+use keepright_data::jute::Request;
+use keepright_data::znode::{Acl, AuthId, Data, Perms};
 use keepright_server_models::reference::{Caller, Features, ReferenceTree};
 use keepright_service::ClientOutput;
 use keepright_types::rng::Rng;
-use keepright_wire::jute::CreateMode::{
-    Container, Ephemeral, Persistent, PersistentSequential, Ttl,
-};
-use keepright_wire::jute::Request;
-use keepright_wire::znode::{Acl, AuthId, Data, Perms};
 use keepright_zab::History;
 use std::collections::BTreeSet;
 

@@ -2,6 +2,11 @@
 
 use super::Verdict;
 use crate::service::alone::{Alone, connection, new_session, outputs_to};
+use keepright_data::jute::{
+    CreateMode, EventType, KeeperList, KeeperRead, Kinds, Request, SetWatches,
+};
+use keepright_data::znode;
+use keepright_data::znode::{Acl, AuthId, Perms};
 use keepright_server_models::service::oracle::LONG_LISTING;
 use keepright_server_models::service::script::Access;
 use keepright_server_models::service::script::Op::{
@@ -10,11 +15,6 @@ use keepright_server_models::service::script::Op::{
 use keepright_server_models::service::script::WatchKind::{Persistent, Recursive};
 use keepright_service::{ClientInput, ClientOutput};
 use keepright_types::Zxid;
-use keepright_wire::jute::{
-    CreateMode, EventType, KeeperList, KeeperRead, Kinds, Request, SetWatches,
-};
-use keepright_wire::znode;
-use keepright_wire::znode::{Acl, AuthId, Perms};
 
 const PRESENT: [&str; 5] = ["/a", "/a/b", "/a/c", "/a/c/d", "/z"];
 const ABSENT: [&str; 3] = ["/a/n", "/a/c/n", "/a/c/d/n"];

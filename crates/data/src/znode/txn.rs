@@ -114,14 +114,16 @@ pub enum TxnBody {
         /// The paths of the ephemeral znodes, in the order of deletion.
         ephemerals: Vec<String>,
     },
-    /// Records a failed request. With `None`, it is a successful no-op, such as a `sync` or a
-    /// session resumption. The tree does not change.
-    Error(Option<ErrorCode>),
+    /// Records a failed request. The tree does not change.
+    Error(ErrorCode),
     /// Applies several operations atomically and in order. None of them is a multi.
     Multi(#[serde(deserialize_with = "keepright_types::nesting::flat")] Vec<TxnBody>),
     /// Records a failed multi. The list has `None` (success) for each operation before the failed
     /// one, then the error, then `RuntimeInconsistency` for each remaining operation.
     FailedMulti(Vec<Option<ErrorCode>>),
+    /// Succeeds without changing the tree, as the resumption of a session does. ZooKeeper's log has
+    /// it as an error with the code 0.
+    Noop,
 }
 
 impl TxnBody {
@@ -144,6 +146,7 @@ impl TxnBody {
             | Self::CloseSession { .. }
             | Self::Activate
             | Self::Error(_)
+            | Self::Noop
             | Self::FailedMulti(_) => 0,
         }
     }
@@ -167,7 +170,7 @@ impl TxnBody {
                     + list(bodies.len() * OPERATION_BYTES)
             }
             Self::FailedMulti(results) => list(results.len() * RESULT_BYTES),
-            Self::CreateSession { .. } | Self::Activate | Self::Error(_) => 0,
+            Self::CreateSession { .. } | Self::Activate | Self::Error(_) | Self::Noop => 0,
         }
     }
 }
@@ -185,8 +188,8 @@ impl std::fmt::Display for TxnBody {
             Self::Check { path, .. } => write!(f, "check {path}"),
             Self::CreateSession { .. } => f.write_str("open session"),
             Self::CloseSession { .. } => f.write_str("close session"),
-            Self::Error(None) => f.write_str("nothing"),
-            Self::Error(Some(error)) => write!(f, "{error:?}"),
+            Self::Noop => f.write_str("nothing"),
+            Self::Error(error) => write!(f, "{error:?}"),
             Self::Multi(bodies) => write!(f, "multi of {}", bodies.len()),
             Self::FailedMulti(_) => f.write_str("failed multi"),
         }

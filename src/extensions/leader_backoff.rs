@@ -1,4 +1,4 @@
-//! The backstop: a leader that fails for an unknown reason lets the other candidates try.
+//! Leader backoff: a leader that fails for an unknown reason lets the other candidates try.
 //!
 //! The [election](crate::election) trusts the statuses, which can be wrong. A leader *fails* if it
 //! does not complete discovery, become established or commit in time. It then steps down and ranks
@@ -7,7 +7,7 @@
 //! of another candidate for too long without winning fails in the same way. A server that has
 //! crashed twice as the leader, without any commit, ranks last until its peers see a commit.
 //!
-//! Spec: `spec/extensions/backstop.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
+//! Spec: `spec/extensions/leader-backoff.md`. Departs from ZooKeeper: D141 in `spec/deviations.toml`.
 
 use crate::actor::{Timer, Zab};
 use crate::config::Elections;

@@ -195,8 +195,8 @@ impl Tree {
                 self.close_session(header, ephemerals, events);
                 Ok(Outcome::SessionClosed)
             }
-            TxnBody::Error(None) => Ok(Outcome::Synced),
-            TxnBody::Error(Some(error)) => Err(*error),
+            TxnBody::Noop => Ok(Outcome::Synced),
+            TxnBody::Error(error) => Err(*error),
             TxnBody::Multi(bodies) => self.multi(header, bodies, events),
             TxnBody::FailedMulti(results) => Ok(Outcome::FailedMulti(results.clone())),
         }

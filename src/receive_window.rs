@@ -22,7 +22,7 @@ const RESPONSE_TIMEOUTS: u32 = 4;
 /// without [`FlowControl`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "P: crate::Serializable")]
-pub struct Inflow<P: Payload> {
+pub struct ReceiveWindow<P: Payload> {
     /// The transactions and snapshots that are not durable yet, each with its size in bytes.
     pub(crate) unsaved: VecDeque<(Zxid, usize)>,
     /// The sum of those sizes.
@@ -77,7 +77,7 @@ pub(crate) struct Request {
     has_response: bool,
 }
 
-impl<P: Payload> Default for Inflow<P> {
+impl<P: Payload> Default for ReceiveWindow<P> {
     fn default() -> Self {
         Self {
             unsaved: VecDeque::new(),
@@ -88,7 +88,7 @@ impl<P: Payload> Default for Inflow<P> {
     }
 }
 
-impl<P: Payload> Inflow<P> {
+impl<P: Payload> ReceiveWindow<P> {
     /// Returns whether the learner knows of transactions that it has not appended.
     pub fn has_gap(&self) -> bool {
         self.gap.is_some()

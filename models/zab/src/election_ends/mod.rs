@@ -1,4 +1,4 @@
-//! The model `convergence`: the election ends from arbitrary roles and votes, on every fair run.
+//! The model `election_ends`: the election ends from arbitrary roles and votes, on every fair run.
 //!
 //! A state of the model is a `situation`, which consists of the facts that an election cannot
 //! change. Its invariant is evaluated in three steps:

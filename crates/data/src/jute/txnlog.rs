@@ -62,7 +62,7 @@ fn type_of(body: &TxnBody) -> i32 {
         TxnBody::CreateSession { .. } => opcode::CREATE_SESSION,
         TxnBody::CloseSession { .. } => opcode::CLOSE_SESSION,
         TxnBody::Reconfigure { .. } => opcode::RECONFIG,
-        TxnBody::Error(_) | TxnBody::Activate => opcode::ERROR,
+        TxnBody::Error(_) | TxnBody::Noop | TxnBody::Activate => opcode::ERROR,
         TxnBody::Multi(_) | TxnBody::FailedMulti(_) => opcode::MULTI,
     }
 }
@@ -96,10 +96,11 @@ fn encode_body<'w>(body: &TxnBody, writer: &'w mut Writer) -> &'w mut Writer {
         TxnBody::Check { path, version } => writer.string(path).i32(*version),
         TxnBody::CreateSession { timeout_ms } => writer.i32(*timeout_ms),
         TxnBody::CloseSession { ephemerals } => writer.strings(listed(ephemerals)),
-        TxnBody::Error(error) => writer.error(*error),
+        TxnBody::Error(error) => writer.error(Some(*error)),
+        TxnBody::Noop => writer.error(None),
         TxnBody::Multi(bodies) => writer.vector(bodies, encode_operation),
         TxnBody::FailedMulti(results) => writer.vector(results, |writer, result| {
-            encode_operation(writer, &TxnBody::Error(*result))
+            encode_operation(writer, &result.map_or(TxnBody::Noop, TxnBody::Error))
         }),
     }
 }
@@ -211,10 +212,10 @@ fn decode_body(kind: i32, reader: &mut Reader<'_>) -> Result<TxnBody, DecodeErro
         },
         opcode::ERROR => match reader.i32()? {
             ACTIVATE_CODE => TxnBody::Activate,
-            0 => TxnBody::Error(None),
+            0 => TxnBody::Noop,
             // The request changed nothing, so a code from a later release does not make the log
             // unreadable.
-            code => TxnBody::Error(ErrorCode::from_code(code).or(Some(ErrorCode::SystemError))),
+            code => TxnBody::Error(ErrorCode::from_code(code).unwrap_or(ErrorCode::SystemError)),
         },
         other => return Err(reader.unknown(other, "a supported transaction type")),
     })
@@ -281,16 +282,18 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<TxnBody, DecodeError> {
         record.finish()?;
         Ok(Some(body))
     })?;
-    let is_error = |body: &Option<TxnBody>| matches!(body, None | Some(TxnBody::Error(_)));
+    let is_error =
+        |body: &Option<TxnBody>| matches!(body, None | Some(TxnBody::Error(_) | TxnBody::Noop));
     if !bodies.iter().any(is_error) {
         return Ok(TxnBody::Multi(bodies.into_iter().flatten().collect()));
     }
     let mut failed = false;
     let results = bodies.iter().map(|body| match body {
         Some(TxnBody::Error(error)) => {
-            failed |= error.is_some();
-            *error
+            failed = true;
+            Some(*error)
         }
+        Some(TxnBody::Noop) => None,
         _ if failed => Some(ErrorCode::RuntimeInconsistency),
         _ => None,
     });

@@ -6,11 +6,11 @@
 //!
 //! Spec: `spec/verification/zab-models.md`.
 
+use keepright_data::jute::SetWatches;
+use keepright_data::znode::Data;
 use keepright_test_support::root;
 use keepright_types::Zxid;
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
-use keepright_wire::jute::SetWatches;
-use keepright_wire::znode::Data;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use smallvec::SmallVec;

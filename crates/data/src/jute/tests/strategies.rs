@@ -404,7 +404,7 @@ pub(super) fn txns() -> impl Strategy<Value = Txn> {
             ephemerals.retain(|path| !path.is_empty());
             TxnBody::CloseSession { ephemerals }
         }),
-        prop::option::of(errors()).prop_map(TxnBody::Error),
+        prop::option::of(errors()).prop_map(|it| it.map_or(TxnBody::Noop, TxnBody::Error)),
         data().prop_map(|data| TxnBody::Reconfigure { data }),
         Just(TxnBody::Activate),
         prop::collection::vec(simple_bodies(), 0..4).prop_map(TxnBody::Multi),

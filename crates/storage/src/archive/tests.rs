@@ -8,12 +8,12 @@ use crate::snapshots::write_and_purge;
 use crate::testing::{Fault, Faults, Plan};
 use crate::tests::{layout, scratch};
 use crate::{Compression, DataDir, ExaminedDir, OnCorruption, backup, scrub};
-use keepright_service::ZooKeeper;
+use keepright_data::jute;
+use keepright_data::znode::{Lifetime, SessionId, acl, path};
+use keepright_data::znode::{Node, Tree, TxnBody};
+use keepright_service::TreePayload;
 use keepright_types::storage::Retention;
 use keepright_types::{EpochId, ServerId};
-use keepright_wire::jute;
-use keepright_wire::znode::{Lifetime, SessionId, acl, path};
-use keepright_wire::znode::{Node, Tree, TxnBody};
 use keepright_zab::{EpochRecord, History, Snapshot, Storage};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,8 +27,8 @@ const SESSION: SessionId = SessionId(7);
 /// A server's directory, and the expected result of each transaction in its history.
 struct Server {
     dir: tempfile::TempDir,
-    store: Store<ZooKeeper, ZooKeeperCodec>,
-    storage: Storage<ZooKeeper>,
+    store: Store<TreePayload, ZooKeeperCodec>,
+    storage: Storage<TreePayload>,
     /// The time and the tree after each transaction.
     states: BTreeMap<Zxid, (i64, Tree)>,
     committed: Zxid,

@@ -3,9 +3,9 @@
 //! It has the zxid of a snapshot, that snapshot in chunks, an empty chunk, and then one chunk for
 //! each transaction. Each chunk starts with its length.
 
+use keepright_data::jute;
+use keepright_data::znode::{SessionId, Tree, Txn, TxnBody};
 use keepright_types::Zxid;
-use keepright_wire::jute;
-use keepright_wire::znode::{SessionId, Tree, Txn, TxnBody};
 use std::io::{self, BufRead, BufWriter, Read, Write};
 
 /// The size of the chunks of a snapshot.
@@ -47,7 +47,7 @@ impl<'a> Sender<'a> {
                 session: SessionId::default(),
                 cxid: 0,
                 time: 0,
-                body: TxnBody::Error(None),
+                body: TxnBody::Noop,
                 digest: None,
             };
             self.transaction(last, txn)?;

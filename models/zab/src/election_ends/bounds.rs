@@ -10,8 +10,8 @@ pub struct Bounds {
 }
 
 #[derive(Args, Clone, Copy, Default)]
-#[group(id = "convergence")]
-#[command(next_help_heading = "Convergence model")]
+#[group(id = "election_ends")]
+#[command(next_help_heading = "Election model")]
 pub struct Options {
     /// Reconfigurations to any voters, which any servers can have missed
     #[arg(long, value_name = "N", default_value_t = 0)]

@@ -15,7 +15,7 @@ use keepright_zab::Role;
 use stateright::Property;
 
 /// The name of the model on the command line.
-pub const NAME: &str = "convergence";
+pub const NAME: &str = "election_ends";
 
 pub const INVARIANT: InvariantIds = ids("election_converges", "quorum_despite_partition");
 

@@ -210,7 +210,8 @@ impl Naive {
                     }
                 }
             }
-            TxnBody::Error(error) => error.map_or(Ok(()), Err)?,
+            TxnBody::Error(error) => return Err(*error),
+            TxnBody::Noop => {}
             TxnBody::Multi(bodies) => {
                 let results = bodies
                     .iter()

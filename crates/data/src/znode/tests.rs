@@ -436,7 +436,7 @@ fn body_of(op: &Op, tree: &Tree, session: i64) -> TxnBody {
                 Vec::new()
             },
         },
-        Op::Error(error) => TxnBody::Error(*error),
+        Op::Error(error) => error.map_or(TxnBody::Noop, TxnBody::Error),
         Op::Multi(ops) => {
             let mut ahead = tree.clone();
             let bodies = ops.iter().map(|op| {

@@ -1,10 +1,10 @@
 //! Selects the operations that concern a subtree, and describes them as JSON.
 
 use crate::inspect::dump::{acl_names, date, insert_data};
+use keepright_data::jute;
+use keepright_data::znode::{CONFIG, Lifetime, Txn, TxnBody, path};
 use keepright_service::requests::visible::is_hidden;
 use keepright_types::Zxid;
-use keepright_wire::jute;
-use keepright_wire::znode::{CONFIG, Lifetime, Txn, TxnBody, path};
 use serde_json::{Map, Value, json};
 
 /// The levels of a subtree to read.
@@ -129,6 +129,7 @@ fn target(body: &TxnBody) -> Option<&str> {
         | TxnBody::CreateSession { .. }
         | TxnBody::CloseSession { .. }
         | TxnBody::Error(_)
+        | TxnBody::Noop
         | TxnBody::Multi(_)
         | TxnBody::FailedMulti(_) => None,
     }
