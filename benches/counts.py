@@ -54,7 +54,8 @@ BUDGETS = {
 def ensemble(program, voters):
     """Yield running servers, and a function that returns their counts."""
     with contextlib.redirect_stdout(None):
-        servers = Ensemble(program, voters, PRODUCTION_SETTINGS)
+        # Client threads add wake-ups, whose number depends on the scheduler.
+        servers = Ensemble(program, voters, [*PRODUCTION_SETTINGS, "clientThreads=0"])
     with servers.running():
         time.sleep(SETTLE_S)
         pids = servers.pids

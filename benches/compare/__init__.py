@@ -40,6 +40,9 @@ PEER_ADDRESSES = ipaddress.ip_network(PEER_NETWORK).hosts()
 class System(Ensemble):
     """An ensemble whose servers use an address of their own, so that nftables can count packets."""
 
+    # Each system gets the defaults that suit this machine, unless the user selects the threads.
+    THREADS = Ensemble.THREADS if "KEEPRIGHT_CLIENT_THREADS" in os.environ else []
+
     def __init__(self, name, program, voters, delays):
         with contextlib.redirect_stdout(None):
             super().__init__(program, voters, PRODUCTION_SETTINGS)

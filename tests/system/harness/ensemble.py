@@ -16,7 +16,8 @@ from harness import packages
 # The settings of ZooKeeper's sample configuration. As additional lines, they replace the shorter
 # timeouts and the frequent snapshots that the tests use.
 PRODUCTION_SETTINGS = ["tickTime=2000", "initLimit=10", "syncLimit=5", "snapCount=100000"]
-
+# A production machine has threads for its clients, but the default on two cores is 0.
+CLIENT_THREADS = "clientThreads=" + os.environ.get("KEEPRIGHT_CLIENT_THREADS", "2")
 
 # The setting for the superuser `super:test`.
 SUPERUSER = "DigestAuthenticationProvider.superDigest=super:D/InIHSb7yEEbrWz8b9l71RjZJU="
@@ -26,6 +27,7 @@ class Ensemble:
     """Servers 1..count, each a process with a directory of its own."""
 
     CLEAN_EXITS = {0}
+    THREADS = [CLIENT_THREADS]
 
     def __init__(self, binary, count=3, lines=()):
         """`lines` has additional lines for zoo.cfg, or returns them for a server id."""
@@ -97,6 +99,7 @@ class Ensemble:
             "initLimit=10",
             "syncLimit=5",
             "maxClientCnxns=0",
+            *self.THREADS,
             *([f"snapCount={self.snap_count}"] if self.snap_count else []),
             f"dataDir={home}",
             f"clientPort={self.client_ports[sid]}",

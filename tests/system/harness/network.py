@@ -12,6 +12,7 @@ import subprocess
 import threading
 import time
 
+from harness.ensemble import CLIENT_THREADS
 from harness.process import run, sh
 
 IDS = (1, 2, 3)
@@ -98,6 +99,7 @@ class Server:
             "tickTime=2000",
             "initLimit=10",
             "syncLimit=5",
+            CLIENT_THREADS,
             f"dataDir={home}",
             f"clientPort={PORT}",
             "admin.enableServer=false",

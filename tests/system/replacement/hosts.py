@@ -6,7 +6,7 @@ from pathlib import Path
 
 from harness import packages
 from harness.clients import connected
-from harness.ensemble import Ensemble, ZooKeeper, zookeeper_command
+from harness.ensemble import CLIENT_THREADS, Ensemble, ZooKeeper, zookeeper_command
 from harness.network import PORT, Network
 from harness.process import attempt, eventually
 
@@ -20,6 +20,7 @@ SETTINGS = [
     "syncLimit=10",
     "maxSessionTimeout=120000",
     "maxClientCnxns=0",
+    CLIENT_THREADS,
     "preAllocSize=256",
     "admin.enableServer=false",
     "4lw.commands.whitelist=*",

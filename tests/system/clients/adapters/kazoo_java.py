@@ -3,6 +3,8 @@
 import os
 import sys
 
+from harness.ensemble import CLIENT_THREADS
+
 OPTIONS = (
     "-Dreadonlymode.enabled=",
     "-Djava.security.auth.login.config=",
@@ -18,6 +20,7 @@ def main():
     os.dup2(log, 1)
     os.dup2(log, 2)
     options = [option for option in sys.argv if option.startswith(OPTIONS)]
+    options.append(f"-Dzookeeper.{CLIENT_THREADS}")
     os.execv(program, [program, "server", "--config", config, *options])
 
 

@@ -41,7 +41,7 @@ public class ExternalServer {
         // The test's own server object keeps its files in the directory itself.
         Path home = Files.createDirectories(directory.toPath().resolve("external"));
         Files.writeString(home.resolve("myid"), id + "\n");
-        String common = "\ndataDir=" + home + "\nadmin.enableServer=false\n";
+        String common = "\ndataDir=" + home + "\nadmin.enableServer=false\nclientThreads=2\n";
         config = Files.writeString(home.resolve("zoo.cfg"), String.join("\n", lines) + common);
 
         List<String> options = new ArrayList<>();
