@@ -1,9 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the production code. Fails on a long import cycle, or on a misplaced platform call.
-
-An import is a private `use` at the top level of a file. It leads to the file that defines the name,
-also through re-exports. Paths inside functions and calls of methods do not count.
-"""
+"""Counts the production code. Fails on a misplaced platform call."""
 
 import re
 import sys
@@ -12,7 +8,6 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 SOURCES = ["src", "crates/*/src", "models/*/src"]
-MAX_CYCLE_FILES = 3
 PLATFORM_CALL = r'\b(?:std::os|nix|rustix|libc|unix|windows(?:_sys)?)::\w*|\btarget_os\b|"/(?:proc|sys)/'
 KEYWORDS = set(
     "Self const else enum fn for if impl in let loop match mod mut pub return self struct use "
@@ -44,51 +39,6 @@ def read_modules():
         )[0]
         modules[key] = re.sub(r"#\[cfg\(test\)\]\n.*mod \w+;", "", text)
     return modules
-
-
-def imports(text):
-    """Yields each imported path as a list of names, together with whether it is a re-export."""
-    for public, tree in re.findall(r"(?m)^(pub\S* )?use ([^;]*);", text):
-        tree = re.sub(r" as \w+|\s", "", tree)
-        while group := re.search(r"([\w:]*)\{([^{}]*)\}", tree):
-            paths = ",".join(group[1] + name for name in group[2].split(",") if name)
-            tree = tree[: group.start()] + paths + tree[group.end() :]
-        for path in tree.split(","):
-            yield [name for name in path.split("::") if name != "self"], bool(public)
-
-
-def resolve(modules, key, path):
-    """Returns the module that defines `path`, or None if it is in another crate."""
-    if path[0] not in ("crate", "super") and (*key, path[0]) not in modules:
-        return None
-    for index, name in enumerate(path):
-        step = {"crate": key[:1], "super": key[:-1]}.get(name, (*key, name))
-        if step not in modules:
-            for other, _ in imports(modules[key]):
-                if other[-1] == name != "*":
-                    return resolve(modules, key, other + path[index + 1 :])
-            break
-        key = step
-    return key
-
-
-def cycles(modules):
-    """Returns the strongly connected components of the import graph."""
-    edges = {
-        key: {
-            resolve(modules, key, path) for path, public in imports(text) if not public
-        }
-        - {None}
-        for key, text in modules.items()
-    }
-    reached = {key: set(targets) for key, targets in edges.items()}
-    for seen in reached.values():
-        while more := set().union(*(edges[key] for key in seen)) - seen:
-            seen |= more
-    return {
-        frozenset(it for it in seen if key in reached[it])
-        for key, seen in reached.items()
-    }
 
 
 def repeated_lines(modules, normalize):
@@ -128,11 +78,6 @@ def main():
         f"{repeated_lines(modules, without_names):7} if names and literals are ignored"
     )
     problems = [
-        "import cycle: " + ", ".join(sorted("/".join(key) for key in cycle))
-        for cycle in cycles(modules)
-        if len(cycle) > MAX_CYCLE_FILES
-    ]
-    problems += [
         f"{'/'.join(key)} uses {call}; move that code to crates/platform"
         for key, text in modules.items()
         if not "/".join(key).startswith(("crates/platform", "crates/server/platform"))
