@@ -157,7 +157,8 @@ impl<P: Payload> Step<'_, '_, P> {
     }
 
     /// Returns whether followers with working disks are a quorum without this established leader,
-    /// and the leader's unsaved transactions are within the limit of flow control.
+    /// and the leader's unsaved transactions are within the limit of flow control. A leader that is
+    /// still recovering needs its own disk, because it accepts no write before that save.
     fn commits_without_own_disk(&self) -> bool {
         let state = &**self.state;
         let followers = state
@@ -172,6 +173,7 @@ impl<P: Payload> Step<'_, '_, P> {
         };
         let flow = self.zab.config.flow_control;
         state.broadcast().is_some_and(|it| it.established)
+            && state.is_ready()
             && self.is_quorum(&followers)
             && flow.is_none_or(|it| fits(it.unsaved_bytes).is_some())
     }
