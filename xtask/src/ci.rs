@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use xshell::{Shell, cmd};
 
 /// The number of simulations that take about a minute of CPU time.
-const SIMULATIONS: &str = "175";
+const SIMULATIONS: &str = "130";
 
 const STEPS: &[Step] = &[
     Step::new("build", build),
