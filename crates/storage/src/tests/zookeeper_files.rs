@@ -504,7 +504,7 @@ fn unknown_error_code_is_read_as_a_system_error() {
         .collect();
     let unknown = ErrorCode::SystemError;
     assert_eq!(bodies[1], TxnBody::Error(unknown));
-    assert_eq!(bodies[2], TxnBody::FailedMulti(vec![unknown]));
+    assert_eq!(bodies[2], TxnBody::FailedMulti(vec![Some(unknown)]));
     assert!(replayed(opened.storage()).contains("/a"));
 }
 
