@@ -286,11 +286,9 @@ impl<P: Payload> Step<'_, '_, P> {
         } else if !self.transfer_peers().is_empty() {
             (status.facts.committed > state.summary().last_zxid).then_some(Behind)
         } else {
-            // A new discovery would gain nothing if it also needed a slow disk.
-            let healthy = state.servers_with_disk(self.me, |it| it == DiskHealth::Healthy);
+            // The other disks that the successor needs may only have been slow in the past.
             let is_faster = state.disk_health == DiskHealth::Slow
-                && healthy.contains(peer)
-                && self.is_quorum(&healthy);
+                && status.facts.disk_health == DiskHealth::Healthy;
             (is_faster && self.has_all_commits(status)).then_some(SlowDisk)
         };
         reason.filter(|_| self.would_win(peer))
