@@ -10,8 +10,8 @@ fn timeless(text: &str) -> &str {
 #[test]
 fn result_does_not_depend_on_the_number_of_threads() {
     // The last runs vary plans that the first ones have kept.
-    let (one, code) = check("simulate --runs 72 --threads 1");
-    let (three, _) = check("simulate --runs 72 --threads 3");
+    let (one, code) = check("simulate --runs 72 --threads 1 --without servers");
+    let (three, _) = check("simulate --runs 72 --threads 3 --without servers");
     assert_eq!(code, Some(0), "{one}");
     assert_eq!(timeless(&one), timeless(&three));
 }

@@ -365,7 +365,7 @@ impl FromStr for Fault {
                     .chain(CLIENT_KINDS)
                     .find(|kind| format!("{kind:?}") == name)?,
                 at_ms: number(MAX_TIME_MS)?,
-                trigger: triggers[number(3)? as usize],
+                trigger: triggers[number(triggers.len() as u64 - 1)? as usize],
                 aim: aims.into_iter().find(|it| format!("{it:?}") == aim)?,
                 lasts_ms: number(MAX_TIME_MS)?,
                 times: number(MAX_TIMES)?,

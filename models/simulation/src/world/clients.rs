@@ -201,9 +201,17 @@ impl World<'_> {
         let now = self.instant();
         let client = &mut self.users[user].client;
         let was_open = client.is_open();
-        let received = client.receive(now, &message[4..], &mut self.oracle);
+        let mut received = client.receive(now, &message[4..], &mut self.oracle);
         if !was_open && client.is_open() {
             self.note_client(user, machine, "is connected to");
+            // Libraries send their queued requests together with those that restore the session.
+            let User { client, rng, .. } = &mut self.users[user];
+            if self.setup.runs_servers
+                && let Ok(messages) = &mut received
+                && let Step::Send(queued) = client.act(now, rng, &mut self.oracle)
+            {
+                messages.extend(queued);
+            }
         }
         if std::mem::take(&mut self.users[user].client.has_reconfigured) {
             self.on_reconfigured();

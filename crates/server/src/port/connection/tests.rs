@@ -28,11 +28,15 @@ struct Driver {
 
 impl Driver {
     fn new(clients: &Arc<Clients>) -> Self {
+        Self::with_tls(clients, false)
+    }
+
+    fn with_tls(clients: &Arc<Clients>, uses_tls: bool) -> Self {
         let id = clients.on_accepted(PortKind::Plain, CLIENT).unwrap();
         let accepted = Accepted {
             id,
             from: CLIENT,
-            certified: None,
+            certified: uses_tls.then(Vec::new),
             received: Frames::default(),
             time_of_day: Duration::ZERO,
         };
@@ -219,6 +223,25 @@ fn stalled_clients_are_closed_before_readers_and_the_largest_first() {
     }
     drivers[0].deliver(event(1));
     assert!(drivers[0].write(100).is_err(), "nothing follows a gap");
+}
+
+#[test]
+fn discarded_events_close_a_connection_whatever_its_writer_waits_for() {
+    for awaits_flush in [false, true] {
+        let clients = clients("");
+        let mut driver = Driver::with_tls(&clients, true);
+        driver.deliver(sample(
+            if awaits_flush { 1 } else { 2 },
+            10,
+            &mut Vec::new(),
+        ));
+        let action = driver.connection.writer.poll(driver.now);
+        assert_eq!(matches!(action, Ok(Write::Build(_))), !awaits_flush);
+        driver.write_all().unwrap();
+        driver.deliver(event(10));
+        close_furthest_behind(clients.connections.lock().values(), true);
+        assert!(driver.write(0).is_err());
+    }
 }
 
 #[test]

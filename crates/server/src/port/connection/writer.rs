@@ -138,6 +138,7 @@ impl Writer {
             }
         }
         if self.stage == Stage::Flushing {
+            drop(self.shared.handle.outbox()?);
             self.stall.get_or_insert(Stall::start(now));
             return Ok(Write::Flush);
         }
@@ -244,6 +245,8 @@ impl Writer {
         clients.scheduler.lock().on_output(*id, 1, length);
         clients.on_written(*id, deferred.expected);
         handle.on_built(length);
+        // The reader may wait until this request is complete.
+        handle.waker.wake_by_ref();
         deferred.progress = progress;
         self.deferred = Some(deferred);
     }
@@ -278,6 +281,7 @@ impl Writer {
     /// Moves the next output closer to the socket. Returns an action if the driver is needed.
     fn take_output(&mut self, now: Instant) -> Result<Option<Write<'static>>, Error> {
         if let Some(deferred) = self.deferred.take() {
+            drop(self.shared.handle.outbox()?);
             return self.continue_deferred(deferred, now);
         }
         let next = self.shared.handle.outbox()?.take();

@@ -11,13 +11,17 @@
 //! 3. **A server sends to a client only within a lease** (`lease`). The lease starts when the server
 //!    requests a renewal that is then granted, and lasts for about *T*/3. The read timeout of the
 //!    last message therefore ends before the countdown. The runtime checks the lease again when it
-//!    writes to the socket.
+//!    writes to the socket. A client whose ping is overdue gets its events without a lease, and the
+//!    server closes its connection before the countdown can end. The responses to closeSession and
+//!    to a failed authentication need no lease, because the client stops after them.
 //! 4. **A new leader shortens a countdown only with a quorum** (`inquiry`). Each of those servers
 //!    has measured a whole countdown since the last renewal in which it took part (`silence`). That
 //!    quorum shares a server with the quorum of every renewal.
 //!
-//! No other module can change this state. A [`Step`] reads the service and the protocol, and returns
-//! its [effects](Effect). All output for clients passes through [`Step::send_to_client`].
+//! Other modules only report facts, through the methods of [`Sessions`] and [`Countdowns`]. A [`Step`]
+//! reads the service and the protocol, and returns its [effects](Effect). All output of the actor for
+//! clients passes through [`Step::send_to_client`]. Only the runtime checks the lease for a response
+//! from a [read view](crate::requests::view).
 //!
 //! Spec: `spec/service/leases.md`.
 
