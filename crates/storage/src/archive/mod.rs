@@ -300,7 +300,13 @@ impl Past {
                 }
                 let is_next = is_successor
                     || !is_interrupted
-                        && follows(last, zxid, &self.metadata.lineage, &self.snapshots);
+                        && follows(
+                            last,
+                            zxid,
+                            log.start,
+                            &self.metadata.lineage,
+                            &self.snapshots,
+                        );
                 if zxid > from && !is_next {
                     return Err(self.gap(last, flaw));
                 }

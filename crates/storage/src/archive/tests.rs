@@ -403,6 +403,27 @@ fn a_lost_part_of_a_log_is_an_error_and_does_not_affect_other_states() {
 }
 
 #[test]
+fn a_lost_epoch_is_a_gap_even_if_the_lineage_has_forgotten_it() {
+    let mut server = Server::new();
+    for _ in 0..3 {
+        server.propose(&[(0, 1)]);
+        server.commit();
+        // Each process begins a log.
+        let layout = server.store.layout.clone();
+        drop(server.store);
+        server.store = DataDir::open(layout, ZooKeeperCodec::default())
+            .unwrap()
+            .store;
+        server.elect();
+    }
+    let mut past = server.past();
+    past.metadata.lineage = Default::default();
+    past.logs.remove(1);
+    let read = past.read(&mut Cursor::after(Zxid::ZERO), past.end, &mut |_, _| true);
+    assert!(matches!(read, Err(PastError::Gap { after, .. }) if after == Zxid(0x1_0000_0001)));
+}
+
+#[test]
 fn the_committed_history_survives_a_power_loss_at_any_step_of_a_replacement() {
     for step in 0.. {
         let mut server = Server::with_rounds(2);

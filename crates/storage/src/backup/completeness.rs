@@ -87,7 +87,7 @@ pub(crate) fn oldest_state(
         logs,
         ..
     } = AllFiles::list(layout)?;
-    let is_next = |previous, next| follows(previous, next, &outline.lineage, &all);
+    let is_next = |previous, (next, log)| follows(previous, next, log, &outline.lineage, &all);
     // These are the bounds of the last sequence of transactions that has no gap.
     let mut start = None;
     let mut end = Zxid::ZERO;
@@ -97,7 +97,8 @@ pub(crate) fn oldest_state(
         while let Some(part) = log.next()? {
             match part {
                 Part::Record(_, Entry { zxid, .. }) if end < zxid && zxid <= last => {
-                    start = start.filter(|_| is_next(end, zxid)).or(Some(zxid));
+                    let next = (zxid, log.start);
+                    start = start.filter(|_| is_next(end, next)).or(Some(next));
                     end = zxid;
                 }
                 Part::Corrupt { .. } if end < last => start = None,
@@ -108,7 +109,7 @@ pub(crate) fn oldest_state(
     // ZooKeeper may name a snapshot after the start of an epoch, which is not a transaction.
     let start = start.filter(|_| end == newest || newest.counter() == 0);
     for (zxid, path) in all.iter().filter(|(zxid, _)| *zxid < newest) {
-        let is_continued = start.is_some_and(|start| start <= *zxid || is_next(*zxid, start));
+        let is_continued = start.is_some_and(|start| start.0 <= *zxid || is_next(*zxid, start));
         if is_continued && snapshots::read(&Outline, *zxid, path).is_ok() {
             return Ok(*zxid);
         }

@@ -211,7 +211,7 @@ impl Files {
             // Only valid records are copied, because a log may end in an incomplete write.
             let bounds = bounds.of_log(&current.logs, index);
             let mut log = LogReader::open(path, &Outline, bounds).map_err(io::Error::other)?;
-            let mut bytes = log.predecessor.header().to_vec();
+            let mut bytes = log.start.predecessor.header().to_vec();
             while let Some(part) = log.next().map_err(io::Error::other)? {
                 if let Part::Record(record, entry) = part {
                     bytes.extend_from_slice(log.bytes(record));

@@ -145,12 +145,25 @@ impl Predecessor {
         }
         header
     }
+}
 
-    /// Returns false if the log, which begins with `first`, does not follow `previous`.
-    pub(crate) fn may_be(self, previous: Zxid, first: Zxid) -> bool {
+/// The facts that the name and the header of a log state about its beginning.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogStart {
+    /// The zxid of the first transaction.
+    pub(crate) first: Zxid,
+    pub(crate) predecessor: Predecessor,
+}
+
+impl LogStart {
+    /// Returns true if `next` begins the log, and the header names another predecessor.
+    pub(crate) fn contradicts(self, previous: Zxid, next: Zxid) -> bool {
         // ZooKeeper names some snapshots after the start of an epoch, which is no transaction.
         let is_comparable = previous.counter() > 0 || previous == Zxid::ZERO;
-        self.0.is_none() || !is_comparable || self == Self::of(previous, first)
+        next == self.first
+            && self.predecessor.0.is_some()
+            && is_comparable
+            && self.predecessor != Predecessor::of(previous, next)
     }
 }
 

@@ -6,7 +6,7 @@
 //! Spec: `spec/server/storage.md`, R3, R4 and R7.
 
 use crate::error::{Flaw, StorageError};
-use crate::log::format::{Codec, Predecessor};
+use crate::log::format::{Codec, LogStart};
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::recovery::overlap;
 use crate::recovery::replay::Replay;
@@ -77,8 +77,8 @@ pub(crate) struct Sequence<'a, P: Payload> {
     weight: usize,
     /// Whether a corrupt record has come since the last valid one.
     is_interrupted: bool,
-    /// The name of the log that is being read, and the statement of its header.
-    header: (Zxid, Predecessor),
+    /// The start of the log that is being read.
+    log: LogStart,
     found: Findings<P::Txn>,
 }
 
@@ -128,7 +128,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
             entries: VecDeque::new(),
             weight: 0,
             is_interrupted: false,
-            header: Default::default(),
+            log: LogStart::default(),
             found: Findings {
                 runs: Vec::new(),
                 end: Zxid::ZERO,
@@ -164,7 +164,7 @@ impl<'a, P: Payload> Sequence<'a, P> {
         let (name, path) = &self.logs.files[index];
         let bounds = self.logs.bounds.of_log(self.logs.files, index);
         let mut log = LogReader::open(path, codec, bounds)?;
-        self.header = (*name, log.predecessor);
+        self.log = log.start;
         let before = self.last_read();
         self.found.unflushed = None;
         self.found.has_corrupt_end = false;
@@ -325,10 +325,13 @@ impl<'a, P: Payload> Sequence<'a, P> {
     /// precede `next`. Otherwise `next` could be a repeat of that record, or its epoch could have
     /// had more.
     fn is_next(&self, previous: Zxid, next: Zxid) -> bool {
-        let (first, predecessor) = self.header;
-        follows(previous, next, self.logs.lineage, self.logs.snapshots)
-            && (next != first || predecessor.may_be(previous, next))
-            && (!self.is_interrupted || self.predecessor(next) > self.last_read())
+        follows(
+            previous,
+            next,
+            self.log,
+            self.logs.lineage,
+            self.logs.snapshots,
+        ) && (!self.is_interrupted || self.predecessor(next) > self.last_read())
             && self.logs.after_gap != Some(next)
     }
 
@@ -385,9 +388,9 @@ impl<'a, P: Payload> Sequence<'a, P> {
     }
 }
 
-/// Returns whether `next` can directly follow `previous`. Either the zxid increases by one, or
-/// `next` is the first zxid of a later epoch that, according to the lineage, starts no later than
-/// `previous`.
+/// Returns whether `next`, which is in `log`, can directly follow `previous`. Either the zxid
+/// increases by one, or `next` is the first zxid of a later epoch that starts after `previous`
+/// according to both the lineage and the header of the log.
 ///
 /// ZooKeeper's files have no lineage, but a snapshot between the two zxids also proves that
 /// transactions are missing, even if it is unreadable. A name with counter 0 is not a transaction.
@@ -396,12 +399,14 @@ impl<'a, P: Payload> Sequence<'a, P> {
 pub(crate) fn follows(
     previous: Zxid,
     next: Zxid,
+    log: LogStart,
     lineage: &Lineage,
     snapshots: &[(Zxid, PathBuf)],
 ) -> bool {
     let mut records = lineage.records().iter();
     let record = records.find(|record| record.epoch == next.epoch());
-    let is_next = record.is_none_or(|record| record.after <= previous);
+    let is_next =
+        record.is_none_or(|record| record.after <= previous) && !log.contradicts(previous, next);
     let begins = next.epoch() > previous.epoch() && next.counter() == 1 && is_next;
     let is_skipped = |&(zxid, _): &(Zxid, _)| previous < zxid && zxid < next && zxid.counter() > 0;
     begins && !snapshots.iter().any(is_skipped) || next.0.checked_sub(1) == Some(previous.0)

@@ -4,7 +4,7 @@ use super::Pace;
 use crate::directory::layout::{Layout, file_name, zxid_of};
 use crate::disk::files;
 use crate::error::StorageError;
-use crate::log::format::Codec;
+use crate::log::format::{Codec, LogStart};
 use crate::log::limits::Limits;
 use crate::log::log_reader::{Bounds, LogReader, Part};
 use crate::metadata::epochs::EpochFile;
@@ -140,7 +140,7 @@ fn verify_retired<P: Payload>(
         return Ok(()); // This is a temporary file.
     }
     let mut last = Zxid::ZERO;
-    let mut on_zxid = |zxid| {
+    let mut on_zxid = |zxid, _| {
         last = zxid;
         true
     };
@@ -210,7 +210,7 @@ pub(super) fn scan_history<P: Payload>(
         if *first > metadata.end || !is_needed && !also(path) {
             continue;
         }
-        let mut on_zxid = |zxid: Zxid| {
+        let mut on_zxid = |zxid: Zxid, log| {
             let expected = history.and_then(|it| it.floor(Zxid(zxid.0.checked_sub(1)?)));
             let previous = reached;
             reached = reached.max(zxid);
@@ -218,7 +218,7 @@ pub(super) fn scan_history<P: Payload>(
             if zxid <= previous
                 || previous >= metadata.end
                 || expected <= Some(previous)
-                    && follows(previous, zxid, &metadata.lineage, &snapshots)
+                    && follows(previous, zxid, log, &metadata.lineage, &snapshots)
             {
                 return true;
             }
@@ -248,7 +248,7 @@ fn verify_log<P: Payload>(
     codec: &impl Codec<P>,
     path: &Path,
     bounds: Bounds,
-    on_zxid: &mut dyn FnMut(Zxid) -> bool,
+    on_zxid: &mut dyn FnMut(Zxid, LogStart) -> bool,
     pace: Pace<'_>,
 ) -> Result<(), StorageError> {
     read_paced(path, pace, |pace| {
@@ -258,7 +258,7 @@ fn verify_log<P: Payload>(
                 Part::Record(bytes, entry) => {
                     // ZooKeeper logs a request that it cannot parse without a zxid of its own.
                     let is_request = entry.zxid.counter() == 0 && codec.changes_nothing(&entry.txn);
-                    if !is_request && !on_zxid(entry.zxid) {
+                    if !is_request && !on_zxid(entry.zxid, log.start) {
                         return Err(StorageError::corrupt(
                             path,
                             bytes.start,

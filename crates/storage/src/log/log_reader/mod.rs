@@ -12,7 +12,7 @@ mod window;
 
 use crate::directory::layout::zxid_of;
 use crate::error::StorageError;
-use crate::log::format::{Codec, HEADER, Predecessor, RECORD_HEADER_BYTES};
+use crate::log::format::{Codec, HEADER, LogStart, Predecessor, RECORD_HEADER_BYTES};
 use crate::retention::retired::original_name;
 use keepright_types::Zxid;
 use keepright_zab::{Entry, Payload};
@@ -79,8 +79,7 @@ pub(crate) struct LogReader<'a, T> {
     run_end: usize,
     /// The later runs, starting with the last. They are searched at the first corruption.
     runs: Option<Vec<Range<usize>>>,
-    /// The statement of the header about the transaction before this log.
-    pub(crate) predecessor: Predecessor,
+    pub(crate) start: LogStart,
 }
 
 impl<'a, T> LogReader<'a, T> {
@@ -125,7 +124,10 @@ impl<'a, T> LogReader<'a, T> {
             previous: Zxid(first.0.saturating_sub(1)),
             run_end: if has_header { file.length } else { 0 },
             runs: None,
-            predecessor: predecessor.unwrap_or_default(),
+            start: LogStart {
+                first,
+                predecessor: predecessor.unwrap_or_default(),
+            },
             file,
         }
     }
