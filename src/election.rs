@@ -22,7 +22,7 @@ use crate::history::Payload;
 use crate::mutant;
 use crate::outcome::{Decision, ElectionReason, Ignored, StepOutcome};
 use crate::state::{Follower, Role, State};
-use crate::status::{DiskHealth, Fitness, PeerRole, Rank, Status};
+use crate::status::{Fitness, PeerRole, Rank, Status};
 use crate::step::Step;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
@@ -82,7 +82,6 @@ impl<P: Payload> Zab<P> {
             fitness: status.fitness,
             penalty: Reverse(status.penalty),
             is_successor: status.is_successor,
-            has_healthy_disk: status.facts.disk_health == DiskHealth::Healthy,
             history: status.facts.history,
             priority: status.facts.placement.priority,
             id,

@@ -178,8 +178,6 @@ pub struct Rank {
     pub penalty: Reverse<u8>,
     /// The previous leader may have chosen a successor that has caught up.
     pub is_successor: bool,
-    /// A leader with a slow disk would hand over, but it may have no link to a better server.
-    pub has_healthy_disk: bool,
     /// The most recent history wins, as in ZooKeeper.
     pub history: StateSummary,
     /// The highest configured priority wins among equal histories.

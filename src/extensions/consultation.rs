@@ -23,7 +23,7 @@ use crate::extensions::disk_identity::replaced_disks;
 use crate::history::{Change, EnsembleId, MembershipSource, Payload};
 use crate::mutant;
 use crate::outcome::StepOutcome;
-use crate::state::State;
+use crate::state::{Role, State};
 use crate::status::{DiskHealth, Facts, Fitness, PeerRole, Status};
 use crate::step::Step;
 use keepright_types::quorum::ServerSet;
@@ -150,30 +150,35 @@ impl<P: Payload> State<P> {
         !self.election.consultation_left.is_zero()
     }
 
-    /// Returns whether this server follows `peer`, whose disk delays it, while a candidate that
-    /// could succeed has no leader. The leader may lack a link to that candidate, and then cannot
-    /// name it as its successor.
+    /// Returns whether the disk of `peer` would delay this server, while a candidate that could
+    /// succeed has no leader. The peer may lack a link to that candidate, and then cannot name it as
+    /// its successor.
     ///
-    /// A slow disk counts only until the leader serves, and only if the candidate would win the next
-    /// election. Otherwise the same leader would be elected and stopped again and again.
+    /// A slow disk counts only until the peer serves, and only if the candidate does not lag, because
+    /// a download could take longer than the slow flushes. The rank ignores slow disks, so that veto
+    /// must last through the election.
     fn is_kept_from_able_candidate(&self, me: ServerId, peer: ServerId, status: &Status) -> bool {
         let is_waiting = |id: ServerId, it: &Status| {
             it.fitness == Fitness::Able
                 && matches!(it.role, PeerRole::Looking(Some(vote)) if vote == id || vote == me)
         };
-        let is_better = |it: &Status| match status.facts.disk_health {
+        let mut waiting = self.statuses().filter(|(id, it)| is_waiting(*id, it));
+        let follows = self.following() == Some(peer);
+        match status.facts.disk_health {
             DiskHealth::Healthy => false,
             DiskHealth::Slow => {
-                !status.is_serving
-                    && it.facts.disk_health == DiskHealth::Healthy
-                    && it.penalty == 0
-                    && it.facts.history.last_zxid >= status.facts.committed
+                let is_better = |it: &Status| {
+                    let needed = self.summary().last_zxid.max(status.facts.committed);
+                    it.facts.disk_health == DiskHealth::Healthy
+                        && it.penalty == 0
+                        && it.facts.history.last_zxid >= needed
+                };
+                (follows || matches!(self.role, Role::Looking))
+                    && !status.is_serving
+                    && waiting.any(|(_, it)| is_better(it))
             }
-            DiskHealth::Stalled => true,
-        };
-        let mut statuses = self.statuses();
-        self.following() == Some(peer)
-            && statuses.any(|(id, it)| is_waiting(id, it) && is_better(it))
+            DiskHealth::Stalled => follows && waiting.next().is_some(),
+        }
     }
 
     /// Returns a peer whose status shows that the server with these `facts` is outdated. The status

@@ -39,14 +39,31 @@ fn election(reason: ElectionReason) -> StepOutcome {
 }
 
 #[test]
-fn slow_server_leads_only_if_every_quorum_has_a_slow_disk() {
-    for (slow, winner) in [(&[3][..], 2), (&[2, 3], 3), (&[1, 2, 3], 3)] {
+fn slow_server_leads_only_if_all_disks_are_slow() {
+    for (slow, winner) in [(&[3][..], 2), (&[2, 3], 1), (&[1, 2, 3], 3)] {
         let mut cluster = Cluster::started(config(3, 0), 1);
         for id in slow {
             cluster.input(s(*id), SLOW);
             assert!(!cluster.input(s(*id), SLOW).changed);
         }
         assert_eq!(working_leader(&mut cluster, 100), Some(winner), "{slow:?}");
+    }
+}
+
+#[test]
+fn slow_server_loses_to_a_healthy_one_that_it_cannot_reach() {
+    for is_ahead in [false, true] {
+        let mut cluster = established();
+        if is_ahead {
+            cluster.isolate(s(3));
+            cluster.input(s(3), Msg::Propose(vec![1]));
+            cluster.flush(s(3), 1);
+        }
+        cluster.restart_all();
+        cluster.input(s(3), SLOW);
+        cluster.connect(&[[1, 2], [2, 3]]);
+        let leader = working_leader(&mut cluster, 1000);
+        assert!(matches!(leader, Some(1 | 2)), "{is_ahead}: {leader:?}");
     }
 }
 

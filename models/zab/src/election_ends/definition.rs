@@ -55,6 +55,7 @@ impl Definition for ElectionModel {
             ("follows_former_leader", Mutant::FollowsFormerLeader, plain),
             ("leader_never_stops", Mutant::LeaderNeverStops, plain),
             ("vetoes_not_reported", Mutant::VetoesNotReported, reconfigured),
+            ("successor_not_preferred", Mutant::SuccessorNotPreferred, faulty_disk),
             ("successor_never_confirms", Mutant::SuccessorNeverConfirms, faulty_disk),
         ];
         let invariant = INVARIANT.id;

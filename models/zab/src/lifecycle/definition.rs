@@ -106,11 +106,6 @@ impl Definition for LifecycleModel {
         let cases = [
             ("snapshot_not_sent", Mutant::SnapshotNotSent, "backlog"),
             ("start_waits_for_all", Mutant::StartWaitsForAll, "foreign"),
-            (
-                "successor_not_preferred",
-                Mutant::SuccessorNotPreferred,
-                "priority",
-            ),
         ];
         cases.map(case).into()
     }
