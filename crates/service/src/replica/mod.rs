@@ -352,7 +352,7 @@ struct ActorStep<'a> {
     reads: &'a mut ReadIndexes,
     paused: &'a mut Paused,
     /// A buffer for the effects of the sessions.
-    effects: Vec<lifetime::Effect>,
+    effects: lifetime::Effects,
     env: Env<'a>,
     replication: ZabLayer<'a>,
 }
@@ -502,7 +502,7 @@ impl<'a> ActorStep<'a> {
             end: &mut state.end,
             forwarding: &mut state.forwarding,
             reads: &mut state.reads,
-            effects: Vec::new(),
+            effects: lifetime::Effects::new(),
             env: Env::with_paused(&replica.config, state.paused),
             paused: &mut state.paused,
             replication,

@@ -78,6 +78,9 @@ pub(crate) enum Effect {
     Warn(Warning),
 }
 
+/// The effects of one step. Most steps have only a response, which then needs no allocation.
+pub(crate) type Effects = smallvec::SmallVec<[Effect; 2]>;
+
 /// The replication protocol, as a step may read it.
 #[derive(Clone, Copy)]
 pub(crate) struct Protocol<'a> {
@@ -118,7 +121,7 @@ pub(crate) struct Step<'a> {
     zab: Protocol<'a>,
     config: &'a Config,
     budget: &'a mut Budget,
-    effects: &'a mut Vec<Effect>,
+    effects: &'a mut Effects,
 }
 
 impl Sessions {
@@ -176,7 +179,7 @@ impl<'a> Step<'a> {
         service: &'a mut Service,
         env: &'a mut Env,
         zab: Protocol<'a>,
-        effects: &'a mut Vec<Effect>,
+        effects: &'a mut Effects,
     ) -> Self {
         let facts = Facts {
             leader: service.leader(env.config.sid),
