@@ -368,7 +368,7 @@ mod tests {
         let failed = shown(&TxnBody::Error(ErrorCode::NoNode));
         assert_eq!(failed["result"], "NoNode");
         let sync = shown(&TxnBody::Noop);
-        assert_eq!(sync["type"], "Error");
+        assert_eq!(sync["type"], "Noop");
         let multi = shown(&TxnBody::FailedMulti(vec![None, Some(ErrorCode::NoNode)]));
         assert_eq!(multi["result"], json!([null, "NoNode"]));
     }

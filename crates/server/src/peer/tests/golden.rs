@@ -78,6 +78,7 @@ fn txns() -> Vec<TxnBody> {
         TxnBody::Error(ErrorCode::NoNode),
         TxnBody::Multi(vec![delete]),
         TxnBody::FailedMulti(vec![None, Some(ErrorCode::NoNode)]),
+        TxnBody::Noop,
     ]
 }
 
