@@ -221,7 +221,7 @@ impl LinkLayer {
 
     /// Returns the peers for which a large amount of data is being encoded or is not yet delivered.
     pub fn congested(&self) -> ServerSet {
-        (self.transport()).peers_where(|_, it| it.outgoing.update_congestion())
+        self.transport().congested()
     }
 
     /// Reads the messages that have arrived in the transport.

@@ -433,6 +433,17 @@ impl Transport {
         self.connections.values().filter(move |it| it.serves(peer))
     }
 
+    /// Returns the peers with a transfer, or with a backlog that is still likely to arrive. A backlog
+    /// on a silent connection that has been replaced is lost, so the actor must not wait for it.
+    pub(crate) fn congested(&mut self) -> ServerSet {
+        let admitted = self.connections.iter_mut().filter(|(_, it)| it.is_admitted);
+        ServerSet::from_iter(admitted.filter_map(|(handle, it)| {
+            let peer = it.peer.filter(|_| it.outgoing.update_congestion())?;
+            let is_stranded = self.peers[&peer].primary != Some(*handle) && it.is_silent();
+            (!is_stranded || it.outgoing.has_transfer()).then_some(peer)
+        }))
+    }
+
     /// Applies `test` to each admitted connection, and returns the peers for which it is true.
     pub(crate) fn peers_where(
         &mut self,
