@@ -26,6 +26,8 @@ pub struct User {
     pub path: Path,
     /// The application sends no requests until this time. Its library still sends pings.
     pub idle_until: Duration,
+    /// The time at which the library next runs its timers. An earlier event has been cancelled.
+    pub timer_at: Duration,
 }
 
 /// The network between one client and the servers. As with TCP, a partition delays the messages of
@@ -128,6 +130,7 @@ impl User {
                 ..Path::default()
             },
             idle_until: Duration::ZERO,
+            timer_at: Duration::ZERO,
         }
     }
 

@@ -321,7 +321,7 @@ impl Client {
     }
 
     /// Returns the longest read timeout of any library that has one.
-    fn read_timeout(&self) -> Duration {
+    pub fn read_timeout(&self) -> Duration {
         self.granted * 2 / 3
     }
 

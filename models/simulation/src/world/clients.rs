@@ -71,8 +71,15 @@ impl World<'_> {
     }
 
     pub(super) fn on_client_timer(&mut self, number: usize) {
+        if self.users[number].timer_at <= self.now {
+            self.run_client_timers(number);
+        }
+    }
+
+    fn run_client_timers(&mut self, number: usize) {
         let now = self.instant();
         let (step, after) = self.users[number].client.poll(now, &mut self.oracle);
+        self.users[number].timer_at = self.now + after;
         self.schedule(after, Event::ClientTimer(number));
         self.take_step(number, step);
     }
@@ -201,6 +208,7 @@ impl World<'_> {
         let now = self.instant();
         let client = &mut self.users[user].client;
         let was_open = client.is_open();
+        let read_timeout = client.read_timeout();
         let mut received = client.receive(now, &message[4..], &mut self.oracle);
         if !was_open && client.is_open() {
             self.note_client(user, machine, "is connected to");
@@ -219,6 +227,11 @@ impl World<'_> {
         match received {
             Ok(messages) => self.take_step(user, Step::Send(messages)),
             Err(violation) => self.fail(violation),
+        }
+        // The server may have granted a much shorter timeout than the client has requested.
+        let client = &self.users[user].client;
+        if client.library.is_some() && client.read_timeout() < read_timeout {
+            self.run_client_timers(user);
         }
         if self.users[user].client.take_follow_up() {
             self.let_client_act(user);
