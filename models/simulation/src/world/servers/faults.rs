@@ -99,6 +99,7 @@ impl World<'_> {
                     machine.blocked_until = until.max(machine.blocked_until);
                 }
                 self.udp.routes.move_machine(index);
+                self.inspect(Checks::on_path_change);
                 self.schedule(lasts, Event::Action(Action::UpdateName(index)));
                 self.on_failure(index);
                 if rng.one_in(2) {
