@@ -240,9 +240,12 @@ fn retransmission_time(view: &View) -> Option<Duration> {
         setup,
         ..
     } = *view;
-    let degraded_until = network.degraded_until;
-    let was_degraded = !degraded_until.is_zero() && now < degraded_until + MESSAGE_RETRANSMISSION;
-    if !setup.runs_servers && (was_degraded || setup.sites.reorders()) {
+    // Without the transport, an outage loses messages even if it is too short to fail a link.
+    let outages = network.cut_until.iter().flatten().filter(|it| **it <= now);
+    let mut ends = outages.chain([&network.degraded_until]);
+    let has_lost =
+        |end: &Duration| !end.is_zero() && now < end.saturating_add(MESSAGE_RETRANSMISSION);
+    if !setup.runs_servers && (ends.any(has_lost) || setup.sites.reorders()) {
         Some(MESSAGE_RETRANSMISSION)
     } else if view.payload_limits.iter().any(|it| now < it.1) {
         Some(BLACK_HOLE_DELAY)
