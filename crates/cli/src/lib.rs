@@ -52,7 +52,10 @@ Exit codes of all commands:
 /// The headings of the help, each with its commands.
 const GROUPS: [(&str, &str); 7] = [
     ("Run servers", "server cluster config keygen"),
-    ("Read and write znodes", "get ls set shell"),
+    (
+        "Read and write znodes",
+        "create delete get ls set stat shell",
+    ),
     ("Watch the ensemble", "status ready top bench"),
     ("Control clients", "limit end-session shed-connections"),
     ("Change the ensemble", "move-leader set-members upgrade"),
@@ -108,6 +111,12 @@ enum Command {
     Ls(shell::Ls),
     /// Change the data of a znode.
     Set(shell::Set),
+    /// Create a znode.
+    Create(shell::Create),
+    /// Delete a znode that has no children.
+    Delete(shell::Delete),
+    /// Print the stat of a znode.
+    Stat(shell::Stat),
     /// Measure the throughput and latency of an ensemble.
     #[command(after_help = bench::HELP)]
     Bench(bench::Options),
@@ -292,6 +301,9 @@ fn run(command: Command, global: &Global, log_filter: &log::Filter) -> anyhow::R
         Command::Get(it) => shell::run_one(shell::Command::Get(it), global)?,
         Command::Ls(it) => shell::run_one(shell::Command::Ls(it), global)?,
         Command::Set(it) => shell::run_one(shell::Command::Set(it), global)?,
+        Command::Create(it) => shell::run_one(shell::Command::Create(it), global)?,
+        Command::Delete(it) => shell::run_one(shell::Command::Delete(it), global)?,
+        Command::Stat(it) => shell::run_one(shell::Command::Stat(it), global)?,
         Command::MoveLeader(it) => move_leader::run(&it, global)?,
         Command::Upgrade(version::Command::Status(it)) => version::status(&it, global)?,
         Command::Upgrade(version::Command::Finalize(it)) => version::finalize_upgrade(&it, global)?,

@@ -25,23 +25,13 @@ pub enum Command {
     /// Print the data of a znode.
     Get(Get),
     /// Print the stat of a znode.
-    Stat {
-        /// Set a watch that fires when the znode is created, changed or deleted.
-        #[arg(short)]
-        watch: bool,
-        path: String,
-    },
+    Stat(Stat),
     /// Create a znode.
     Create(Create),
     /// Change the data of a znode.
     Set(Set),
     /// Delete a znode that has no children.
-    Delete {
-        /// Fail unless the znode has this version. -1 matches any version.
-        #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
-        version: i32,
-        path: String,
-    },
+    Delete(Delete),
     /// Delete a znode and all its descendants.
     Deleteall { path: String },
     /// Print each change of a znode until Ctrl-C is pressed.
@@ -179,6 +169,22 @@ pub struct Ls {
 }
 
 #[derive(Args)]
+pub struct Stat {
+    /// Set a watch that fires when the znode is created, changed or deleted.
+    #[arg(short)]
+    pub watch: bool,
+    pub path: String,
+}
+
+#[derive(Args)]
+pub struct Delete {
+    /// Fail unless the znode has this version. -1 matches any version.
+    #[arg(short, default_value_t = -1, allow_negative_numbers = true)]
+    pub version: i32,
+    pub path: String,
+}
+
+#[derive(Args)]
 pub struct Watch {
     /// Also watch all descendants.
     #[arg(short = 'R')]
@@ -223,7 +229,7 @@ pub struct Create {
     pub sequential: bool,
     /// Create an ephemeral znode, which is deleted when this session ends.
     #[arg(short, conflicts_with_all = ["container", "ttl"])]
-    ephemeral: bool,
+    pub ephemeral: bool,
     /// Create a container znode, which is deleted some time after its last child.
     #[arg(short, conflicts_with_all = ["sequential", "ttl"])]
     container: bool,

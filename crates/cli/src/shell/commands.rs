@@ -63,12 +63,12 @@ impl Shell {
                 }
             }
             Command::Diff { path, from, to } => self.diff(&path, from, to),
-            Command::Stat { watch, path } => {
+            Command::Stat(arguments::Stat { watch, path }) => {
                 self.send(&path, true, |path| Request::Exists { path, watch })
             }
             Command::Create(create) => self.create(create),
             Command::Set(set) => self.set(set),
-            Command::Delete { version, path } => {
+            Command::Delete(arguments::Delete { version, path }) => {
                 self.send(&path, false, |path| Request::Delete { path, version })
             }
             Command::Deleteall { path } => self.delete_all(&path),

@@ -13,7 +13,7 @@ mod watch;
 use crate::history::subtree::live::NO_NODE;
 use crate::options::{Global, Login};
 use anyhow::{Result, anyhow, bail};
-pub use arguments::{Command, Get, Line, Ls, Set, UsageError};
+pub use arguments::{Command, Create, Delete, Get, Line, Ls, Set, Stat, UsageError};
 use clap::{CommandFactory, Parser};
 use completion::Completion;
 use keepright_client::{ConnectString, Connector, Listener, Session, SessionEvent};
@@ -120,6 +120,11 @@ pub fn run(options: &Options, global: &Global) -> Result<()> {
 
 /// Runs one of the commands that also exist outside the shell.
 pub fn run_one(command: Command, global: &Global) -> Result<()> {
+    if matches!(&command, Command::Create(it) if it.ephemeral) {
+        let problem = "an ephemeral znode would be deleted as soon as this command exits; start \
+                       `keepright shell`, and create it there";
+        return Err(UsageError(problem.to_owned()).into());
+    }
     let line = Line {
         json: false,
         command,

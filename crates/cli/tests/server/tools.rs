@@ -74,6 +74,27 @@ fn hosts_override_the_environment_but_not_the_option() {
 }
 
 #[test]
+fn znodes_are_created_inspected_and_deleted_without_the_shell() {
+    let mut server = Server::start("");
+    drop(server.client());
+    let host = format!("127.0.0.1:{}", server.port);
+    let run = |line: &str| {
+        run(
+            &Vec::from_iter(line.split(' ').chain(["--server", &host])),
+            "",
+        )
+    };
+    assert_eq!(run("create /a text").0, "Created /a");
+    assert!(run("stat /a").0.contains("dataLength = 4"));
+    assert_eq!(run("create /a").2, 1);
+    assert_eq!(run("delete -v 7 /a").2, 1);
+    assert_eq!(run("delete /a").2, 0);
+    assert_eq!(run("stat /a").2, 1);
+    let (_, error, code) = run("create -e /lock");
+    assert!(code == 64 && error.contains("keepright shell"), "{error}");
+}
+
+#[test]
 fn the_tools_use_tls_and_verify_the_server() {
     let port = free_port();
     let keys = format!(
