@@ -9,7 +9,7 @@ WORKDIR /source
 COPY . .
 # The build date: --build-arg SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)"
 ARG SOURCE_DATE_EPOCH
-RUN deploy/static.sh /out && mkdir /empty
+RUN deploy/static.sh /out && deploy/notices.sh /out/doc && mkdir /empty
 
 # The checker, for distributed jobs (simulate.yaml and search.yaml in deploy/kubernetes).
 #   docker build -f deploy/Dockerfile --target check -t keepright-check:0.1.0 .
@@ -38,6 +38,7 @@ COPY --from=tools /tools/lib64 /lib64
 COPY --from=tools /tools/usr /usr
 COPY --from=tools /tools/var /var
 COPY --from=build /out/keepright /keepright
+COPY --from=build /out/doc /usr/share/doc/keepright
 # A new volume inherits the owner of its directory.
 COPY --from=build --chown=1000:1000 /empty /conf
 COPY --from=build --chown=1000:1000 /empty /data

@@ -5,7 +5,6 @@ use anyhow::{Context, Result, ensure};
 use std::path::{self, Path, PathBuf};
 use xshell::{Shell, cmd};
 
-const LICENSES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
 /// The Debian libraries against which the jar is compiled. It contains none of them.
 const JAVA_LIBRARIES: [&str; 4] = [
     "apiguardian-api",
@@ -78,6 +77,7 @@ pub fn all(sh: &Shell, directory: &Path, prebuilt: Option<&Path>) -> Result<()> 
     let architecture = std::env::consts::ARCH;
     let name = format!("keepright-{version}-linux-{architecture}");
     sh.copy_file(binary, out.join(&name))?;
+    notices(sh, out)?;
     // Only this profile reproduces the program, because each training gives other counts.
     let profile = work.join(pgo::PROFILE);
     if sh.path_exists(&profile) {
@@ -115,6 +115,13 @@ fn program(sh: &Shell, work: &Path, prebuilt: Option<&Path>) -> Result<PathBuf> 
     Ok(binary)
 }
 
+/// Writes the licenses and the third-party notices to `directory`, and returns their paths.
+fn notices(sh: &Shell, directory: &Path) -> Result<Vec<PathBuf>> {
+    cmd!(sh, "deploy/notices.sh {directory}").run()?;
+    let names = ["LICENSE-APACHE", "LICENSE-MIT", "THIRD-PARTY-NOTICES"];
+    Ok(names.map(|name| directory.join(name)).into())
+}
+
 fn version_of(sh: &Shell, binary: &Path) -> Result<String> {
     let banner = cmd!(sh, "{binary} --version").read()?;
     let version = banner.split_whitespace().nth(1).map(str::to_owned);
@@ -126,6 +133,8 @@ pub fn wheel(sh: &Shell, out: &Path, prebuilt: Option<&Path>, options: &[String]
     let bin = tools::install(sh, "python", "maturin")?;
     let out = sh.create_dir(out)?;
     let work = sh.create_temp_dir()?;
+    // maturin includes only the license files below its project.
+    notices(sh, Path::new("deploy/python/licenses"))?;
     let mut maturin = cmd!(sh, "{bin}/maturin build --release --out {out} {options...}")
         .env("CARGO_PROFILE_RELEASE_LTO", "fat");
     if let Some(prebuilt) = prebuilt {
@@ -161,7 +170,9 @@ fn debian(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> R
     ] {
         cmd!(sh, "install -D -m {mode} {source} {top}/{destination}").run()?;
     }
-    let copyright = cmd!(sh, "cat {LICENSES...}").output()?.stdout;
+    let work = sh.create_temp_dir()?;
+    let licenses = notices(sh, work.path())?;
+    let copyright = cmd!(sh, "cat {licenses...}").output()?.stdout;
     sh.write_file(top.join("usr/share/doc/keepright/copyright"), copyright)?;
     cmd!(sh, "{binary} man {top}/usr/share/man/man1")
         .ignore_stdout()
@@ -195,7 +206,7 @@ pub fn jar(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> 
         top.join("META-INF/maven/keepright/keepright-testing/pom.xml"),
         pom,
     )?;
-    cmd!(sh, "install -m 644 -t {top}/META-INF {LICENSES...}").run()?;
+    notices(sh, &top.join("META-INF"))?;
     // The directory is named after Java's properties `os.name` and `os.arch`.
     let platform = format!(
         "Linux-{}",
@@ -223,7 +234,8 @@ pub fn jar(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> 
 pub fn npm(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> Result<()> {
     cmd!(sh, "install -D -m 755 -t {top}/bin {binary}").run()?;
     let files = ["package.json", "index.js", "index.d.ts"].map(|name| format!("deploy/npm/{name}"));
-    cmd!(sh, "install -m 644 -t {top} {files...} {LICENSES...}").run()?;
+    cmd!(sh, "install -m 644 -t {top} {files...}").run()?;
+    notices(sh, top)?;
     let _directory = sh.push_dir(top);
     let architecture = cmd!(sh, "node --print process.arch").read()?;
     cmd!(sh, "npm pkg set version={version} cpu[0]={architecture}").run()?;
@@ -234,6 +246,7 @@ pub fn npm(sh: &Shell, out: &Path, top: &Path, binary: &Path, version: &str) -> 
 /// those names. The archive has Docker's format, because the OCI format has no health check.
 fn image(sh: &Shell, out: &Path, work: &Path, version: &str) -> Result<()> {
     cmd!(sh, "install -d -m 755 {work}/build/empty").run()?;
+    notices(sh, &work.join("build/out/doc"))?;
     cmd!(sh, "deploy/image/tools.sh {work}/tools/tools").run()?;
     // Older builders also run the replaced stage, so they get only the last one.
     let stages = sh.read_file("deploy/Dockerfile")?;

@@ -36,7 +36,7 @@ install_tools() {
 # The image is the last stage of deploy/Dockerfile. A binary that is not static also gets its libraries.
 build_images() {
     local work=$CLUSTER/images binary=${KEEPRIGHT:-target/release/keepright}
-    mkdir -p "$work"/{build/empty,build/out,keepright/libraries,pause}
+    mkdir -p "$work"/{build/empty,build/out/doc,keepright/libraries,pause}
     strip -o "$work/build/out/keepright" "$binary"
     apt-get install -qq -y --no-install-recommends busybox curl netcat-openbsd
     deploy/image/tools.sh "$work/tools/tools"

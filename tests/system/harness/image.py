@@ -40,7 +40,7 @@ class Engine:
 
     def _build(self, program):
         stages = self.dir / "stages"
-        sh(f"mkdir -p {stages}/empty {stages}/out {self.image}")
+        sh(f"mkdir -p {stages}/empty {stages}/out/doc {self.image}")
         run(ROOT / "deploy/image/tools.sh", stages / "tools")
         shutil.copy(program, stages / "out/keepright")
         for line in instructions("COPY"):
