@@ -33,7 +33,7 @@ enum Task {
     Corpus(Forwarded),
     /// Run the slow tests, larger searches, fuzzing and mutation. A failure does not stop the run.
     Overnight(steps::Options),
-    /// Run all checks for a release. The steps that have passed on this commit are not repeated.
+    /// Run all checks for a release. A step that has passed with the same inputs is not repeated.
     Candidate(steps::Options),
     /// Run a benchmark.
     Bench(Forwarded),

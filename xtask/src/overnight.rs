@@ -1,6 +1,6 @@
 //! The checks of the protocol and the server at full size, which take a night on two cores.
 //!
-//! They need Python 3.11 with venv, a C++ compiler and 12 GB of memory. Each step writes its output
+//! They need Python 3.11 with venv, a C++ compiler, 12 GB of memory, and root for the soak. Each step writes its output
 //! to `target/overnight/STEP.log`.
 
 use crate::steps::{self, Options, Step};
@@ -49,6 +49,7 @@ const STEPS: &[Step] = &[
     Step::new("replacement", |sh, options| {
         pytest(sh, options, "replacement")
     }),
+    Step::new("soak", soak),
     Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
     Step::new("mutation", mutation),
 ];
@@ -85,6 +86,16 @@ fn large_searches(sh: &Shell, options: &Options) -> Result<()> {
     }
     let leases = "run lease --last-tick 3 --faults partition,timeout,swap,swap";
     check_server(sh, options, leases)
+}
+
+/// Serves clients for two hours, and fails if the memory, the descriptors or the files grow.
+fn soak(sh: &Shell, options: &Options) -> Result<()> {
+    let server = options.programs.as_ref().map(|it| it.join("keepright"));
+    let server = server.as_ref().map(|it| it.to_string_lossy());
+    tools::bench(
+        sh,
+        &Vec::from_iter(["soak"].into_iter().chain(server.as_deref())),
+    )
 }
 
 fn checker<'a>(sh: &'a Shell, options: &Options, name: &str) -> Cmd<'a> {

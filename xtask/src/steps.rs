@@ -22,16 +22,14 @@ pub struct Options {
     /// Print the names of the steps instead of running them.
     #[arg(long)]
     list: bool,
-    /// Take `check` and `keepright` from this directory.
+    /// Take `check`, `check-server` and `keepright` from this directory.
     #[arg(long, value_name = "DIR")]
     pub programs: Option<PathBuf>,
     /// Run this step directly. The runner starts itself in this way to capture a step's output.
     #[arg(long, hide = true)]
     child: Option<String>,
-    /// Returns the directory with an empty file for each step that has passed on the current
-    /// sources, and need not run again.
     #[arg(skip)]
-    pub passed: Option<fn(&Shell) -> Result<PathBuf>>,
+    pub record: Option<Record>,
 }
 
 impl Options {
@@ -46,20 +44,18 @@ impl Options {
     }
 }
 
+/// Returns the file that exists if the named step has passed with its current inputs, and need not
+/// run again. That file has the step's duration.
+type Record = fn(&Shell, &Options, &str) -> Result<PathBuf>;
+
 type Action = fn(&Shell, &Options) -> Result<()>;
 
 #[derive(Clone, Copy)]
 pub struct Step {
-    name: &'static str,
+    pub name: &'static str,
     action: Action,
-    mode: Mode,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Mode {
-    Direct,
-    Logged,
-    StartsWith(&'static str),
+    is_logged: bool,
+    starts_with: Option<&'static str>,
 }
 
 impl Step {
@@ -67,20 +63,22 @@ impl Step {
         Self {
             name,
             action,
-            mode: Mode::Direct,
+            is_logged: false,
+            starts_with: None,
         }
     }
 
     /// Writes the step's output only to a file.
     pub const fn logged(mut self) -> Self {
-        self.mode = Mode::Logged;
+        self.is_logged = true;
         self
     }
 
     /// Starts the step in the background when the runner reaches the step `earlier`. At the step's
-    /// own position, the runner waits for it and prints its output.
+    /// own position, the runner waits for it. It then prints the output, unless the step is logged.
+    /// A logged step in the background has the lowest priority.
     pub const fn starts_with(mut self, earlier: &'static str) -> Self {
-        self.mode = Mode::StartsWith(earlier);
+        self.starts_with = Some(earlier);
         self
     }
 }
@@ -107,48 +105,30 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         return Ok(());
     }
 
-    let find_records = || options.passed.map(|find| find(sh)).transpose();
-    let records = find_records()?;
     let start = Instant::now();
     let mut background = Vec::new();
     let mut failed = Vec::new();
     for step in steps {
-        for later in selected().filter(|later| later.mode == Mode::StartsWith(step.name)) {
-            background.push(Job::start(sh, task, later.name, options)?);
+        for later in selected().filter(|later| later.starts_with == Some(step.name)) {
+            // If the inputs are missing, the step reports that at its own position.
+            if let Ok(record) = find_record(sh, later, options)
+                && !record.as_ref().is_some_and(|it| it.exists())
+            {
+                background.push((Job::start(sh, task, later, options)?, record));
+            }
         }
         if !options.selects(step.name) {
             continue;
         }
-        let record = records.as_ref().map(|it| it.join(step.name));
-        if record.as_ref().is_some_and(|it| it.exists()) {
-            println!("\n=== {} has passed before", step.name);
-            continue;
-        }
         println!("\n=== {} (after {})", step.name, elapsed(start));
-        let result = if let Some(job) = background.iter_mut().find(|job| job.name == step.name) {
-            let result = job.wait();
-            print!("{}", String::from_utf8_lossy(&fs::read(&job.log)?));
-            result
-        } else if step.mode == Mode::Logged {
-            timed(step.name, || {
-                Job::start(sh, task, step.name, options)?.wait()
-            })
-        } else {
-            timed(step.name, || (step.action)(sh, options))
-        };
-        if let Err(error) = result {
+        let started = background.iter().position(|it| it.0.name == step.name);
+        let started = started.map(|index| background.remove(index));
+        if let Err(error) = complete(sh, task, step, options, started) {
             println!("FAILED: {}: {error:#}", step.name);
             failed.push(step.name);
             if !options.keep_going {
                 break;
             }
-        } else if let Some(record) = record {
-            ensure!(
-                find_records()? == records,
-                "the sources changed during the step {}; run the command again",
-                step.name
-            );
-            sh.write_file(record, "")?;
         }
     }
     ensure!(
@@ -156,7 +136,67 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         "some steps failed; to repeat them, run `cargo xtask {task} --only {}`",
         failed.join(",")
     );
-    println!("\n=== passed in {}", elapsed(start));
+    match (selected().count(), steps.len()) {
+        (count, all) if count == all => println!("\n=== passed in {}", elapsed(start)),
+        (count, all) => println!(
+            "\n=== {count} of {all} steps passed in {}; the others were not selected",
+            elapsed(start)
+        ),
+    }
+    Ok(())
+}
+
+fn find_record(sh: &Shell, step: &Step, options: &Options) -> Result<Option<PathBuf>> {
+    let find = |find: Record| find(sh, options, step.name);
+    options.record.map(find).transpose()
+}
+
+/// Runs a step or waits for it, and records its success. `started` has its process in the background,
+/// and the record for the inputs that it began with.
+fn complete(
+    sh: &Shell,
+    task: &str,
+    step: &Step,
+    options: &Options,
+    started: Option<(Job, Option<PathBuf>)>,
+) -> Result<()> {
+    let (job, record) = match started {
+        Some((job, record)) => (Some(job), record),
+        None => (None, find_record(sh, step, options)?),
+    };
+    if let Some(record) = record.as_ref().filter(|it| job.is_none() && it.exists()) {
+        println!(
+            "passed before with the same inputs:\n{}",
+            sh.read_file(record)?
+        );
+        return Ok(());
+    }
+    let mut job = match job {
+        Some(job) => job,
+        None if step.is_logged => Job::start(sh, task, step, options)?,
+        None => return timed(step.name, || (step.action)(sh, options)),
+    };
+    let result = job.wait();
+    let output = String::from_utf8_lossy(&fs::read(&job.log)?).into_owned();
+    let prefix = format!("--- {} took ", step.name);
+    let duration = output.lines().rfind(|it| it.starts_with(&prefix));
+    let duration = duration.unwrap_or_default();
+    println!(
+        "{}",
+        if step.is_logged {
+            duration
+        } else {
+            output.trim_end()
+        }
+    );
+    result?;
+    if let Some(record) = record {
+        ensure!(
+            find_record(sh, step, options)?.as_ref() == Some(&record),
+            "its inputs have changed while it ran; run the command again"
+        );
+        sh.write_file(record, duration)?;
+    }
     Ok(())
 }
 
@@ -183,7 +223,7 @@ fn timed(name: &str, action: impl FnOnce() -> Result<()>) -> Result<()> {
 }
 
 /// Returns the CPU time of all finished commands on Linux (`cutime` and `cstime` in proc(5)).
-fn cpu_seconds() -> Option<u64> {
+pub fn cpu_seconds() -> Option<u64> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let fields = stat.rsplit_once(") ")?.1.split(' ').skip(13).take(2);
     let ticks: Option<u64> = fields.map(|it| it.parse::<u64>().ok()).sum();
@@ -203,10 +243,14 @@ struct Job {
 }
 
 impl Job {
-    fn start(sh: &Shell, task: &str, name: &'static str, options: &Options) -> Result<Self> {
+    fn start(sh: &Shell, task: &str, step: &Step, options: &Options) -> Result<Self> {
+        let name = step.name;
         let log = log_path(sh, task, name)?;
         let file = File::create(&log)?;
-        let mut command = Command::new(tools::this_program()?);
+        let is_idle = step.is_logged && step.starts_with.is_some();
+        let mut command = Command::new("nice");
+        command.args(["-n", if is_idle { "19" } else { "0" }]);
+        command.arg(tools::this_program()?);
         command.args([task, "--child", name]);
         command.args(options.keep_going.then_some("--keep-going"));
         if let Some(programs) = &options.programs {

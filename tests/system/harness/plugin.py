@@ -30,6 +30,7 @@ def pytest_addoption(parser):
     add("--other", type=path, help="the keepright to upgrade to (default: the same one)")
     add("--screenshots", type=path, help="a directory in which the browser saves screenshots")
     add("--record", action="store_true", help="rewrite the recorded data directories")
+    add("--no-skips", action="store_true", help="count a skipped test as a failure")
     add("--seed", type=int, help="the seed of random faults or requests")
     add("--minutes", type=float, help="the duration of a soak test")
     add("--rounds", type=int, help="the rounds of kills, corruption or random requests")
@@ -70,6 +71,15 @@ def pytest_runtest_setup(item):
         pytest.skip("needs root")
     if item.get_closest_marker("namespaces") and not namespaces.are_available():
         pytest.skip("needs Linux, iproute2 and permission to create namespaces")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    report = yield
+    if report.skipped and item.config.option.no_skips:
+        report.outcome = "failed"
+        report.longrepr = f"--no-skips forbids this: {report.longrepr[-1]}"
+    return report
 
 
 @pytest.hookimpl(tryfirst=True)
