@@ -22,7 +22,8 @@ pub fn leader_supported<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
 }
 
 /// Invariant: among the equally fit candidates that the winner of an election knows, it has the
-/// most recent history, and then the highest id. A leader transfer is exempt.
+/// most recent history, and then the highest id. A leader transfer is exempt, and a candidate with
+/// a slow disk may lose.
 pub fn highest_vote_wins<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
     unless_flagged(e.record.lower_vote_won)
 }
@@ -53,7 +54,9 @@ pub(super) fn better_candidate<P: Payload>(winner: ServerId, state: &State<P>) -
         |it: &keepright_zab::Status, id| (it.facts.history, it.facts.placement.priority, id);
     let better = state.peers_with(|peer, status| {
         let is_as_fit = status.fitness >= own.fitness && status.penalty <= own.penalty;
-        is_as_fit && order(status, peer) > order(own, winner)
+        // The winner's veto of a slow disk ends when it starts to lead.
+        let is_slow = status.facts.disk_health == keepright_zab::DiskHealth::Slow;
+        is_as_fit && !is_slow && order(status, peer) > order(own, winner)
     });
     better.difference(&own.vetoes).iter().next()
 }
