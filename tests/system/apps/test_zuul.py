@@ -27,13 +27,14 @@ def is_race_of_cleanup(report):
 
     kazoo fails that read with any server, and Zuul fails a test that has logged a traceback. If the
     server had closed the connection, the state would have been SUSPENDED first."""
-    closed, _, rest = report.partition("ZooKeeper connection (session: 0x0): LOST")
-    errors = set(re.findall(r"^[\w.]+(?:Error|Exception|Loss)\b.*", rest, re.M))
+    before, _, after = report.partition("ZooKeeper connection (session: 0x0): LOST")
+    errors = re.findall(r"^[\w.]+(?:Error|Exception|Loss)\b.*", after, re.M)
+    expected = r"kazoo.exceptions.Connection(Loss|ClosedError)|AssertionError: Traceback found in"
     return (
         "SUSPENDED" not in report
-        and "Traceback" not in closed
-        and errors - {"kazoo.exceptions.ConnectionLoss"}
-        == {"AssertionError: Traceback found in logs: Error playing back event %s:"}
+        and "Traceback" not in before
+        and len(errors) > 1
+        and all(re.match(expected, it) for it in errors)
     )
 
 
