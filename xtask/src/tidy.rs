@@ -2,7 +2,7 @@
 
 use crate::steps::{Options, Step};
 use crate::tools;
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use xshell::{Shell, cmd};
 
 pub const STEPS: &[Step] = &[
@@ -16,6 +16,7 @@ pub const STEPS: &[Step] = &[
         Ok(cmd!(sh, "python3 tests/structure.py").run()?)
     }),
     Step::new("patches", |sh, _| tools::corpus(sh, &["--check"])),
+    Step::new("formats", formats),
     Step::new("features", features),
     Step::new("dependencies", dependencies),
 ];
@@ -39,6 +40,14 @@ fn python(sh: &Shell, _: &Options) -> Result<()> {
         plan.run()?;
     }
     Ok(())
+}
+
+/// Checks that the recorded messages and files of the frozen ensemble versions have not changed.
+fn formats(sh: &Shell, _: &Options) -> Result<()> {
+    let check = cmd!(sh, "sha256sum --check --quiet tests/versions/frozen.sha256");
+    check.run().context(
+        "a frozen ensemble version has changed; follow \"Change a format\" in CONTRIBUTING.md",
+    )
 }
 
 /// Checks that the programs contain neither test code nor libraries that they do not need.

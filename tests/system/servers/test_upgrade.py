@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from kazoo.exceptions import KazooException
+from kazoo.security import READ_ACL_UNSAFE
 
 from harness import ROOT
 from harness.clients import close, connect, connected
@@ -176,6 +177,17 @@ def record_directories(keepright):
         with connected(servers.hosts) as client:
             for number in range(25):
                 client.create(f"/recorded/{number}", str(number).encode(), makepath=True)
+            client.create("/protected", acl=READ_ACL_UNSAFE)
+        # A second epoch adds a record to the lineage, and a log that names its predecessor.
+        leader = servers.wait_serving()
+        servers.stop(leader)
+        servers.start(leader)
+        servers.wait_serving()
+        with connected(servers.hosts) as client:
+            multi = client.transaction()
+            multi.create("/later", b"epoch")
+            multi.set_data("/recorded", b"complete")
+            multi.commit()
         [version] = versions(servers)
     with tarfile.open(VERSIONS / f"{version}.tar.gz", "w:gz") as archive:
         for sid in servers.ids:
@@ -196,5 +208,8 @@ def test_recorded_directories(keepright, options):
             assert versions(servers, "latest") <= set(archives), "record the latest version"
             for number in range(25):
                 assert client.get(f"/recorded/{number}")[0] == str(number).encode()
+            assert client.get_acls("/protected")[0] == READ_ACL_UNSAFE
+            assert client.get("/later")[0] == b"epoch"
+            assert client.get("/recorded")[0] == b"complete"
         # Recovery could otherwise hide that it takes an old format for corruption.
         assert not any("recovery warning" in servers.log(sid) for sid in servers.ids)
