@@ -328,7 +328,7 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
         let next = highest.next();
         mutant!(self.hooks, next = next_epoch(highest));
         let Some(epoch) = next else {
-            return; // All 32-bit epochs are used up. `Timer::Establish` ends the role.
+            return; // All 32-bit epochs are used up. A timeout ends the role.
         };
         let summary = self.state.summary();
         let lineage = self.state.storage.known_lineage();
