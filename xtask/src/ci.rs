@@ -121,10 +121,16 @@ fn smoke(sh: &Shell, options: &Options) -> Result<()> {
     Ok(cmd!(sh, "python3 tests/smoke.py {programs}").run()?)
 }
 
-/// Runs kazoo on three processes, and kills the leader and then all servers.
+/// Runs kazoo on three processes, and kills the leader and then all servers. Also starts servers
+/// from the recorded directories of each ensemble version.
 fn client(sh: &Shell, options: &Options) -> Result<()> {
     let programs = format!("--programs={}", programs(sh, options).display());
-    tools::pytest(sh, &[&programs, "servers/test_session.py"])
+    let tests = [
+        "servers/test_session.py",
+        "servers/test_upgrade.py::test_recorded_directories",
+        "servers/test_upgrade.py::test_example_of_a_new_version_matches_the_source",
+    ];
+    tools::pytest(sh, &[&[programs.as_str()], &tests[..]].concat())
 }
 
 fn tests(sh: &Shell, options: &Options) -> Result<()> {
