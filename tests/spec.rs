@@ -228,17 +228,35 @@ fn every_source_file_starts_with_a_summary() {
     assert!(missing.is_empty(), "no module comment in {missing:?}");
 }
 
+/// Returns the anchors of a document's headings, as GitHub and mdBook derive them.
+fn anchors(document: &str) -> BTreeSet<String> {
+    let headings = document.lines().filter(|line| line.starts_with('#'));
+    let anchor = |heading: &str| {
+        let title = heading.trim_start_matches('#').trim().to_lowercase();
+        let kept = title.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "");
+        kept.replace(' ', "-")
+    };
+    headings.map(anchor).collect()
+}
+
 #[test]
 fn every_relative_link_has_a_target() {
     let mut documents = files("spec", "md");
     documents.extend(["README.md", "ARCHITECTURE.md"].map(str::to_owned));
     let mut broken = Vec::new();
     for file in documents {
-        let directory = root().join(Path::new(&file).parent().unwrap());
-        for link in read(&file).split("](").skip(1) {
-            let target = link.split([')', '#']).next().unwrap_or_default();
-            if !target.contains("://") && !directory.join(target).exists() {
-                broken.push(format!("{file}: {target}"));
+        let source = root().join(&file);
+        for rest in read(&file).split("](").skip(1) {
+            let link = rest.split(')').next().unwrap_or_default();
+            let (name, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = match name {
+                "" => source.clone(),
+                _ => source.parent().unwrap().join(name),
+            };
+            let has_anchor = || anchor.is_empty() || anchors(&read(&target)).contains(anchor);
+            let is_valid = link.contains("://") || target.exists() && has_anchor();
+            if !is_valid {
+                broken.push(format!("{file}: {link}"));
             }
         }
     }
