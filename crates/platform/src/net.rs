@@ -71,6 +71,18 @@ pub fn limit_retransmission(stream: &TcpStream, limit: Duration) -> io::Result<(
     Ok(())
 }
 
+/// Makes a socket count as full while Linux holds `bytes` that it has not sent (TCP_NOTSENT_LOWAT).
+/// Bytes in flight do not count, so a fast link stays busy. The other systems keep their defaults.
+///
+/// # Errors
+/// Fails if the system rejects the option.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+pub fn limit_unsent(socket: socket2::SockRef<'_>, bytes: u32) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_notsent_lowat(bytes)?;
+    Ok(())
+}
+
 /// Sends a datagram to a Unix socket without blocking. The address is a path, or `@` followed by a
 /// name in Linux's abstract namespace.
 ///

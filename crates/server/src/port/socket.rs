@@ -33,6 +33,9 @@ use tokio::time::{Sleep, sleep_until, timeout};
 
 /// The timeout for a client to accept the response to a four-letter command.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The limit on the output that the kernel has accepted, but not sent. That output has passed the
+/// check of the lease, and it delays the close. The kernel's own limit is several megabytes.
+const MAX_UNSENT_BYTES: u32 = 64 << 10;
 
 /// A stream with the bytes that have been read from it.
 pub(crate) struct Messages<R> {
@@ -55,6 +58,9 @@ pub(super) async fn serve(
     let clients = &*port.clients;
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(client = %from, %error, "cannot set TCP_NODELAY");
+    }
+    if let Err(error) = keepright_platform::net::limit_unsent((&stream).into(), MAX_UNSENT_BYTES) {
+        tracing::debug!(client = %from, %error, "cannot set TCP_NOTSENT_LOWAT");
     }
     let mut uses_tls = kind == PortKind::Secure;
     if !uses_tls && clients.config.security.port_unification {

@@ -69,6 +69,10 @@ pub(crate) struct Handle {
     pub(crate) waker: Waker,
     /// Whether the reader waits until the client has received its responses.
     pub(super) is_reader_blocked: AtomicBool,
+    /// Whether the writer has output, but the lease has ended.
+    pub(super) is_output_overdue: AtomicBool,
+    /// Whether the reader has received bytes since that began.
+    pub(super) has_new_bytes: AtomicBool,
     /// The audit state, if `audit.enable` is set.
     pub(crate) trail: Option<Box<Mutex<AuditTrail>>>,
     /// The tracer, if tracing is enabled.
@@ -137,6 +141,8 @@ impl Handle {
             }),
             waker,
             is_reader_blocked: AtomicBool::new(false),
+            is_output_overdue: AtomicBool::new(false),
+            has_new_bytes: AtomicBool::new(false),
             trail: None,
             traces: None,
         }

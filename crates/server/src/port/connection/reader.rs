@@ -1,6 +1,6 @@
 //! The half of a connection that decodes, authenticates and submits requests.
 //!
-//! The reader takes no more bytes while the client leaves its responses unread. A request that
+//! The reader submits no more requests while the client leaves its responses unread. A request that
 //! cannot be decoded closes the connection and never reaches the actor.
 //!
 //! Spec: `spec/server/clients.md`.
@@ -44,6 +44,8 @@ const MAX_BATCH_REQUESTS: usize = 128;
 const YIELD_AFTER_BYTES: usize = 16 << 10;
 /// A connection that has received more than this takes turns with others to decode it.
 const MANY_REQUESTS_BYTES: usize = 8 << 10;
+/// A blocked reader buffers up to this much, to notice the pings of a client with a slow link.
+const MAX_BLOCKED_BYTES: usize = 512 << 10;
 
 /// What a driver must do before it polls the [`Reader`] again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -161,6 +163,9 @@ impl Reader {
     /// Records that `count` bytes were added to the buffer. Zero means that the socket has none yet.
     pub fn on_read(&mut self, count: usize) {
         self.frames.on_read(count);
+        if count > 0 {
+            self.shared.handle.has_new_bytes.store(true, Relaxed);
+        }
     }
 
     /// Returns the error for a stream that the client has ended.
@@ -263,7 +268,7 @@ impl Reader {
         }
         let capacity = self.capacity();
         if capacity == 0 {
-            return Ok(Read::Wait);
+            return Ok(self.while_blocked());
         }
         if length > LARGE_REQUEST_BYTES {
             self.stage = Stage::Large(length, Box::new(Large::Window));
@@ -293,7 +298,7 @@ impl Reader {
             Large::Window => {
                 if !clients.scheduler.lock().has_window_for(*id, length) {
                     handle.is_reader_blocked.store(true, Relaxed);
-                    return Ok(Read::Wait);
+                    return Ok(self.while_blocked());
                 }
                 **large = Large::Memory(clients.request_memory.reserve(length));
                 Ok(Read::Continue)
@@ -317,12 +322,23 @@ impl Reader {
         }
     }
 
+    /// Returns the action of a reader that may submit nothing. If the lease has ended meanwhile, the
+    /// writer must learn whether the client still sends.
+    fn while_blocked(&self) -> Read {
+        let is_overdue = self.shared.handle.is_output_overdue.load(Relaxed);
+        if is_overdue && self.frames.buffered_bytes() < MAX_BLOCKED_BYTES {
+            Read::Bytes
+        } else {
+            Read::Wait
+        }
+    }
+
     /// Submits a ping during a pause. Some clients disconnect if a ping has no response, even while
     /// they receive other responses.
     fn poll_pings(&mut self, now: Instant) -> Read {
         let before = self.frames.buffered_bytes();
         if self.capacity() == 0 {
-            Read::Wait
+            self.while_blocked()
         } else if self.frames.take_ping() {
             let ping = ClientInput::Request {
                 xid: PING,

@@ -245,6 +245,34 @@ fn discarded_events_close_a_connection_whatever_its_writer_waits_for() {
 }
 
 #[test]
+fn a_client_with_a_full_socket_keeps_its_session_only_while_it_sends() {
+    let ping = jute::encode_request(-2, &Request::Ping);
+    for uses_tls in [false, true] {
+        let clients = clients("");
+        let mut driver = Driver::with_tls(&clients, uses_tls);
+        driver.send(&jute::encode_connect(&handshake())).unwrap();
+        driver.inputs();
+        driver.deliver(sample(1, 10, &mut Vec::new()));
+        driver.write(usize::MAX).unwrap();
+        driver.deliver(sample(1, 2 << 20, &mut Vec::new()));
+        for sends in [true, true, false] {
+            let end = driver.now + SECOND;
+            clients.set_lease(driver.id, Some(end));
+            assert!(!driver.write(0).unwrap());
+            assert!(driver.connection.writer.deadline() <= Some(end));
+            driver.send(if sends { &ping } else { &[] }).unwrap();
+            driver.now = end;
+            for _ in 0..3 {
+                assert!(!driver.write(0).unwrap());
+                driver.send(if sends { &ping } else { &[] }).unwrap();
+            }
+            assert_eq!(clients.take_renewals().len(), usize::from(sends));
+            assert_eq!(driver.inputs().len(), 0);
+        }
+    }
+}
+
+#[test]
 fn output_waits_for_a_lease_and_is_dropped_if_the_connection_closes() {
     for is_renewed in [true, false] {
         let clients = clients("");

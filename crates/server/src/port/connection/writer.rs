@@ -76,6 +76,8 @@ pub struct Writer {
     stall: Option<Stall>,
     /// The end of the last lease for which the writer has requested a renewal.
     renewed: Option<Instant>,
+    /// The end of the lease at the last poll, unless it had passed.
+    lease: Option<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -124,6 +126,7 @@ impl Writer {
             credit: 0,
             stall: None,
             renewed: None,
+            lease: None,
         }
     }
 
@@ -138,8 +141,7 @@ impl Writer {
             }
         }
         if self.stage == Stage::Flushing {
-            drop(self.shared.handle.outbox()?);
-            self.stall.get_or_insert(Stall::start(now));
+            self.review_lease(now)?;
             return Ok(Write::Flush);
         }
         let handle = &self.shared.handle;
@@ -152,10 +154,8 @@ impl Writer {
             self.credit = EVENT_TURN_BYTES.max(queued / 64);
             return Ok(Write::Turn);
         }
-        self.stall.get_or_insert(Stall::start(now));
-        let mut outbox = handle.outbox()?;
-        let ended = outbox.lease.filter(|end| *end <= now);
-        outbox.awaits_lease = ended.is_some();
+        let ended = self.review_lease(now)?;
+        let outbox = self.shared.handle.outbox()?;
         match ended {
             None => {
                 self.stage = Stage::Writing;
@@ -164,11 +164,46 @@ impl Writer {
             }
             Some(_) if outbox.closes => Err(Error::LeaseEnded),
             Some(_) if self.renewed == ended => Ok(Write::Wait),
-            // A client that has stopped reading must cause no renewal.
+            // A client that neither reads nor sends must cause no renewal.
             Some(end) => {
                 self.stage = Stage::Probing(end);
                 Ok(Write::Probe)
             }
+        }
+    }
+
+    /// Starts the wait for the socket, and requests a new lease if the client has sent anything since
+    /// the last one ended. Returns the end of the lease if it has passed.
+    ///
+    /// On a slow link, the socket can stay full for longer than the session timeout. The pings then
+    /// wait behind the client's other requests, and the session would expire while the buffered
+    /// responses keep the client from noticing.
+    fn review_lease(&mut self, now: Instant) -> Result<Option<Instant>, Error> {
+        self.stall.get_or_insert(Stall::start(now));
+        let handle = &self.shared.handle;
+        let mut outbox = handle.outbox()?;
+        self.lease = outbox.lease.filter(|end| now < *end);
+        let ended = outbox.lease.filter(|end| *end <= now);
+        outbox.awaits_lease = ended.is_some();
+        drop(outbox);
+        if handle.is_output_overdue.load(Relaxed) != ended.is_some() {
+            handle.is_output_overdue.store(ended.is_some(), Relaxed);
+            handle.has_new_bytes.store(false, Relaxed);
+            if handle.is_reader_blocked.load(Relaxed) {
+                handle.waker.wake_by_ref();
+            }
+        } else if let Some(end) = ended
+            && handle.has_new_bytes.swap(false, Relaxed)
+        {
+            self.renew(end);
+        }
+        Ok(ended)
+    }
+
+    /// Requests one renewal for the lease that has ended at `end`.
+    fn renew(&mut self, end: Instant) {
+        if self.renewed.replace(end) != Some(end) {
+            self.shared.clients.request_renewal(&self.shared.handle);
         }
     }
 
@@ -207,8 +242,7 @@ impl Writer {
     /// Requests a new lease, because the client is ready to receive the queued output.
     pub fn on_writable(&mut self) {
         if let Stage::Probing(end) = self.stage {
-            self.renewed = Some(end);
-            self.shared.clients.request_renewal(&self.shared.handle);
+            self.renew(end);
         }
     }
 
@@ -253,7 +287,8 @@ impl Writer {
 
     /// Returns the time at which to call [`Self::on_timeout`].
     pub fn deadline(&self) -> Option<Instant> {
-        self.stall.map(|it| it.review_at)
+        let review_at = self.stall?.review_at;
+        Some(self.lease.map_or(review_at, |end| end.min(review_at)))
     }
 
     /// Checks the timeout, after the socket has accepted nothing.
