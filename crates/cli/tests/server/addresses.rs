@@ -76,6 +76,19 @@ fn every_address_form_forms_an_ensemble() {
 }
 
 #[test]
+fn status_omits_no_server_that_the_operator_names() {
+    let mut ensembles = [(); 2].map(|()| Ensemble::start_with_client_ports());
+    ensembles.iter_mut().for_each(Ensemble::all_serve);
+    let [one, other] = ensembles.each_ref().map(|it| it.servers[0].port);
+    let status = |hosts: String| run(&["status", &hosts], "");
+    eventually("two addresses of one server are healthy", || {
+        status(format!("127.0.0.1:{one},localhost:{one}")).2 == 0
+    });
+    let (report, _, code) = status(format!("127.0.0.1:{one},127.0.0.1:{other}"));
+    assert!(code == 1 && report.contains("has this id"), "{report}");
+}
+
+#[test]
 fn a_server_whose_ports_are_changed_by_reconfig_listens_at_the_new_ones() {
     let mut ensemble = ensemble_to_reconfigure();
     for id in [2, 3] {

@@ -11,7 +11,7 @@ use keepright_data::members::{Endpoint, PortKind};
 use keepright_data::znode;
 use keepright_types::ServerId;
 use keepright_types::quorum::ServerSet;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use tokio::runtime::Runtime;
@@ -101,9 +101,12 @@ impl Seed {
             port: port.try_into().ok()?,
         };
         let found = Self::query(&address, options).await;
-        let parse = |text: &str| parse_members(text, PortKind::Plain, 0);
-        let list = |seed: &Self| seed.config.as_deref().map(parse);
-        (found.id == member.id && list(&found) == list(self)).then_some(found)
+        (found.id == member.id && found.listed() == self.listed()).then_some(found)
+    }
+
+    /// Returns the member list in a form that does not depend on the address of this seed.
+    fn listed(&self) -> Option<Vec<Member>> {
+        Some(parse_members(self.config.as_deref()?, PortKind::Plain, 0))
     }
 
     /// Reads the membership through a session, because ZooKeeper runs `conf` only if it is
@@ -153,7 +156,7 @@ impl Seed {
     }
 }
 
-/// Queries the members, and the seeds that are not among them.
+/// Queries the members, and every seed that is not one of them.
 async fn query_members(
     seeds: &[Seed],
     mut members: Vec<Member>,
@@ -161,20 +164,37 @@ async fn query_members(
 ) -> Vec<ServerStatus> {
     let has_list = !members.is_empty();
     let mut non_members = Vec::new();
+    let mut first_seeds = BTreeMap::new();
+    let mut duplicates = Vec::new();
     for seed in seeds {
         let member = members.iter_mut().find(|member| {
             Some(member.id) == seed.id || (seed.id.is_none() && member.address == seed.address)
         });
-        match member {
+        let Some(member) = member else {
+            non_members.push(seed);
+            continue;
+        };
+        if let Some(first) = first_seeds.get(&member.id) {
+            duplicates.push((member.id, *first, seed));
+        } else {
+            first_seeds.insert(member.id, seed);
             // Prefer the address that the user gave over the one in the configuration.
-            Some(member) => {
-                member.address = seed.address.clone();
-                member.is_guessed = false;
-            }
-            None => non_members.push(seed),
+            member.address = seed.address.clone();
+            member.is_guessed = false;
         }
     }
     let mut servers = query_all(members, options).await;
+    // One server can have several addresses, so only a difference shows that there are two servers.
+    for (id, first, seed) in duplicates {
+        let mut server = query(&seed.address, options).await;
+        server.id = Some(id);
+        let state = |it: &ServerStatus| (it.id, it.role, it.epoch, it.ensemble.clone());
+        let has_same_state = servers.iter().any(|it| state(it) == state(&server));
+        if !has_same_state || first.listed() != seed.listed() {
+            server.note = Some(format!("another server at {} has this id", first.address));
+            servers.push(server);
+        }
+    }
     for Seed { address, id, .. } in non_members {
         let mut server = query(address, options).await;
         // A server without a known id may be a member under another address.

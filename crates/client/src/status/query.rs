@@ -65,10 +65,9 @@ pub async fn query(address: &Endpoint, options: &QueryOptions) -> ServerStatus {
                 let quor = four_letter_command(address, "quor", options).await;
                 let quor = quor.unwrap_or_default();
                 server.alarms = quor.lines().filter_map(Alarm::parse).collect();
-                let repairs = quor
-                    .lines()
-                    .find_map(|line| line.strip_prefix("Repaired files: "));
-                server.repairs = repairs.map(str::to_owned);
+                let field = |name| quor.lines().find_map(|line| line.strip_prefix(name));
+                server.repairs = field("Repaired files: ").map(str::to_owned);
+                server.ensemble = field("Ensemble: ").map(str::to_owned);
                 server.epoch = parse_epoch(&quor).or(server.epoch);
                 parse_history(&mut server, &quor);
                 server.links = quor.lines().filter_map(Link::parse).collect();

@@ -19,6 +19,9 @@ pub struct ServerStatus {
     pub role: Role,
     /// The product and its version, for example `ZooKeeper 3.9.5`.
     pub version: Option<String>,
+    /// The id of the server's ensemble. ZooKeeper has none.
+    #[serde(skip)]
+    pub ensemble: Option<String>,
     /// The epoch that the server reports, or else the epoch of `zxid`.
     pub epoch: Option<u64>,
     /// The zxid of the last transaction that the server applied.
