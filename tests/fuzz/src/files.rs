@@ -118,7 +118,7 @@ fn log() -> Vec<Txn> {
 const FILES: [&str; 12] = [
     "acceptedEpoch",
     "currentEpoch",
-    "keepright.lineage",
+    "keepright.fetched",
     "keepright.meta",
     "keepright.logmeta",
     "keepright.incoming",

@@ -27,7 +27,7 @@ mod writer;
 pub(crate) use writer::MetadataFile;
 
 use crate::directory::layout::{Layout, file_name};
-use crate::disk::checksummed::{read_checksummed, read_redundant};
+use crate::disk::checksummed::read_redundant;
 use crate::error::StorageError;
 use crate::log::log_reader::Bounds;
 use crate::metadata::epochs::EpochFiles;
@@ -225,11 +225,8 @@ impl Copies {
             }
             return Ok(Some(newest.clone()));
         }
-        if !self.0.contains(&CopyState::Corrupt) {
-            let unversioned = read_unversioned(layout)?;
-            if unversioned.is_some() || !epochs.are_from_keepright() {
-                return Ok(unversioned);
-            }
+        if !self.0.contains(&CopyState::Corrupt) && !epochs.are_from_keepright() {
+            return Ok(None);
         }
         Ok(Some(Metadata::lost(layout, warnings)))
     }
@@ -243,32 +240,4 @@ pub(crate) fn read(layout: &Layout) -> Result<Option<Metadata>, StorageError> {
 /// Reads [`Metadata::log_bounds`] for a tool that continues if the metadata is unreadable.
 pub(crate) fn log_bounds(layout: &Layout) -> Bounds {
     read(layout).ok().flatten().unwrap_or_default().log_bounds()
-}
-
-/// Returns the files of the builds that had no metadata file, starting with their lineage.
-pub(crate) fn unversioned_files(layout: &Layout) -> [PathBuf; 5] {
-    [
-        layout.snapshots().join("keepright.lineage"),
-        layout.snapshots().join("keepright.highwater"),
-        layout.snapshots().join("keepright.snapshots"),
-        layout.logs().join("keepright.flushed"),
-        layout.logs().join("keepright.logs"),
-    ]
-}
-
-/// Imports the lineage of such a build, whose directory would otherwise count as wiped.
-fn read_unversioned(layout: &Layout) -> Result<Option<Metadata>, StorageError> {
-    let marker = layout.snapshots().join("keepright.replace");
-    if crate::disk::files::exists(&marker) {
-        let problem = "an earlier build was interrupted while it replaced the history";
-        return Err(StorageError::corrupt(&marker, 0, problem));
-    }
-    let [path, ..] = unversioned_files(layout);
-    let found = read_checksummed(&path, "a lineage", lineage::parse)?;
-    Ok(found.map(|(disk_state, disk_id, lineage)| Metadata {
-        disk_state,
-        disk_id,
-        lineage,
-        ..Metadata::default()
-    }))
 }

@@ -116,22 +116,6 @@ fn newer_format_is_rejected_and_not_changed() {
 }
 
 #[test]
-fn lineage_of_a_build_without_metadata_is_imported() {
-    let dir = scratch();
-    let layout = layout(&dir);
-    let saved = member(&layout);
-    layout
-        .metadata()
-        .iter()
-        .for_each(|path| CORRUPTIONS[0](path));
-    let [path, ..] = unversioned_files(&layout);
-    let line = lineage::format(saved.disk_state, saved.disk_id, &saved.lineage);
-    fs::write(&path, crate::disk::checksummed::with_checksum(&line)).unwrap();
-    assert_eq!(*open(&layout).unwrap().storage(), saved);
-    assert!(!path.exists());
-}
-
-#[test]
 fn new_epoch_needs_six_flushes_and_a_write_needs_one() {
     let layout = Layout::new(Path::new("/data"), Path::new("/data"));
     let mut files = FileSystem::default();

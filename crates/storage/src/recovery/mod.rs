@@ -25,7 +25,7 @@ use crate::log::format::Codec;
 use crate::log::log_reader::Bounds;
 use crate::log::replacement::{Replacement, finish_replacement};
 use crate::metadata::epochs::{EpochFiles, epoch_files};
-use crate::metadata::{self, Copies, Metadata, MetadataFile};
+use crate::metadata::{Copies, Metadata, MetadataFile};
 use crate::recovery::replay::Replay;
 use crate::recovery::sequence::{Logs, Sequence};
 use crate::snapshots;
@@ -131,11 +131,6 @@ pub(crate) fn recover<P: Payload, C: Codec<P>>(
     // they come last. They are always written, because the previous process may not have flushed
     // them.
     disk.overwrite_and_flush(&epoch_files(layout, file.content()), None)?;
-    for path in metadata::unversioned_files(layout) {
-        if files::exists(&path) {
-            disk.remove(&path)?;
-        }
-    }
     Ok((found, file))
 }
 
