@@ -96,6 +96,18 @@ def test_a_forgotten_log_directory_stops_the_start(keepright, zookeeper):
         servers.check_written("before")
 
 
+def test_a_member_without_data_and_logs_needs_a_peer_or_a_confirmation(keepright):
+    with Ensemble(keepright, 1).running() as source:
+        empty = shutil.copy(Path(source.home(1), "version-2/snapshot.0"), ".")
+    servers = Ensemble(keepright, 2)
+    directory = Path(servers.home(1), "version-2")
+    directory.mkdir(parents=True)
+    shutil.copy(empty, directory)
+    (directory / "currentEpoch").write_text("1")
+    servers.start(1)
+    assert servers.processes[1].wait(60) == 1 and "keepright.nologs" in servers.log(1)
+
+
 def test_snapshots_without_logs_start_unless_logs_are_likely(keepright):
     with Ensemble(keepright, 1, ["snapCount=10", "autopurge.purgeInterval=0"]).running() as source:
         with connected(source.hosts) as session:

@@ -138,8 +138,12 @@ pub fn check_logs(config: &Config) -> anyhow::Result<Option<String>> {
     let Some(missing) = Layout::from(config).missing_logs() else {
         return Ok(None);
     };
-    let is_ahead = |peer: &ServerStatus| peer.zxid > Some(missing.last_zxid);
-    if missing.is_evident || missing.is_member && query_peers(config)?.iter().any(is_ahead) {
+    let is_suggested_by_peers = || -> anyhow::Result<bool> {
+        let latest = query_peers(config)?.iter().filter_map(|it| it.zxid).max();
+        // Only a peer can confirm that an ensemble has never had a client.
+        Ok(latest.map_or(!missing.has_data, |it| it > missing.last_zxid))
+    };
+    if missing.is_evident || missing.is_member && is_suggested_by_peers()? {
         return Err(missing.error.into());
     }
     Ok(Some(missing.error.to_string()))

@@ -29,6 +29,8 @@ pub struct MissingLogs {
     pub is_evident: bool,
     /// Whether the server has joined an ensemble, whose other members may know of later writes.
     pub is_member: bool,
+    /// Whether a snapshot contains a transaction, as that of a backup would.
+    pub has_data: bool,
     /// The latest zxid that the files account for: that of a snapshot, or the start of the epoch.
     pub last_zxid: Zxid,
     /// The error to report if the logs are probably elsewhere.
@@ -82,6 +84,7 @@ impl Layout {
         Some(MissingLogs {
             is_evident,
             is_member: epoch > Epoch(0),
+            has_data: snapshots.iter().any(|(it, _)| it.counter() > 0),
             last_zxid: Zxid::new(epoch, 0).max(*newest),
             error: mismatch_error(self, problem, hint),
         })
