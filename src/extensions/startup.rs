@@ -6,7 +6,7 @@
 
 use crate::history::{DiskState, Payload, Storage};
 use keepright_types::quorum::{Membership, ServerSet};
-use keepright_types::{Epoch, ServerId};
+use keepright_types::{Epoch, ServerId, Zxid};
 
 /// What the operator's files state about a server.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +42,9 @@ pub enum Refusal {
     /// The file lists no other voter, and the data is from ZooKeeper, which may have had some.
     #[error("its data may belong to a member of a ZooKeeper ensemble")]
     ImportAlone,
+    /// The server is standalone and has no data, and an empty directory may not count as new.
+    #[error("its directory is empty")]
+    EmptyAlone,
 }
 
 impl<'a> Startup<'a> {
@@ -61,6 +64,11 @@ impl<'a> Startup<'a> {
     /// # Errors
     /// Returns the reason if the server must not start.
     pub fn admit<P: Payload>(&self, storage: &Storage<P>) -> Result<Admission, Refusal> {
+        let is_empty =
+            storage.disk_state != DiskState::Intact && storage.history.last_zxid() == Zxid::ZERO;
+        if self.members.is_none() && is_empty && !self.autocreates && !self.is_declared_new {
+            return Err(Refusal::EmptyAlone);
+        }
         Ok(Admission {
             id: self.id_for(storage)?,
             disk_state: self.disk_state(storage),

@@ -50,6 +50,12 @@ pub enum RunError {
          stop all members, and run `keepright restore --config zoo.cfg`, which ends all sessions"
     )]
     ImportAlone(PathBuf),
+    /// A standalone server has no data, `db.autocreate` is false, and this file does not exist.
+    #[error(
+        "the data directory is empty and db.autocreate=false; mount the volume that has the data, \
+         or restore a backup. If this server is new, create the empty file {0}"
+    )]
+    EmptyAlone(PathBuf),
     /// The journal could not be created in this directory.
     #[error("cannot create a journal in {0}: {1}; specify a writable directory")]
     Journal(PathBuf, std::io::Error),

@@ -157,7 +157,10 @@ pub fn reset_data(directory: &Directory, global: &Global) -> anyhow::Result<()> 
             json!({"from": from, "to": to}),
         );
     }
-    global.note("at its next start, this server resynchronizes from the leader");
+    global.note(
+        "at its next start, a member of an ensemble resynchronizes from the leader; a standalone \
+         server starts without any data",
+    );
     Ok(())
 }
 

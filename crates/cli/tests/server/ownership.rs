@@ -132,6 +132,61 @@ fn a_sole_voter_of_zookeeper_needs_a_confirmation() {
 }
 
 #[test]
+fn without_autocreate_a_standalone_server_serves_only_its_own_data() {
+    let dir = tempfile::tempdir().unwrap();
+    let marker = dir.path().join("initialize");
+    fs::write(&marker, "").unwrap();
+    let mut server = Server::start_in(dir, "db.autocreate=false\n");
+    assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+    server.restart(Signal::SIGKILL);
+    let dir = server.dir.path().to_owned();
+
+    // A file that appears later must not outlive the data.
+    fs::write(&marker, "").unwrap();
+    let mut client = server.client();
+    eventually("the server removes the file", || {
+        assert!(client.ask(&create("/kept", b"")).result.is_err());
+        !marker.exists()
+    });
+    server.kill();
+    fs::write(&marker, "").unwrap();
+    assert_eq!(run(&["reset-data", dir.to_str().unwrap()], "").2, 0);
+    assert_fails_without_a_change(&dir, "server --config zoo.cfg", "db.autocreate=false");
+    fs::remove_dir_all(dir.join("version-2")).unwrap();
+    assert_fails_without_a_change(&dir, "server --config zoo.cfg", "db.autocreate=false");
+}
+
+#[test]
+fn no_tool_and_no_start_uses_only_half_of_the_data() {
+    let logs = tempfile::tempdir().unwrap();
+    let logs = logs.path().to_str().unwrap();
+    let mut server = Server::start(&format!("dataLogDir={logs}\n"));
+    assert!(server.client().ask(&create("/kept", b"")).result.is_ok());
+    server.stop();
+    let dir = server.dir.path().to_owned();
+    let succeeds = |arguments: &str| {
+        let mut program = keepright();
+        program.args(arguments.split(' ')).current_dir(&dir);
+        assert!(program.output().unwrap().status.success(), "{arguments}");
+    };
+    succeeds(&format!("backup . backup --log-dir {logs}"));
+    for command in ["reset-data .", "restore backup . --yes"] {
+        assert_fails_without_a_change(&dir, command, &format!("--log-dir {logs}"));
+    }
+
+    succeeds("restore --config zoo.cfg --yes");
+    let undo = |dir: &Path| {
+        fs::remove_dir_all(dir.join("version-2")).unwrap();
+        fs::rename(dir.join("version-2.aside-1"), dir.join("version-2")).unwrap();
+    };
+    undo(&dir);
+    assert_fails_without_a_change(&dir, "server --config zoo.cfg", "do not belong");
+    undo(Path::new(logs));
+    server.start_again();
+    assert!(server.client().ask(&get("/kept")).result.is_ok());
+}
+
+#[test]
 fn a_start_that_cannot_bind_a_port_changes_nothing() {
     let server = stopped();
     let dir = server.dir.path();

@@ -12,9 +12,6 @@ use keepright_service::TreePayload;
 use keepright_storage::{DataDir, Layout, ZooKeeperCodec};
 use keepright_zab::{Admission, DiskState, Refusal, Startup, Storage};
 
-/// The marker file, next to `version-2`, with which an operator declares that a server is new.
-const INITIALIZE: &str = "initialize";
-
 /// The file in `dataDir` with which an operator confirms that ZooKeeper had no other voter.
 const SOLE_VOTER_FILE: &str = "keepright.solevoter";
 
@@ -32,13 +29,14 @@ pub fn admit(config: &Config, storage: &Storage<TreePayload>) -> Result<Admissio
     startup.admit(storage).map_err(|refusal| match refusal {
         Refusal::MemberAlone => RunError::MemberAlone(config.data_dir.clone()),
         Refusal::ImportAlone => RunError::ImportAlone(confirmation),
+        Refusal::EmptyAlone => RunError::EmptyAlone(Layout::from(config).initialize_marker()),
     })
 }
 
 fn startup(config: &Config) -> Startup<'_> {
     Startup {
         autocreates: config.db_autocreate,
-        is_declared_new: config.data_dir.join(INITIALIZE).exists(),
+        is_declared_new: Layout::from(config).initialize_marker().exists(),
         ..Startup::new(
             config.my_id,
             config.members.as_ref().map(|it| it.membership()),
@@ -55,7 +53,7 @@ pub fn resolve_disk_state(
     config: &Config,
     dir: &mut DataDir<TreePayload, ZooKeeperCodec>,
 ) -> Result<(), keepright_storage::StorageError> {
-    let file = config.data_dir.join(INITIALIZE);
+    let file = Layout::from(config).initialize_marker();
     let startup = startup(config);
     let declared_new = startup.is_declared_new;
     let disk_state = startup.disk_state(dir.storage());

@@ -18,6 +18,7 @@ use super::error::{BackupError, file_error};
 use super::new_ensemble;
 use crate::directory::data_dir::{DataDir, aside_path};
 use crate::directory::layout::Layout;
+use crate::directory::pairing;
 use crate::disk::space::{dir_bytes, free_bytes};
 use crate::disk::{Disk, files};
 use crate::error::StorageError;
@@ -56,6 +57,7 @@ impl Switch {
     /// Fails if old data has reached the epoch of `new`, because servers that still have such data
     /// would be mistaken for members of the new ensemble.
     pub(super) fn plan(target: &Layout, new: &Storage<TreePayload>) -> Result<Self, BackupError> {
+        pairing::ensure_logs_included(target)?;
         let resumed = interrupted_number(target);
         let number = resumed.unwrap_or_else(|| target.free_aside_number());
         let metadata = metadata::read(target).ok().flatten();

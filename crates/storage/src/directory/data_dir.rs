@@ -8,7 +8,7 @@ use crate::disk::{Disk, temporary};
 use crate::error::StorageError;
 use crate::log::format::Codec;
 use crate::log::store::Store;
-use crate::metadata::{Metadata, MetadataFile};
+use crate::metadata::{self, Metadata, MetadataFile};
 use crate::recovery::{self, LoadStats, OnCorruption, Recovered};
 use crate::retention::{purge, retired};
 use keepright_types::storage::DiskSpace;
@@ -164,11 +164,14 @@ impl Layout {
     /// Returns the old and the new path of each directory.
     ///
     /// # Errors
-    /// Fails if a server is using the directories, or if a file system call fails.
+    /// Fails if a server is using the directories, if its logs are in another directory, or if a
+    /// file system call fails.
     pub fn move_aside(&self) -> Result<Vec<(PathBuf, PathBuf)>, StorageError> {
         self.ensure_unused()?;
+        pairing::ensure_logs_included(self)?;
         let _locks = self.lock()?;
         let disk = Disk::default();
+        disk.remove(&self.initialize_marker())?;
         let number = self.free_aside_number();
         let mut moved = Vec::new();
         for dir in self.dirs() {
@@ -190,6 +193,9 @@ impl Layout {
         let disk = Disk::default();
         let number = self.free_aside_number();
         let large = [self.list_snapshots()?, self.list_logs()?].concat();
+        // With the same id, one of the copies could start together with one of the originals.
+        let pair = pairing::random_id(self)?;
+        let metadata = metadata::read(self)?.map(|it| Metadata { pair, ..it });
         let mut copies = Vec::new();
         for dir in self.dirs() {
             let aside = aside_path(&dir, number);
@@ -211,7 +217,11 @@ impl Layout {
                         .file_name()
                         .as_encoded_bytes()
                         .starts_with(b"corrupt.");
-                if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
+                if let Some(metadata) = &metadata
+                    && self.metadata().contains(&from)
+                {
+                    disk.write_file(&to, |out| out.write_all(&metadata.encode()))?;
+                } else if from.is_file() && !(is_large && fs::hard_link(&from, &to).is_ok()) {
                     let copied =
                         fs::copy(&from, &to).and_then(|_| keepright_platform::fs::sync_file(&to));
                     copied.map_err(StorageError::io("copy", &from))?;

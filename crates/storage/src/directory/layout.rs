@@ -157,6 +157,12 @@ impl Layout {
         self.logs().join("keepright.fetched")
     }
 
+    /// Returns the path of the file with which an operator declares that the server has never held
+    /// data. ZooKeeper has the same file.
+    pub fn initialize_marker(&self) -> PathBuf {
+        self.data_dir.join("initialize")
+    }
+
     /// Returns the path of the file that exists while a restore replaces the data.
     pub(crate) fn restore_marker(&self) -> PathBuf {
         self.data_dir.join("keepright.unfinished-restore")

@@ -73,6 +73,31 @@ pub(crate) fn examine(layout: &Layout) -> Result<(), StorageError> {
     Err(mismatch_error(layout, problem, hint))
 }
 
+/// Fails if `layout` has no `dataLogDir`, but the logs of its snapshots are still in one. A tool would
+/// replace only half of the data. Unreadable metadata is no reason to fail, because the tools also
+/// replace corrupt data.
+pub(crate) fn ensure_logs_included(layout: &Layout) -> Result<(), StorageError> {
+    let Ok(Copies([Missing, Valid(own)])) = Copies::read(layout) else {
+        return Ok(());
+    };
+    let Some(log_dir) = Path::new(&own.logs).parent() else {
+        return Ok(());
+    };
+    let recorded = Copies::read(&Layout::new(&layout.data_dir, log_dir));
+    let has_logs = matches!(recorded, Ok(Copies([Valid(it), _])) if it.pair == own.pair);
+    if !has_logs || layout.logs() != layout.snapshots() {
+        return Ok(());
+    }
+    let data = layout.snapshots();
+    let data = data.display();
+    let problem = format!("the logs that belong to {data} are in {}", own.logs);
+    let hint = format!(
+        "add --log-dir {}; or, if this server no longer uses that directory, move {data} away",
+        log_dir.display()
+    );
+    Err(mismatch_error(layout, problem, hint))
+}
+
 /// Fails if there are snapshots in the log directory or logs in the snapshot directory.
 fn check_misplaced_files(layout: &Layout) -> Result<(), StorageError> {
     let data = layout.snapshots();

@@ -6,6 +6,7 @@
 //! Spec: `spec/server/storage.md`.
 
 use crate::directory::data_dir::DataDir;
+use crate::disk::files;
 use crate::disk::space::SpaceMonitor;
 use crate::error::StorageError;
 use crate::log::format::Codec;
@@ -18,7 +19,7 @@ use crate::scrub::{self, CurrentTree, Repair, Scan, ScrubReport, Scrubber, rewri
 use crate::snapshots::{OnPurged, SnapshotWriter, Status};
 use crate::worker::Worker;
 use keepright_types::Zxid;
-use keepright_zab::{Payload, Snapshot, Storage};
+use keepright_zab::{DiskState, Payload, Snapshot, Storage};
 use std::fs::File;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
@@ -344,6 +345,15 @@ fn start_demanded_purge<P: Payload, C: Codec<P>>(
     }));
 }
 
+/// Removes a file `initialize` that has appeared since the start. If it outlived this server's data,
+/// the empty server would count toward a quorum without the writes that it has acknowledged.
+fn remove_initialize_marker<P: Payload, C: Codec<P>>(store: &Store<P, C>) {
+    let file = store.layout.initialize_marker();
+    if files::exists(&file) && store.disk.remove(&file).is_ok() {
+        tracing::info!(file = %file.display(), "removed initialize file; this server has data");
+    }
+}
+
 /// Logs a failure to record the durable end. It is not fatal, because the log itself is complete.
 fn log_end_failure(recorded: Result<(), StorageError>) {
     if let Err(error) = recorded {
@@ -365,7 +375,13 @@ fn write_log<P: Payload, C: Codec<P>>(
     P::Snapshot: Send + Sync,
 {
     let mut recorded = Instant::now();
+    let mut marker_checked: Option<Instant> = None;
     let mut poll = |store: &mut Store<P, C>| {
+        let is_due = marker_checked.is_none_or(|it| it.elapsed() >= IDLE_INTERVAL);
+        if is_due && store.saved().disk_state == DiskState::Intact {
+            marker_checked = Some(Instant::now());
+            remove_initialize_marker(store);
+        }
         space.as_mut().map_or(Duration::MAX, |monitor| {
             check_space(store, monitor, snapshots);
             monitor.idle_interval
