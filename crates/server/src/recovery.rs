@@ -76,6 +76,12 @@ pub(crate) fn examine(config: &mut Config, file: ConfigFile) -> Result<Examined,
             );
             config.set_id(id);
         }
+    } else if dir.history().last_zxid() == Zxid::ZERO {
+        let empty = Storage {
+            disk_state: keepright_zab::DiskState::New,
+            ..Storage::default()
+        };
+        check_data(config, &empty)?;
     }
     crate::version::check(config, dir.history())?;
     Ok(Examined {
