@@ -159,6 +159,8 @@ pub trait Hooks<P: Payload>: Any + Debug + Send + Sync {
     fn counted_disks(&self, real: ServerSet, all: ServerSet) -> ServerSet;
     /// Decides whether the leader trusts the disk of a late learner.
     fn disk_has_all_promises(&self, real: bool) -> bool;
+    /// Decides before which zxid a recovering voter must have caught up to count again.
+    fn readmission_point(&self, real: Zxid) -> Zxid;
     /// Decides which memberships count in elections and in discovery.
     fn voter_config<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a>;
     /// Decides which memberships must acknowledge a transaction.

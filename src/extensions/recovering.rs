@@ -196,6 +196,7 @@ impl<P: Payload> BroadcastHandler<'_, '_, '_, P> {
     pub(crate) fn readmit_recovered(&mut self) {
         let me = self.me;
         let committed = self.state.committed;
+        mutant!(self.hooks, committed = readmission_point());
         let last = self.state.storage.history.last_zxid();
         let recovering = &mut self.broadcast_mut().recovering;
         recovering.retain(|_, caught_up_at| *caught_up_at >= committed);

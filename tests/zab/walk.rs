@@ -348,6 +348,7 @@ const UNDETECTABLE: &[Mutant] = &[
     Mutant::SpoofedSenderTrusted,
     Mutant::VoterDiskWiped,
     Mutant::EmptyDisksVote,
+    Mutant::ReadmittedEarly,
     Mutant::AnyNotificationSupports,
     Mutant::MalformedVoteHaltsElection,
     Mutant::UnfitServerStands,

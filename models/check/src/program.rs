@@ -57,6 +57,7 @@ pub static CHECK: Program = Program {
         ("zab (2,2,0,0) counter 3 batches", 507),
         ("zab (1,2,0,0) observers 1 snapshots 1 batches", 12_783),
         ("zab (3,1,1,0)", 11_101),
+        ("zab (3,1,1,0) weights 1/1", 8_042),
         ("zab (3,1,0,1)", 11_270),
         ("zab (2,2,0,0) outages 1 pending", 9_835),
         ("zab (3,1,0,0) observers 1 wipes 1", 17_997),

@@ -86,6 +86,8 @@ pub enum Group {
     DiskFault,
     /// Additional invariants that hold when the disk of one server is replaced.
     ReplacedDisk,
+    /// Invariants of a voter that joins a running epoch with an empty disk.
+    Recovery,
     /// Additional invariants that hold after one server has run standalone.
     Standalone,
     /// Invariants that hold if a reconfiguration waits for its new voters.
@@ -593,6 +595,8 @@ pub fn all<P: Recorded>() -> Vec<Invariant<P>> {
         promised_by_quorum of Ensemble / epoch_started_while_joint of Server in [Rule, Quorum],
         promise_kept of Record / epoch_promised of Pair in [Rule, Quorum],
         commit_never_decreases of Record / follower_delivered of Pair in [Rule],
+        recovery_needs_a_later_commit of Record / recovering_voter_caught_up of Server
+            in [Recovery],
         reconfig_survives_leader of Ensemble / leader_dispensable of Server in [Joining],
         elected_by_quorum of Record / leader_supported of Pair in [Election],
         highest_vote_wins of Record / leader_elected of Pair in [Election],

@@ -80,6 +80,8 @@ mutants! {
         ServeBeforeQuorum,
         /// A server with an empty disk counts toward a quorum although other servers have data.
         EmptyDisksVote,
+        /// A recovering voter counts again after the commit of a proposal that preceded its return.
+        ReadmittedEarly,
         /// Votes are compared only by zxid and server id, regardless of the current epoch.
         ZxidOnly,
         /// The leader keeps its own history although a follower has a more recent one.

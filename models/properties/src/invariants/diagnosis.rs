@@ -33,6 +33,7 @@ impl<P: Recorded> LastStep<'_, P> {
             "durable_before_sent" => self.undurable(now.disk).or(self.undurable(self.disk)),
             "promise_kept" => self.broken_promise(e, now.disk),
             "commit_never_decreases" => self.lowered_commit(now.state?),
+            "recovery_needs_a_later_commit" => self.early_readmission(now.state?),
             "elected_by_quorum" => self.minority_won(now.state?),
             "highest_vote_wins" => self.lower_vote_won(now.state?),
             "up_to_date" => self.served_too_early(e, now.state?),
@@ -82,6 +83,15 @@ impl<P: Recorded> LastStep<'_, P> {
         let old = self.before?.committed();
         let new = after.committed();
         (new < old).then(|| format!("server {id} has lowered its commit point from {old} to {new}"))
+    }
+
+    fn early_readmission(&self, after: &State<P>) -> Option<String> {
+        let id = self.server;
+        let (voter, earlier) = super::lineage::readmitted_early(self.before?, after)?;
+        Some(format!(
+            "server {id} lets server {voter} count again without a commit after {earlier}, which \
+             it had proposed before that server caught up"
+        ))
     }
 
     fn minority_won(&self, after: &State<P>) -> Option<String> {

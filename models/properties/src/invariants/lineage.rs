@@ -2,9 +2,9 @@
 //!
 //! Spec: `spec/extensions/lineage.md`, `spec/extensions/bootstrap.md`.
 
-use super::{Ensemble, Recorded, Verdict, Violation, entry, history, whole};
-use keepright_types::Zxid;
-use keepright_zab::{DiskState, EnsembleId, Search, Storage};
+use super::{Ensemble, Recorded, Verdict, Violation, entry, history, unless_flagged, whole};
+use keepright_types::{ServerId, Zxid};
+use keepright_zab::{DiskState, EnsembleId, Payload, Search, State, Storage};
 
 /// Invariant: a transaction that a server committed while it ran standalone stays in its history,
 /// in memory and on disk. Only an operator may discard it.
@@ -108,13 +108,43 @@ pub fn member_missed_forgotten_epoch<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
     })
 }
 
+/// Invariant: a recovering voter counts again only after the commit of a transaction that the leader
+/// proposed after that voter had caught up.
+pub fn recovery_needs_a_later_commit<P: Recorded>(e: &Ensemble<'_, P>) -> Verdict {
+    unless_flagged(e.record.readmitted_early)
+}
+
+/// Witness: a recovering voter has caught up, and waits for a later commit.
+pub fn recovering_voter_caught_up<P: Recorded>(e: &Ensemble<'_, P>) -> bool {
+    let mut broadcasts = e.running().filter_map(|(_, state)| state.broadcast());
+    broadcasts.any(|it| it.recovering.values().any(|at| *at < Zxid(u64::MAX)))
+}
+
+/// Returns a recovering voter that this step of a leader counts again too early, or for which it
+/// would accept the commit of an earlier proposal. The zxid is the last such proposal.
+pub(super) fn readmitted_early<P: Payload>(
+    before: &State<P>,
+    after: &State<P>,
+) -> Option<(ServerId, Zxid)> {
+    let old = before.broadcast()?;
+    let new = after.broadcast().filter(|it| it.epoch == old.epoch)?;
+    old.recovering.iter().find_map(|(id, caught_up_at)| {
+        // A voter that had not caught up can have done so only in this step.
+        let earlier = before.storage().history.last_zxid().min(*caught_up_at);
+        let is_early = match new.recovering.get(id) {
+            Some(recorded) => *recorded < earlier,
+            None => after.committed() <= earlier,
+        };
+        is_early.then_some((*id, earlier))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::Writes;
     use crate::invariants::{Record, Server};
     use crate::testing::{at, set};
-    use keepright_types::ServerId;
     use keepright_types::quorum::Membership;
     use keepright_zab::{Config, Zab};
 

@@ -2,6 +2,7 @@
 
 use super::election::{better_candidate, lacks_votes};
 use super::ensemble::{Recorded, delivered};
+use super::lineage::readmitted_early;
 use crate::refinement::Unrefined;
 use keepright_types::quorum::ServerSet;
 use keepright_types::{Epoch, ServerId, Zxid};
@@ -25,6 +26,8 @@ pub struct Record<T> {
     pub broke_promise: bool,
     /// Whether a running server has lowered its commit point.
     pub commit_decreased: bool,
+    /// Whether a leader has counted a recovering voter again without a later commit.
+    pub readmitted_early: bool,
     /// Whether a server has served clients before it delivered the initial history of its epoch.
     pub served_too_early: bool,
     /// Whether a leader has omitted a message that a follower needs; see
@@ -53,6 +56,7 @@ impl<T> Default for Record<T> {
             sent_before_durable: false,
             broke_promise: false,
             commit_decreased: false,
+            readmitted_early: false,
             served_too_early: false,
             left_behind: false,
             unrefined: Unrefined::default(),
@@ -92,6 +96,7 @@ impl<T: Clone + PartialEq> Record<T> {
             self.lower_vote_won |= better_candidate(id, after).is_some();
         }
         self.commit_decreased |= before.is_some_and(|it| after.committed() < it.committed());
+        self.readmitted_early |= before.is_some_and(|it| readmitted_early(it, after).is_some());
         self.served_too_early |= serves_too_early(&self.initial, before, after);
         let delivered = delivered(after);
         if delivered.len() > self.delivered.len() {

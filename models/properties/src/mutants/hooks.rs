@@ -492,6 +492,10 @@ impl<P: Payload> Hooks<P> for Mutant {
         real || *self == Self::EmptyDisksVote
     }
 
+    fn readmission_point(&self, real: Zxid) -> Zxid {
+        Zxid(real.0 + u64::from(*self == Self::ReadmittedEarly))
+    }
+
     fn voter_config<'a>(&self, real: VoterConfig<'a>) -> VoterConfig<'a> {
         match self {
             Self::ElectedByOld => VoterConfig::single(real.now),

@@ -73,7 +73,8 @@ pub struct Bounds {
     #[arg(long, value_name = "N", default_value_t = u32::MAX, hide_default_value = true,
           value_parser = clap::value_parser!(u32).range(1..))]
     pub max_epoch: u32,
-    /// Vote weight of each server, for example `3,1,0` [default: 1 for every server]
+    /// Vote weight of each server, for example `3,1,0`. A slash separates groups, as in `1,1/1`
+    /// [default: 1 for every server]
     #[arg(long, default_value_t = Weights::EQUAL, hide_default_value = true)]
     pub weights: Weights,
     /// Do not merge states that differ only in server ids
@@ -99,7 +100,7 @@ pub enum BoundsError {
     InvalidNumber(String, ParseIntError),
     #[error("server id {0} is not in the range 1 to 6")]
     InvalidServerId(u8),
-    #[error("expected at most six weights")]
+    #[error("--weights may list at most six servers, and no more than --servers")]
     TooManyWeights,
     #[error("--weights must give at least one of the --servers a weight above 0")]
     NoVoter,
@@ -109,7 +110,7 @@ pub enum BoundsError {
     LateStatusesModel,
     #[error(
         "the model reconfig accepts only --servers, --observers, --writes, --timeouts, \
-         --snapshots, --weights and --reconfigure"
+         --snapshots, --weights, --reconfigure and --unreduced"
     )]
     PhaseBounds,
     #[error("--reconfigure must name a write from 1 to the value of --writes; raise --writes")]
@@ -234,17 +235,51 @@ impl fmt::Display for Reconfiguration {
     }
 }
 
-/// The vote weight of each server, indexed by id minus 1. The default weight is 1.
+/// The vote weight of each server, and the division of the servers into groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Weights([u8; 6]);
+pub struct Weights {
+    /// The weights, indexed by id minus 1. The default is 1.
+    weights: [u8; 6],
+    /// Whether each server is the first one of a further group.
+    starts_group: [bool; 6],
+}
 
 impl Weights {
     /// Every server has weight 1.
-    pub const EQUAL: Self = Self([1; 6]);
+    pub const EQUAL: Self = Self::of_three([1; 3]);
+    /// Server 1 is one group, and all other servers are a second one.
+    pub const TWO_GROUPS: Self = Self {
+        starts_group: [false, true, false, false, false, false],
+        ..Self::EQUAL
+    };
 
     /// Sets the weights of the first three servers. The other servers have weight 1.
     pub const fn of_three([one, two, three]: [u8; 3]) -> Self {
-        Self([one, two, three, 1, 1, 1])
+        Self {
+            weights: [one, two, three, 1, 1, 1],
+            starts_group: [false; 6],
+        }
+    }
+
+    /// Returns the groups of the first `servers` servers.
+    fn groups(self, servers: u8) -> Vec<Vec<(ServerId, Weight)>> {
+        let mut groups: Vec<Vec<_>> = Vec::new();
+        for (id, (weight, is_first)) in
+            (1..=servers).zip(self.weights.iter().zip(self.starts_group))
+        {
+            let member = (ServerId(id.into()), Weight::from(*weight));
+            match groups.last_mut().filter(|_| !is_first) {
+                Some(group) => group.push(member),
+                None => groups.push(vec![member]),
+            }
+        }
+        groups
+    }
+
+    /// Returns the number of servers up to the last one that differs from the default, or else 1.
+    fn significant(self) -> usize {
+        let differs = |i: &usize| self.weights[*i] != 1 || self.starts_group[*i];
+        (0..6).rfind(differs).unwrap_or(0) + 1
     }
 }
 
@@ -252,23 +287,30 @@ impl FromStr for Weights {
     type Err = BoundsError;
 
     fn from_str(text: &str) -> Result<Self, BoundsError> {
-        let mut weights = Self::EQUAL;
-        for (i, number) in text.split(',').enumerate() {
-            *weights.0.get_mut(i).ok_or(BoundsError::TooManyWeights)? = parse_number(number)?;
+        let mut parsed = Self::EQUAL;
+        let numbers = text.split('/').flat_map(|it| it.split(',').enumerate());
+        for (i, (position, number)) in numbers.enumerate() {
+            *parsed
+                .weights
+                .get_mut(i)
+                .ok_or(BoundsError::TooManyWeights)? = parse_number(number)?;
+            parsed.starts_group[i] = position == 0 && i > 0;
         }
-        match weights.0 {
+        match parsed.weights {
             [0, 0, 0, 0, 0, 0] => Err(BoundsError::NoVoter),
-            _ => Ok(weights),
+            _ => Ok(parsed),
         }
     }
 }
 
-/// Formats the weights as a comma-separated list and omits trailing weights of 1.
+/// Formats the weights as they are parsed, and omits trailing weights of 1.
 impl fmt::Display for Weights {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let last = self.0.iter().rposition(|weight| *weight != 1).unwrap_or(0);
-        let weights = self.0[..=last].iter().map(u8::to_string);
-        write!(f, "{}", weights.collect::<Vec<_>>().join(","))
+        write!(f, "{}", self.weights[0])?;
+        (1..self.significant()).try_for_each(|i| {
+            let separator = if self.starts_group[i] { '/' } else { ',' };
+            write!(f, "{separator}{}", self.weights[i])
+        })
     }
 }
 
@@ -291,10 +333,7 @@ impl Bounds {
         let observers: ServerSet = observers.map(|id| ServerId(id.into())).collect();
         let membership = match self.weights {
             Weights::EQUAL => Membership::majority(voters.collect()),
-            Weights(weights) => {
-                let weights = weights.map(Weight::from);
-                Membership::weighted([voters.zip(weights).collect()])
-            }
+            weights => Membership::weighted(weights.groups(self.servers)),
         };
         membership.with_observers(observers)
     }
@@ -310,6 +349,8 @@ impl Bounds {
         };
         if self.membership().voters.is_empty() {
             Err(BoundsError::NoVoter)
+        } else if self.weights.significant() > self.servers.into() {
+            Err(BoundsError::TooManyWeights)
         } else if !self.reconfigure.is_none_or(is_write) {
             Err(BoundsError::ReconfigurationWrite)
         } else if self.reconfigure.is_some() && self.wipes > 0 {

@@ -175,6 +175,10 @@ pub const ALL: &[Spec] = &[
                 weights: Weights::of_three([3, 1, 1]),
                 ..Bounds::new(3, 1, 1, 0)
             },
+            Bounds {
+                weights: Weights::TWO_GROUPS,
+                ..Bounds::new(3, 1, 1, 0)
+            },
             // Saves that take time, and that a fault can lose.
             Bounds::new(3, 1, 1, 1).with(PENDING).with_por(),
             Bounds::new(3, 1, 2, 0).with(PENDING).with_por(),
@@ -300,7 +304,12 @@ pub const ALL: &[Spec] = &[
             Bounds::new(2, 1, 0, 0).with(WIPE | LINK_FAILURE | DISK_ERROR | COUNTER),
             FORGOTTEN_EPOCH.with(WIPE),
         ],
-        invariants: &[Group::DiskFault, Group::ReplacedDisk, Group::Lineage],
+        invariants: &[
+            Group::DiskFault,
+            Group::ReplacedDisk,
+            Group::Recovery,
+            Group::Lineage,
+        ],
     },
     Spec {
         setting: JOINING,
@@ -474,6 +483,7 @@ impl Spec {
             snapshots: bounds.snapshots,
             weights: bounds.weights,
             reconfigure: bounds.reconfigure,
+            unreduced: bounds.unreduced,
             ..Bounds::new(bounds.servers, bounds.writes, bounds.timeouts, 0)
         };
         if self.setting.whole_phases && bounds != of_phases {

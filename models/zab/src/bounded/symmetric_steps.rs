@@ -47,8 +47,8 @@ impl Environment {
                 is_image,
                 "the steps \"{action:?}\" and \"{image:?}\" differ in more than server ids, so \
                  the symmetry reduction is not valid. If a new field contains an id, rename it in \
-                 models/properties/src/symmetry.rs. If a handler depends on the order of ids on \
-                 purpose, search with --unreduced"
+                 models/properties/src/symmetry.rs. If a handler depends on the order of ids, \
+                 repeat this search with `check run`, its bounds and --unreduced"
             );
         }
         for key in keys.into_iter().chain([key(0, action)]) {

@@ -175,6 +175,9 @@ pub const ALL: &[Case] = &[
     case("empty_disks_vote", Mutant::EmptyDisksVote)
         .within("replaced", Bounds::new(3, 1, 1, 0).with(WIPE))
         .violates("leader_completeness"),
+    case("readmitted_early", Mutant::ReadmittedEarly)
+        .within("replaced", Bounds::new(3, 1, 0, 0).with(WIPE))
+        .violates("recovery_needs_a_later_commit"),
     case("voter_disk_wiped", Mutant::VoterDiskWiped)
         .within("zab", Bounds::new(3, 1, 0, 0).with(WIPE))
         .violates("committed_survives"),
