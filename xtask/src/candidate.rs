@@ -68,7 +68,9 @@ const STEPS: &[(Inputs, Step)] = &[
     ),
     (
         Programs,
-        Step::new("zookeeper", |sh, it| suite(sh, it, "zookeeper")),
+        Step::new("zookeeper", |sh, it| {
+            suite(sh, it, "zookeeper --znodes=20000")
+        }),
     ),
     (Code, Step::new("corpus", corpus).starts_with("zookeeper")),
     (

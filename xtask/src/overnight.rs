@@ -49,6 +49,9 @@ const STEPS: &[Step] = &[
     Step::new("replacement", |sh, options| {
         pytest(sh, options, "replacement")
     }),
+    Step::new("imports", |sh, options| {
+        pytest(sh, options, "zookeeper/test_data_directories.py")
+    }),
     Step::new("soak", soak),
     Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
     Step::new("mutation", mutation),

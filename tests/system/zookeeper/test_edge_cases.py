@@ -5,6 +5,7 @@ Each scenario is a function that yields a client's observations, which must be t
 servers. The scenarios avoid the intended differences in spec/deviations.toml.
 """
 
+import contextlib
 import itertools
 import socket
 import struct
@@ -468,9 +469,11 @@ def words_sent_oddly(server):
                 connection.sendall(part)
                 time.sleep(0.05)
             connection.settimeout(QUIET)
-            try:
-                if ends:
+            if ends:
+                # The server may have responded and reset the connection already.
+                with contextlib.suppress(OSError):
                     connection.shutdown(socket.SHUT_WR)
+            try:
                 yield parts[0][:5], ends, connection.recv(100)
             except TimeoutError:
                 yield parts[0][:5], ends, "nothing"
