@@ -44,6 +44,9 @@ def test_name_beyond_ascii(keepright, zookeeper, charset):
         servers.stop(sid)
         shutil.rmtree(servers.files(sid))
         servers.started()
+        # Without a log, keepright would suspect a missing dataLogDir.
+        names.append(f"resynchronized-{sid}")
+        servers.write(names[-1])
     servers.replace_all(KEEPRIGHT)
     servers.check_written(*names)
 
