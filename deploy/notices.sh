@@ -9,6 +9,10 @@ cd "$(dirname "$0")/.."
 tools="${CARGO_TARGET_DIR:-target}/tools"
 inputs="$(cat Cargo.lock Cargo.toml crates/*/Cargo.toml deploy/notices.sh deploy/notices/* | sha256sum)"
 notices="$tools/notices-${inputs%% *}"
+# Several packages may be built at once.
+mkdir -p "$tools"
+exec 9> "$tools/notices.lock"
+flock 9
 if [ ! -f "$notices" ]; then
     # Without optimization, cargo-about compares the license texts for many minutes.
     CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG=false cargo install --quiet --locked \
