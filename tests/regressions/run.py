@@ -23,6 +23,8 @@ CHECKER = WORK / "target" / "debug" / "check"
 SERVER_CHECKER = CHECKER.with_name("check-server")
 PROGRAMS = {"check": CHECKER, "check_server": SERVER_CHECKER, "promise": SERVER_CHECKER}
 DETECTORS = list(PROGRAMS)
+# The number of seeds with which a recorded plan runs before its bug counts as not found.
+PLAN_SEEDS = 100
 # For each exit code, the output of a detection. Any other failure is an error.
 DETECTIONS = {
     1: r"^BROKEN: ((?s:.*?))\n\nTo repeat this run|^FAILED: (.* is violated) in ",
@@ -183,6 +185,15 @@ def run(command, without=()):
     return " ".join(found[found.lastindex].split()), output
 
 
+def variants(arguments):
+    """Yields the arguments, and then those of the same plan with the following seeds. Any change to
+    the server shifts the random delays of a recorded run, but its faults can still reach the bug."""
+    yield arguments
+    if plan := re.fullmatch(r"(.*--plan \D*)(\d+)(/.*)", arguments):
+        for step in range(1, PLAN_SEEDS):
+            yield f"{plan[1]}{int(plan[2]) + step}{plan[3]}"
+
+
 def detect(fault, limits):
     """Runs a bug's detector with the bug. Returns the failure, or None, and the command that must
     pass without the bug. After a random search, that command repeats the run that has failed."""
@@ -204,7 +215,10 @@ def detect(fault, limits):
     elif "check" in fault:
         command = CHECKER, *fault["check"].split()
     else:
-        command = SERVER_CHECKER, *fault["check_server"].split()
+        for arguments in variants(fault["check_server"]):
+            command = SERVER_CHECKER, *arguments.split()
+            if run_with_bug(command)[0]:
+                break
     return run_with_bug(command)[0], command
 
 

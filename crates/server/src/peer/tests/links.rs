@@ -77,8 +77,13 @@ fn suspicion_that_was_too_early_makes_the_next_one_later_for_every_leader() {
 
 #[test]
 fn link_returns_after_an_outage_without_a_new_connection() {
-    for (outage_ms, is_delivered) in [(4000, true), (12_000, false)] {
-        let mut net = Net::empty().connect();
+    // After syncLimit, the clients have repeated their requests elsewhere.
+    for (outage_ms, sync_limit_s, is_delivered) in
+        [(4000, 10, true), (12_000, 10, false), (4000, 2, false)]
+    {
+        let mut net = Net::empty();
+        net.sync_limit = Duration::from_secs(sync_limit_s);
+        let mut net = net.connect();
         net.drops = |from, to| from == 2 || to == 2;
         net.send(1, ServerId(2), &ack(1));
         net.run(outage_ms);

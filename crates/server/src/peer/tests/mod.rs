@@ -37,11 +37,14 @@ struct Net {
     in_transit: Vec<Packet>,
     /// Decides by the two hosts whether a datagram is lost.
     drops: fn(u8, u8) -> bool,
+    /// A socket whose datagrams are lost in both directions, as after a change of its address.
+    dead_socket: Option<SocketAddr>,
     /// Whether a host without a process responds with ICMP port unreachable.
     has_icmp: bool,
     /// The servers whose backlog every host keeps.
     partners: ServerSet,
     failure_timeout: Option<Duration>,
+    sync_limit: Duration,
     /// The number of processes that have started.
     starts: u8,
     members: u8,
@@ -145,9 +148,11 @@ impl Net {
             hosts: BTreeMap::new(),
             in_transit: Vec::new(),
             drops: |_, _| false,
+            dead_socket: None,
             has_icmp: false,
             partners: ids([1, 2, 3]),
             failure_timeout: None,
+            sync_limit: Duration::from_secs(10),
             starts: 0,
             members: 3,
             leader: None,
@@ -206,7 +211,7 @@ impl Net {
             id: ServerId(u64::from(id)),
             admits_non_members: false,
             failure_timeout: self.failure_timeout,
-            sync_limit: Duration::from_secs(10),
+            sync_limit: self.sync_limit,
             incarnation: self.starts.into(),
             seed: [self.starts; 32],
         };
@@ -281,6 +286,9 @@ impl Net {
     }
 
     fn deliver(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) {
+        if [Some(from), Some(to)].contains(&self.dead_socket) {
+            return;
+        }
         if let Some(layer) = self.hosts.get(&host_of(to)) {
             receive(layer, self.now, from, to, bytes);
         } else if let Some(sender) = self.hosts.get(&host_of(from)).filter(|_| self.has_icmp) {

@@ -137,6 +137,30 @@ fn transaction_in_transit_is_sent_once_and_congestion_lasts_until_it_is_acknowle
 }
 
 #[test]
+fn dead_connection_ends_its_congestion_long_before_its_timeout() {
+    for is_transfer in [false, true] {
+        let mut net = Net::empty().connect();
+        if is_transfer {
+            transfer(&mut net, &snapshot(100));
+        } else {
+            net.send(1, PEER, &proposal(1, 4 * CONGESTED_BYTES));
+        }
+        let carrier = (0..100).find_map(|_| {
+            net.run(5);
+            let full = net.in_transit.iter().filter(|it| it.2.len() > 1000);
+            let mut full = full.filter(|it| [it.0, it.1].map(host_of) == [1, 2]);
+            full.next().map(|it| [it.0, it.1])
+        });
+        // One end of each connection has a socket of its own.
+        net.dead_socket = carrier.unwrap().into_iter().find(|it| it.port() != PORT);
+        assert_eq!(net.host(1).congested(), ids([2]));
+        net.run(1200);
+        assert_eq!(net.lost(1), ids([]));
+        assert_eq!(net.host(1).congested(), ids([]), "{is_transfer}");
+    }
+}
+
+#[test]
 fn full_queue_drops_transactions_but_lets_other_messages_pass() {
     let mut net = Net::empty().connect();
     for message in [proposal(1, MAX_QUEUED_BYTES), proposal(2, 0), ack(1)] {
