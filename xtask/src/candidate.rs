@@ -37,7 +37,10 @@ const SIMULATION_SECONDS: u64 = 400;
 /// The steps that mostly compute run at low priority, beside those that mostly wait.
 const STEPS: &[(Inputs, Step)] = &[
     (Code, Step::new("fresh-clone", fresh_clone)),
-    (Sources, Step::new("build", build)),
+    (
+        Sources,
+        Step::new("build", build).starts_with("fresh-clone"),
+    ),
     (
         Programs,
         Step::new("servers", |sh, it| {
@@ -72,7 +75,7 @@ const STEPS: &[(Inputs, Step)] = &[
             suite(sh, it, "zookeeper --znodes=20000")
         }),
     ),
-    (Code, Step::new("corpus", corpus).starts_with("zookeeper")),
+    (Code, Step::new("lints", lints).starts_with("zookeeper")),
     (
         Programs,
         Step::new("replacement", |sh, it| suite(sh, it, "replacement")),
@@ -86,11 +89,7 @@ const STEPS: &[(Inputs, Step)] = &[
         Step::new("packages", |sh, it| suite(sh, it, "deploy")),
     ),
     (Code, Step::new("proof", proof).starts_with("packages")),
-    (Code, Step::new("lints", lints)),
     (Everything, Step::new("book", book)),
-    // The remaining steps measure pauses or need the whole machine, so they run alone.
-    (Programs, Step::new("timing", timing)),
-    (Programs, Step::new("control", control)),
     (
         Programs,
         Step::new("kubernetes", |sh, it| cluster(sh, it, "kubernetes")),
@@ -99,6 +98,10 @@ const STEPS: &[(Inputs, Step)] = &[
         Programs,
         Step::new("docker", |sh, it| cluster(sh, it, "docker")),
     ),
+    (Code, Step::new("corpus", corpus).starts_with("kubernetes")),
+    // The remaining steps measure pauses, so they run alone.
+    (Programs, Step::new("timing", timing)),
+    (Programs, Step::new("control", control)),
 ];
 
 pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
@@ -261,15 +264,29 @@ fn known_failures(sh: &Shell) -> Result<()> {
 
 /// Runs the two commands of the README without any earlier build.
 fn fresh_clone(sh: &Shell, _: &Options) -> Result<()> {
-    let clone = tools::target(sh).join("candidate/clone");
-    sh.remove_path(&clone)?;
-    cmd!(sh, "git clone --quiet . {clone}").run()?;
-    for arguments in ["run --bin check", "test"] {
-        let _directory = sh.push_dir(&clone);
-        let cargo = sh.cmd("cargo").env_remove("CARGO_TARGET_DIR");
-        cargo.args(arguments.split(' ')).run()?;
+    sh.remove_path(clone_path(sh))?;
+    cargo_in_clone(sh, "run --bin check")?;
+    cargo_in_clone(sh, "test").map(drop)
+}
+
+fn clone_path(sh: &Shell) -> PathBuf {
+    tools::target(sh).join("candidate/clone")
+}
+
+/// Runs Cargo in a clone of the current commit, and returns its output. The steps share that clone,
+/// so that the tests are built only once.
+fn cargo_in_clone(sh: &Shell, arguments: &str) -> Result<String> {
+    let clone = clone_path(sh);
+    if !clone.exists() {
+        cmd!(sh, "git clone --quiet . {clone}").run()?;
     }
-    Ok(sh.remove_path(clone)?)
+    let _directory = sh.push_dir(clone);
+    cmd!(sh, "git fetch --quiet origin HEAD").run()?;
+    cmd!(sh, "git checkout --quiet --detach FETCH_HEAD").run()?;
+    let cargo = sh.cmd("cargo").env_remove("CARGO_TARGET_DIR");
+    let mut output = String::new();
+    tools::tee(cargo.args(arguments.split(' ')), &mut output)?;
+    Ok(output)
 }
 
 fn lints(sh: &Shell, _: &Options) -> Result<()> {
@@ -284,11 +301,15 @@ fn lints(sh: &Shell, _: &Options) -> Result<()> {
 /// Runs everything that reads a document, including the check of the listed failures.
 fn book(sh: &Shell, options: &Options) -> Result<()> {
     known_failures(sh)?;
-    cmd!(sh, "cargo test --locked --test spec").run()?;
-    let filters = ["specification", "documented"];
-    cmd!(sh, "cargo test --locked --tests -- {filters...}").run()?;
-    tools::book(sh)?;
-    suite(sh, options, "book browser --book=target/book")
+    cargo_in_clone(sh, "test --test spec")?;
+    cargo_in_clone(sh, "test --tests -- specification documented")?;
+    cargo_in_clone(sh, "xtask book")?;
+    let book = format!("--book={}/target/book", clone_path(sh).display());
+    pytest(
+        sh,
+        options,
+        &["-n3", "-m", "not timing", "book", "browser", &book],
+    )
 }
 
 fn searches(sh: &Shell, options: &Options) -> Result<()> {
@@ -328,21 +349,14 @@ fn fuzzing(sh: &Shell, _: &Options) -> Result<()> {
 }
 
 /// Runs the proof with both solvers, and the tests that need a solver.
-fn proof(sh: &Shell, _: &Options) -> Result<()> {
+fn proof(sh: &Shell, options: &Options) -> Result<()> {
     tools::install(sh, "debian", "solvers")?;
-    let mut output = String::new();
-    tools::tee(
-        cmd!(
-            sh,
-            "cargo test --locked --quiet --tests -- --ignored proof_"
-        ),
-        &mut output,
-    )?;
+    let output = cargo_in_clone(sh, "test --quiet --tests -- --ignored proof_")?;
     ensure!(
         output.lines().any(ci::is_summary),
         "no test matches the filter"
     );
-    let check = tools::target(sh).join("debug/check");
+    let check = programs(sh, options)?.join("check");
     for arguments in ["z3", "cvc5", "z3 --without commit.acknowledged"] {
         // The limit is in real time, and the solver has a low priority.
         let prove = cmd!(sh, "{check} prove --timeout=900 --solver");
