@@ -142,6 +142,19 @@ def test_checksums():
     run("sha256sum", "--check", "SHA256SUMS", cwd="artifacts")
 
 
+def test_every_package_has_the_notices():
+    listings = {
+        "*.deb": "dpkg-deb --fsys-tarfile {} | tar -xO ./usr/share/doc/keepright/copyright",
+        "*.whl": "python3 -m zipfile -e {} wheel && find wheel -name 'THIRD*' | xargs cat",
+        "*.jar": "python3 -m zipfile -e {} jar && cat jar/META-INF/THIRD-PARTY-NOTICES",
+        "*.tgz": "tar -xzOf {} package/THIRD-PARTY-NOTICES",
+        "*-image.tar": "tar -xOf {}",
+        "THIRD-PARTY-NOTICES": "cat {}",
+    }
+    for name, command in listings.items():
+        sh(f"({command.format('artifacts/' + name)}) | grep -a '^. imbl [0-9]' > /dev/null")
+
+
 def test_binary():
     try_program("binary", Path(CLIENT).absolute())
 
