@@ -36,7 +36,7 @@ HELP_PAGES = [ROOT / f"docs/src/reference/{it}.md" for it in ("check", "check-se
 
 # The commands that this test does not run, with the reason.
 SKIPPED = {
-    r"^(cargo|mvn|deploy/|models/|tests/)": "needs a build",
+    r"^(cargo|mvn|deploy/|models/|(python3 )?tests/)": "needs a build",
     r"^(apt|install|pip)\b|systemctl": "changes the system",
     r"^check prove\b": "needs a solver; .ci/run runs it",
     r"^keepright end-session\b": "needs the id of a session; see servers/test_tenants.py",
