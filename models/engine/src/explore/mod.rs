@@ -22,7 +22,6 @@ pub mod properties;
 pub mod random;
 pub mod registry;
 mod replay;
-pub mod rng;
 pub mod run;
 pub mod summary;
 pub mod trace;

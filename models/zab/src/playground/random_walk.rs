@@ -3,15 +3,24 @@
 use super::run::{Delivery, Frame, Run};
 use super::step::Step;
 use crate::bounded::model::Action;
-use keepright_engine::explore::rng::Rng;
+use keepright_types::rng::Rng;
 
 /// Extends `run` by `count` steps and returns them. Stops early at a new violation, so that the
 /// user can inspect it.
 pub fn steps(run: &mut Run, seed: u64, count: usize) -> Vec<Step> {
-    let mut rng = Rng::of(seed);
-    run.extend(count, |run| {
-        let (steps, weights): (Vec<_>, Vec<_>) = candidates(run, run.last()).into_iter().unzip();
-        Some(steps[rng.weighted(&weights)?])
+    let mut rng = Rng::new(seed);
+    run.extend(count, |run| draw(&candidates(run, run.last()), &mut rng))
+}
+
+/// Returns a step with a probability that is proportional to its weight, or `None` if all weights
+/// are 0.
+fn draw(candidates: &[(Step, u64)], rng: &mut Rng) -> Option<Step> {
+    let total: u64 = candidates.iter().map(|(_, weight)| weight).sum();
+    let point = (total > 0).then(|| rng.below(total))?;
+    let mut end = 0;
+    candidates.iter().find_map(|&(step, weight)| {
+        end += weight;
+        (point < end).then_some(step)
     })
 }
 
