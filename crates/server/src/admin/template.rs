@@ -3,7 +3,8 @@
 //! An empty element with `data-of="PATH"` receives the JSON value at that path as its text, and as
 //! a `data-is` attribute for the style sheet. `data-line="PATH"` turns a list of numbers into the
 //! points of a polyline. The page's script applies the same rules when it refreshes. All values are
-//! escaped.
+//! escaped. A general engine such as `minijinja` does not fit, because the script cannot apply its
+//! rules, so the page would name each value twice.
 //!
 //! Spec: `spec/server/monitoring.md`.
 
