@@ -1,7 +1,8 @@
-//! The checks of the protocol and the server at full size, which take a night on two cores.
+//! The checks that are too long for `candidate`. They take a night on two cores.
 //!
-//! They need Python 3.11 with venv, a C++ compiler, 12 GB of memory, and root for the soak. Each step writes its output
-//! to `target/overnight/STEP.log`.
+//! They need Python 3.11 with venv, a C++ compiler, 12 GB of memory, and root. Each step writes its
+//! output to `target/overnight/STEP.log`. To test the packaged server, pass the directory that
+//! `candidate` has built as `--programs`.
 
 use crate::steps::{self, Options, Step};
 use crate::tools;
@@ -11,12 +12,8 @@ use xshell::{Cmd, Shell, cmd};
 
 /// The fastest steps come first.
 const STEPS: &[Step] = &[
-    Step::new("tests", |sh, _| Ok(cmd!(sh, "cargo test --locked").run()?)),
     Step::new("quick", quick),
-    Step::new("lessons", |sh, options| {
-        pytest(sh, options, "browser/test_lessons.py")
-    }),
-    Step::new("models", |sh, options| both(sh, options, "--all")),
+    Step::new("liveness", |sh, options| both(sh, options, "live")),
     Step::new("large-searches", large_searches),
     Step::new("slow-tests", |sh, _| {
         let tests = cmd!(sh, "cargo test --locked --no-fail-fast --");
@@ -28,32 +25,28 @@ const STEPS: &[Step] = &[
             .args(["cross", "--keep-going"])
             .run()?)
     }),
-    Step::new("coverage", coverage),
-    Step::new("bugs", |sh, options| check(sh, options, "bugs")),
-    Step::new("mutants", |sh, options| both(sh, options, "mutants")),
-    Step::new("liveness", |sh, options| both(sh, options, "live")),
-    Step::new("walks", |sh, options| check_server(sh, options, "simulate")),
+    Step::new("imports", |sh, options| {
+        pytest(sh, options, "zookeeper/test_data_directories.py")
+    }),
     Step::new("corruption", |sh, options| {
         pytest(sh, options, "servers/test_corruption.py --rounds=200")
-    }),
-    Step::new("corpus", |sh, _| tools::corpus(sh, &[])),
-    Step::new("servers", |sh, options| {
-        check_server(sh, options, "simulate --with servers --runs 10000")
     }),
     Step::new("kills", |sh, options| {
         pytest(sh, options, "soak/test_kills.py --rounds=200")
     }),
-    Step::new("upgrade", |sh, options| {
-        pytest(sh, options, "servers/test_upgrade.py")
+    Step::new("resources", |sh, options| {
+        pytest(sh, options, "soak/test_memory.py soak/test_leaks.py")
     }),
-    Step::new("replacement", |sh, options| {
-        pytest(sh, options, "replacement")
+    Step::new("overload", |sh, options| {
+        pytest(sh, options, "soak/test_elections.py")
     }),
-    Step::new("imports", |sh, options| {
-        pytest(sh, options, "zookeeper/test_data_directories.py")
+    Step::new("coverage", coverage),
+    Step::new("simulations", |sh, options| {
+        let seed = tools::seed_of_commit(sh)?;
+        check_server(sh, options, &format!("simulate --runs 20000 --seed {seed}"))
     }),
-    Step::new("soak", soak),
     Step::new("fuzzing", |sh, _| Ok(cmd!(sh, "tests/fuzz/run.sh").run()?)),
+    Step::new("soak", soak),
     Step::new("mutation", mutation),
 ];
 
