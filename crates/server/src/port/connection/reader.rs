@@ -132,6 +132,20 @@ impl Reader {
     /// # Errors
     /// Fails if the client has violated the protocol or exceeded a limit.
     pub fn poll(&mut self, now: Instant) -> Result<Read, Error> {
+        Ok(match self.poll_stage(now)? {
+            Read::Wait if self.must_notice_pings() => Read::Bytes,
+            action => action,
+        })
+    }
+
+    /// Returns whether the reader must buffer bytes although it may submit nothing, whatever it waits
+    /// for. After the end of the lease, the writer must learn whether the client still sends.
+    fn must_notice_pings(&self) -> bool {
+        self.shared.handle.is_output_overdue.load(Relaxed)
+            && self.frames.buffered_bytes() < MAX_BLOCKED_BYTES
+    }
+
+    fn poll_stage(&mut self, now: Instant) -> Result<Read, Error> {
         match self.stage {
             Stage::Handshake(..) => self.poll_handshake(now),
             Stage::Requests => self.poll_requests(now),
@@ -268,7 +282,7 @@ impl Reader {
         }
         let capacity = self.capacity();
         if capacity == 0 {
-            return Ok(self.while_blocked());
+            return Ok(Read::Wait);
         }
         if length > LARGE_REQUEST_BYTES {
             self.stage = Stage::Large(length, Box::new(Large::Window));
@@ -298,7 +312,7 @@ impl Reader {
             Large::Window => {
                 if !clients.scheduler.lock().has_window_for(*id, length) {
                     handle.is_reader_blocked.store(true, Relaxed);
-                    return Ok(self.while_blocked());
+                    return Ok(Read::Wait);
                 }
                 **large = Large::Memory(clients.request_memory.reserve(length));
                 Ok(Read::Continue)
@@ -322,23 +336,12 @@ impl Reader {
         }
     }
 
-    /// Returns the action of a reader that may submit nothing. If the lease has ended meanwhile, the
-    /// writer must learn whether the client still sends.
-    fn while_blocked(&self) -> Read {
-        let is_overdue = self.shared.handle.is_output_overdue.load(Relaxed);
-        if is_overdue && self.frames.buffered_bytes() < MAX_BLOCKED_BYTES {
-            Read::Bytes
-        } else {
-            Read::Wait
-        }
-    }
-
     /// Submits a ping during a pause. Some clients disconnect if a ping has no response, even while
     /// they receive other responses.
     fn poll_pings(&mut self, now: Instant) -> Read {
         let before = self.frames.buffered_bytes();
         if self.capacity() == 0 {
-            self.while_blocked()
+            Read::Wait
         } else if self.frames.take_ping() {
             let ping = ClientInput::Request {
                 xid: PING,

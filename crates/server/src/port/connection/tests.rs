@@ -244,31 +244,60 @@ fn discarded_events_close_a_connection_whatever_its_writer_waits_for() {
     }
 }
 
-#[test]
-fn a_client_with_a_full_socket_keeps_its_session_only_while_it_sends() {
-    let ping = jute::encode_request(-2, &Request::Ping);
-    for uses_tls in [false, true] {
-        let clients = clients("");
+/// Returns requests after which a reader waits, each for another reason.
+fn requests_that_stop_a_reader() -> [Request; 4] {
+    [
+        Request::Ping,
+        Request::SetWatches(jute::SetWatches::default()),
+        keepright_client::requests::set_data("/a", vec![0; 600_000]),
+        Request::Auth {
+            scheme: "unknown".to_owned(),
+            auth: b"a".to_vec().into(),
+        },
+    ]
+}
+
+proptest! {
+    #[test]
+    fn a_client_with_a_full_socket_keeps_its_session_only_while_it_sends(
+        requests in prop::collection::vec(0..4_usize, 0..3),
+        uses_tls: bool,
+    ) {
+        let ping = jute::encode_request(-2, &Request::Ping);
+        let messages = requests_that_stop_a_reader().map(|it| jute::encode_request(1, &it));
+        let clients = clients("largeRequestMaxBytes=1048576");
+        // This client holds the memory for large requests.
+        let mut other = Driver::connected(&clients);
+        other.send(&messages[2][..10]).unwrap();
+
         let mut driver = Driver::with_tls(&clients, uses_tls);
         driver.send(&jute::encode_connect(&handshake())).unwrap();
         driver.inputs();
         driver.deliver(sample(1, 10, &mut Vec::new()));
         driver.write(usize::MAX).unwrap();
+        for request in requests {
+            // The rest of a large request is still on its way.
+            let message = &messages[request];
+            driver.send(&message[..message.len().min(100)]).unwrap();
+        }
         driver.deliver(sample(1, 2 << 20, &mut Vec::new()));
         for sends in [true, true, false] {
-            let end = driver.now + SECOND;
+            let end = driver.now + STALL_TIMEOUT_UNDER_PRESSURE / 4;
             clients.set_lease(driver.id, Some(end));
-            assert!(!driver.write(0).unwrap());
-            assert!(driver.connection.writer.deadline() <= Some(end));
+            prop_assert!(!driver.write(0).unwrap());
+            prop_assert!(driver.connection.writer.deadline() <= Some(end));
             driver.send(if sends { &ping } else { &[] }).unwrap();
             driver.now = end;
             for _ in 0..3 {
-                assert!(!driver.write(0).unwrap());
+                prop_assert!(!driver.write(0).unwrap());
                 driver.send(if sends { &ping } else { &[] }).unwrap();
             }
-            assert_eq!(clients.take_renewals().len(), usize::from(sends));
-            assert_eq!(driver.inputs().len(), 0);
+            prop_assert_eq!(clients.take_renewals().len(), usize::from(sends));
         }
+
+        // The close is the client's last warning, so no queued output may delay it.
+        driver.deliver(ClientOutput::Close);
+        prop_assert!(matches!(driver.write(0), Err(Error::LeaseEnded)));
     }
 }
 

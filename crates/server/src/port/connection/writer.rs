@@ -162,7 +162,6 @@ impl Writer {
                 let responses = &self.responses[self.written..];
                 Ok(Write::Bytes(outbox.events.gather(responses)))
             }
-            Some(_) if outbox.closes => Err(Error::LeaseEnded),
             Some(_) if self.renewed == ended => Ok(Write::Wait),
             // A client that neither reads nor sends must cause no renewal.
             Some(end) => {
@@ -178,18 +177,24 @@ impl Writer {
     /// On a slow link, the socket can stay full for longer than the session timeout. The pings then
     /// wait behind the client's other requests, and the session would expire while the buffered
     /// responses keep the client from noticing.
+    ///
+    /// Fails if the lease has ended and the actor has closed the connection. The close is the client's
+    /// last warning, so it must not wait for the socket.
     fn review_lease(&mut self, now: Instant) -> Result<Option<Instant>, Error> {
         self.stall.get_or_insert(Stall::start(now));
         let handle = &self.shared.handle;
         let mut outbox = handle.outbox()?;
         self.lease = outbox.lease.filter(|end| now < *end);
         let ended = outbox.lease.filter(|end| *end <= now);
+        if ended.is_some() && outbox.closes {
+            return Err(Error::LeaseEnded);
+        }
         outbox.awaits_lease = ended.is_some();
         drop(outbox);
         if handle.is_output_overdue.load(Relaxed) != ended.is_some() {
             handle.is_output_overdue.store(ended.is_some(), Relaxed);
             handle.has_new_bytes.store(false, Relaxed);
-            if handle.is_reader_blocked.load(Relaxed) {
+            if ended.is_some() {
                 handle.waker.wake_by_ref();
             }
         } else if let Some(end) = ended
