@@ -80,6 +80,8 @@ fn each_form_of_a_member_list_is_converted() {
     for variables in ["ZK_REPLICAS=3", "SERVER_COUNT=3", "MYID=2"] {
         Container::with(variables).assert_stops("the server would run alone");
     }
+    let first = Container::with("MYID=1").start().unwrap();
+    assert!(first.warnings.concat().contains("this server runs alone"));
     let members = format!("ZOO_SERVERS={MEMBERS}|ZOO_MY_ID=1|ZK_REPLICAS=2|ZOO_SERVER_ID");
     Container::with(&format!("{members}=2")).assert_stops("set ZOO_MY_ID=2");
     Container::with(&format!("{members}=1")).start().unwrap();

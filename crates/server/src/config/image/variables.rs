@@ -64,6 +64,8 @@ const IDS_WITH_LIST: [&str; 2] = ["ZOOKEEPER_SERVER_ID", "ZOO_SERVER_ID"];
 /// The names whose value may be the hosts of the members, or their number.
 const LIST_NAMES: &str = "CLUSTER_SIZE ENSEMBLE ENSEMBLE_SIZE MEMBERS NODES PEERS REPLICAS \
     SERVERS SERVER_COUNT";
+/// The member list in a hint, if the hosts are unknown.
+const UNKNOWN_MEMBERS: &str = "server.1=HOST:2888:3888 server.2=...";
 
 /// Returns whether Kubernetes or a Docker link has set a variable to describe another container.
 pub(crate) fn is_injected(name: &str, value: &str) -> bool {
@@ -126,7 +128,7 @@ impl Review<'_> {
                 if hosts.len() > 1 {
                     self.reject_members(name, &members::lines(&hosts));
                 } else if value.parse().is_ok_and(|count: u8| count > 1) {
-                    self.reject_members(name, "server.1=HOST:2888:3888 server.2=...");
+                    self.reject_members(name, UNKNOWN_MEMBERS);
                 }
             } else if !found.is_empty() && name.ends_with(|it: char| it.is_ascii_digit()) {
                 numbered.0.push(*name);
@@ -141,12 +143,15 @@ impl Review<'_> {
 
     fn reject_members(&mut self, source: &str, lines: &str) {
         let problem = "this describes an ensemble, but the server would run alone";
-        let hint = match self.file {
+        self.reject(source, problem, &self.members_instruction(lines));
+    }
+
+    fn members_instruction(&self, lines: &str) -> String {
+        let list = match self.file {
             Some(file) => format!("write the lines {lines} in {}", file.display()),
             None => format!("set ZOO_SERVERS=\"{lines}\""),
         };
-        let hint = format!("{hint}, and set ZOO_MY_ID to the id of each server");
-        self.reject(source, problem, &hint);
+        format!("{list} and set ZOO_MY_ID on every server, also on one that has started")
     }
 
     fn check_id(&mut self, name: &str, value: &str) {
@@ -157,9 +162,18 @@ impl Review<'_> {
             let problem = format!("the server would use the id {}", self.config.my_id);
             let hint = format!("set ZOO_MY_ID={id}, or remove the variable");
             self.reject(name, &problem, &hint);
-        } else if !self.has_peers() && id > 1 && !IDS_WITH_LIST.contains(&name) {
-            // The member list was probably a file inside the other image.
-            self.reject_members(name, "server.1=HOST:2888:3888 server.2=...");
+        } else if !self.has_peers() && !IDS_WITH_LIST.contains(&name) {
+            // The member list may have been a file inside the other image. Single servers often have
+            // the id 1 too, so only the other ids prove that.
+            if id > 1 {
+                self.reject_members(name, UNKNOWN_MEMBERS);
+            } else {
+                let hint = self.members_instruction(UNKNOWN_MEMBERS);
+                self.warnings.push(format!(
+                    "{name}: this server runs alone, because it has no member list; if it belongs \
+                     to an ensemble, {hint}"
+                ));
+            }
         }
     }
 
