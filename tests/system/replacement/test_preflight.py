@@ -118,14 +118,17 @@ def test_snapshots_without_logs_start_unless_logs_are_likely(keepright):
                 return len(found) > 1 and found
 
             snapshots = [shutil.copy(it, ".") for it in eventually(write_snapshots, "snapshots")]
-    for count, others, starts in [
-        (2, [], True),
-        (1, ["currentEpoch"], True),
-        (2, ["currentEpoch"], False),
-        (2, ["currentEpoch", "keepright.nologs"], True),
-    ]:
+    for size, count, others, starts in [
+        (1, 1, [], True),
+        (1, 2, [], False),
+        (1, 2, ["keepright.nologs"], True),
+        (2, 2, [], True),
         # Only the member of an ensemble has an epoch file.
-        servers = Ensemble(keepright, 2 if others else 1)
+        (2, 1, ["currentEpoch"], True),
+        (2, 2, ["currentEpoch"], False),
+        (2, 2, ["currentEpoch", "keepright.nologs"], True),
+    ]:
+        servers = Ensemble(keepright, size)
         for sid in servers.ids:
             directory = Path(servers.home(sid), "version-2")
             directory.mkdir(parents=True)
@@ -139,6 +142,12 @@ def test_snapshots_without_logs_start_unless_logs_are_likely(keepright):
         else:
             servers.start(1)
             assert servers.processes[1].wait(60) == 1 and "set dataLogDir" in servers.log(1)
+            home = Path(servers.home(1))
+            restored = attempt(keepright, "restore", "--config", home / "zoo.cfg", "--yes")
+            assert restored.returncode and "set dataLogDir" in restored.stdout
+            checked = attempt(keepright, "fsck", home)
+            assert "set dataLogDir" in checked.stdout
+            assert checked.returncode == (1 if others else 0)
 
 
 def test_udp_must_work_in_both_directions(keepright, zookeeper):

@@ -141,9 +141,13 @@ pub fn check_logs(config: &Config) -> anyhow::Result<Option<String>> {
     let is_suggested_by_peers = || -> anyhow::Result<bool> {
         let latest = query_peers(config)?.iter().filter_map(|it| it.zxid).max();
         // Only a peer can confirm that an ensemble has never had a client.
-        Ok(latest.map_or(!missing.has_data, |it| it > missing.last_zxid))
+        Ok(latest.map_or(missing.snapshots_with_data == 0, |it| {
+            it > missing.last_zxid
+        }))
     };
-    if missing.is_evident || missing.is_member && is_suggested_by_peers()? {
+    // A purge removes the empty first snapshot of a standalone server, but keeps at least three.
+    let is_purged = config.is_standalone() && missing.snapshots_with_data > 1;
+    if missing.is_evident || is_purged || missing.is_member && is_suggested_by_peers()? {
         return Err(missing.error.into());
     }
     Ok(Some(missing.error.to_string()))

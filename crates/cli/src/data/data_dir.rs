@@ -91,8 +91,12 @@ pub const EXIT_UNREADABLE: u8 = 2;
 /// Checks a data directory and prints the findings.
 pub fn fsck(directory: &Directory, global: &Global) -> anyhow::Result<ExitCode> {
     let layout = directory.layout()?;
-    let report = inspect::fsck(&layout)?;
-    let warnings = config_check::capacity_warnings(&layout, None, report.logical_size);
+    let mut report = inspect::fsck(&layout)?;
+    let mut warnings = config_check::capacity_warnings(&layout, None, report.logical_size);
+    match layout.missing_logs().filter(|_| report.start.is_ok()) {
+        Some(missing) if missing.is_evident => report.start = Err(missing.error),
+        missing => warnings.extend(missing.map(|it| it.error.to_string())),
+    }
     let code = if report.is_valid() { 0 } else { EXIT_CORRUPT };
     if global.json {
         let files = report.findings.iter().map(|finding| {

@@ -178,6 +178,9 @@ fn from_own_data(config: &Config, options: &Options, global: &Global) -> Result<
         config.membership().voters.contains(me),
         "server {me} is not a participant, so it could not lead the new ensemble; list it as one"
     );
+    if let Some(warning) = crate::config_check::check_logs(config)? {
+        global.note(warning);
+    }
     let codec = ZooKeeperCodec {
         digests: config.service.digests,
     };

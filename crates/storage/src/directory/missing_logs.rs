@@ -29,8 +29,8 @@ pub struct MissingLogs {
     pub is_evident: bool,
     /// Whether the server has joined an ensemble, whose other members may know of later writes.
     pub is_member: bool,
-    /// Whether a snapshot contains a transaction, as that of a backup would.
-    pub has_data: bool,
+    /// The number of snapshots that contain a transaction, as those of a backup would.
+    pub snapshots_with_data: usize,
     /// The latest zxid that the files account for: that of a snapshot, or the start of the epoch.
     pub last_zxid: Zxid,
     /// The error to report if the logs are probably elsewhere.
@@ -42,22 +42,26 @@ impl Layout {
     /// reports unreadable files, so this method does not.
     pub fn missing_logs(&self) -> Option<MissingLogs> {
         let logs = self.logs();
-        // ZooKeeper creates this directory when it starts, even if it never logs a transaction.
-        let is_separate = logs != self.snapshots() && files::is_dir(&logs);
         let is_confirmed = [LOG_METADATA, NO_LOGS]
             .iter()
             .any(|it| files::exists(&logs.join(it)));
-        if is_separate || is_confirmed || self.list_logs().is_ok_and(|it| !it.is_empty()) {
+        if is_confirmed || self.list_logs().is_ok_and(|it| !it.is_empty()) {
             return None;
         }
         let snapshots = self.list_snapshots().ok()?;
         let (newest, _) = snapshots.last()?;
+        let snapshots_with_data = snapshots.iter().filter(|it| it.0.counter() > 0).count();
+        // ZooKeeper creates this directory when it starts, even if it never logs a transaction.
+        let has_empty_directory = logs != self.snapshots() && files::is_dir(&logs);
+        if has_empty_directory && snapshots_with_data == 0 {
+            return None;
+        }
         let (epoch, is_evident) = match EpochFile::read(&self.current_epoch()).ok()? {
             // A server normally logs the transactions between two snapshots. A separate directory
             // that ZooKeeper has not created cannot be the one that it has used.
-            EpochFile::Plain(epoch @ Epoch(1..)) => {
-                let advanced = snapshots.iter().filter(|(it, _)| it.counter() > 0);
-                (epoch, advanced.count() > 1 || logs != self.snapshots())
+            EpochFile::Plain(epoch @ Epoch(1..)) if snapshots_with_data > 1 => (epoch, true),
+            EpochFile::Plain(epoch @ Epoch(1..)) if !has_empty_directory => {
+                (epoch, logs != self.snapshots())
             }
             // A standalone server has no epoch, and neither has a snapshot that was restored on its
             // own. Only the former starts with an empty snapshot, and it logs its first session.
@@ -77,14 +81,14 @@ impl Layout {
         );
         let hint = format!(
             "set dataLogDir to the directory that ZooKeeper uses; or, if this server has logged \
-             nothing since its newest snapshot, or to serve that snapshot anyway, create the empty \
-             file {}",
+             nothing since its newest snapshot, or you accept the loss of the later writes, confirm \
+             that with the empty file {}",
             logs.join(NO_LOGS).display()
         );
         Some(MissingLogs {
             is_evident,
             is_member: epoch > Epoch(0),
-            has_data: snapshots.iter().any(|(it, _)| it.counter() > 0),
+            snapshots_with_data,
             last_zxid: Zxid::new(epoch, 0).max(*newest),
             error: mismatch_error(self, problem, hint),
         })
@@ -149,5 +153,7 @@ mod tests {
         assert!(!joint.missing_logs().unwrap().is_evident);
         fs::create_dir_all(layout.logs()).unwrap();
         assert!(layout.missing_logs().is_none());
+        fs::write(layout.snapshot(Zxid::new(Epoch(1), 9)), "").unwrap();
+        assert!(layout.missing_logs().unwrap().is_evident);
     }
 }
