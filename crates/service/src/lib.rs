@@ -288,7 +288,8 @@ impl Service {
             }),
             ..ensemble()
         };
-        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &self.moves)?;
+        let moves = (self.moves).filtered(|it| leading.may_store(env.config.sid, it));
+        let txn = leading.next_proposal(env, zxid, ensemble, &self.clock, &moves)?;
         if let Some(capacities) = &mut self.capacities {
             capacities.rejections += std::mem::take(&mut leading.rejections);
         }
@@ -356,10 +357,15 @@ impl Service {
                 PeerMsg::LeaderAddress { shown, used } => {
                     self.on_leader_address(env.config, shown, used)
                 }
+                PeerMsg::AddressConfirmation(address) => {
+                    leading.on_address_confirmation(&self.moves, from, address)
+                }
                 _ => {} // The other messages are for learners.
             },
             ServingRole::Learner(forwarder) => {
-                if forwarder.on_peer(env, from, message, self.epoch).is_break() {
+                if let PeerMsg::AddressQuery(address) = message {
+                    self.on_address_query(env, from, address);
+                } else if forwarder.on_peer(env, from, message, self.epoch).is_break() {
                     self.suspend(env);
                 }
             }

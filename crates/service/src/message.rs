@@ -111,6 +111,10 @@ pub enum PeerMsg {
     SilenceQuery(SilentSessions),
     /// To the leader: the sessions of its query that have timed out on the sender.
     SilenceReport(SilentSessions),
+    /// From the leader: its configuration file has this new address for the recipient.
+    AddressQuery(Address),
+    /// To the leader: the sender can be reached at the address of that query.
+    AddressConfirmation(Address),
 }
 
 impl Display for PeerMsg {
@@ -130,6 +134,8 @@ impl Display for PeerMsg {
             Self::SilenceQuery(it) => write!(f, "SilenceQuery({} sessions)", it.sessions.len()),
             Self::SilenceReport(it) => write!(f, "SilenceReport({} sessions)", it.sessions.len()),
             Self::LeaderAddress { .. } => f.write_str("LeaderAddress"),
+            Self::AddressQuery(_) => f.write_str("AddressQuery"),
+            Self::AddressConfirmation(_) => f.write_str("AddressConfirmation"),
             Self::ReadIndex(RoundId { origin, number, .. }, step) => {
                 write!(f, "ReadIndex(round {number} of server {origin}, {step})")
             }

@@ -70,6 +70,8 @@ pub struct QuorumStatus {
     pub next_membership: Option<Membership>,
     /// The request of this server's configuration file, if that differs from the active membership.
     pub request: Option<FileRequest>,
+    /// The servers for which that file has an edited address that the history lacks.
+    pub moved: ServerSet,
     /// The ensemble version after the last applied transaction.
     pub version: EnsembleVersion,
     /// The latest version that this server supports.
@@ -187,6 +189,7 @@ impl Replica {
                     requesters: self.zab().requesters(self.config().sid, zab, it),
                     membership: it.clone(),
                 }),
+            moved: (state.service().moves().public().map(|it| it.server)).collect(),
             membership: voter_config.now.clone(),
             next_membership: voter_config.next.map(|(_, next)| next.clone()),
         }

@@ -319,3 +319,28 @@ def test_with_reconfig_an_outdated_file_is_reported_and_has_no_effect(files):
     servers.wait_members([1, 2])
     status = attempt(servers.binary, "status", f"{servers.host(1)},{servers.host(2)}")
     assert status.returncode == 0 and "but the data has voters 1,2" in status.stdout
+
+
+def test_with_reconfig_a_mistyped_address_in_one_file_is_reported_and_is_not_stored(files):
+    servers = files(RECONFIG)
+    servers.begin([1, 2, 3])
+    with connected(servers.host(1)) as client:
+        client.reconfig(servers.listing([3])[0], None, None)
+    typo = servers.location(3).replace("127.0.0.1", "127.0.0.99")
+    right = servers.listing([1, 2, 3])
+    hosts = ",".join(map(servers.host, (1, 2, 3)))
+    status = lambda: attempt(servers.binary, "status", hosts)
+    for lines, code in [([it.replace(servers.location(3), typo) for it in right], 1), (right, 0)]:
+        servers.stop(1)
+        servers.files[1] = lines
+        servers.start(1)
+        servers.wait_serving()
+        run(servers.binary, "move-leader", hosts, "1")
+        eventually(lambda code=code: status().returncode == code, "the status shows the file")
+        assert ("other addresses than the data for servers 3" in status().stdout) == bool(code)
+        with connected(servers.host(1)) as client:
+            client.create("/", sequence=True)
+            assert typo.encode() not in client.get("/zookeeper/config")[0]
+        servers.stop(3)
+        servers.start(3)
+        servers.wait_serving()

@@ -74,6 +74,16 @@ impl Moves {
         &self.0
     }
 
+    /// Returns the moves whose new addresses are valid for other servers, too.
+    pub fn public(&self) -> impl Iterator<Item = &Move> {
+        self.0.iter().filter(|one| !one.to.is_wildcard())
+    }
+
+    /// Returns a copy with only the moves that satisfy a condition.
+    pub fn filtered(&self, condition: impl Fn(&Move) -> bool) -> Self {
+        Self(self.0.iter().filter(|it| condition(it)).cloned().collect())
+    }
+
     /// Adds a move. If the same address has moved before, its earlier values move along.
     pub fn insert(&mut self, mut new: Move) {
         let is_earlier = |old: &mut Move| old.server == new.server && old.to.is_same_kind(&new.to);
@@ -97,7 +107,7 @@ impl Moves {
 
     /// Returns the list with the new addresses that are valid for other servers, too.
     pub fn apply_public(&self, members: &Members) -> Members {
-        apply(self.0.iter().filter(|one| !one.to.is_wildcard()), members)
+        apply(self.public(), members)
     }
 }
 

@@ -99,6 +99,7 @@ impl LeaderState {
             checkpoints: None,
             differing: Differing::default(),
             pending_transfer: None,
+            confirmed_addresses: Vec::new(),
         }
     }
 

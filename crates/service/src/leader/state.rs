@@ -10,6 +10,7 @@ use crate::requests::classify::Submission;
 use crate::sessions::lifetime::Countdowns;
 use crate::sessions::shares::Shares;
 use crate::state::LastTransactions;
+use keepright_data::members::Address;
 use keepright_data::znode::{SessionId, Tree, Txn};
 use keepright_types::persistent::{OrdMap, OrdSet, Vector};
 use keepright_types::quorum::{Membership, ServerSet};
@@ -73,6 +74,8 @@ pub struct LeaderState {
     pub(crate) differing: Differing,
     /// The leadership transfer that has been proposed, if any.
     pub(crate) pending_transfer: Option<Transfer>,
+    /// The new addresses in this leader's configuration file that their servers have confirmed.
+    pub(crate) confirmed_addresses: Vec<(ServerId, Address)>,
 }
 
 /// Identifies a client connection across the whole ensemble.

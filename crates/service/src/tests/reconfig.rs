@@ -251,7 +251,7 @@ fn wildcard_address_is_replaced_or_rejected() {
 }
 
 #[test]
-fn leader_stores_a_move_once() {
+fn leader_stores_a_move_once_if_the_moved_server_confirms_it() {
     let (mut harness, client) = harness();
     harness.ensemble.synchronized = ids(&[1, 2, 3, 4]);
     assert!(
@@ -260,25 +260,27 @@ fn leader_stores_a_move_once() {
             .is_ok()
     );
     let address = |line: &str| Address::all_of(&line.parse().unwrap()).next().unwrap();
-    let server = ServerId(3);
-    let from = vec![address("c:1:2")];
+    let server = ServerId(2);
+    let from = vec![address("b:1:2")];
     let to = address("x:1:2");
-    harness.at(LEADER, |service, _| {
-        service.moves.insert(Move { server, from, to })
-    });
+    let edit = Move { server, from, to };
+    harness.at(LEADER, |service, _| service.moves.insert(edit.clone()));
+    lead(&mut harness);
+    assert!(shown(&harness, 2).contains("server.2=b:"));
+    harness.at(2, |service, _| service.moves.insert(edit));
     harness.ensemble.is_changing = true;
     lead(&mut harness);
-    assert!(shown(&harness, 2).contains("server.3=c:"));
+    assert!(shown(&harness, 2).contains("server.2=b:"));
     harness.ensemble.is_changing = false;
     harness.at(LEADER, Service::on_session_timeout);
     harness.settle();
-    assert!(shown(&harness, 2).contains("server.3=x:1:2:participant;0.0.0.0:9"));
+    assert!(shown(&harness, 2).contains("server.2=x:1:2:participant;0.0.0.0:9"));
 
     let client = superuser(&mut harness, 1, 2);
-    let back = Request::Reconfig(joining("server.3=c:1:2;9"));
+    let back = Request::Reconfig(joining("server.2=b:1:2;9"));
     assert!(harness.call(&client, 2, back).is_ok());
     lead(&mut harness);
-    assert!(shown(&harness, 2).contains("server.3=c:"));
+    assert!(shown(&harness, 2).contains("server.2=b:"));
 }
 
 #[test]

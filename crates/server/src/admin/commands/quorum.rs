@@ -167,6 +167,7 @@ mod tests {
                 leader_digest: Some(2),
             }),
             request: None,
+            moved: ServerSet::EMPTY,
             ignored_file: None,
             membership: now,
             next_membership: Some(Membership::majority([one, two].into_iter().collect())),

@@ -53,6 +53,15 @@ impl AlarmInputs<'_> {
         if let Some(request) = self.quorum.request.as_ref().filter(|_| !awaits_reconfig) {
             raise(AlarmKind::Members, of_request(self.quorum, request));
         }
+        if !self.quorum.moved.is_empty() {
+            let text = format!(
+                "the configuration has other addresses than the data for servers {}; the ensemble \
+                 stores an address when the leader and that server both have it, so correct this \
+                 file, or start the other servers with it",
+                list(&self.quorum.moved)
+            );
+            raise(AlarmKind::Members, text);
+        }
         if let Some(problem) = &self.corrupt_file {
             let text = format!("a file is corrupt and not repaired yet: {problem}; check the disk");
             raise(AlarmKind::Corruption, text);
@@ -110,8 +119,13 @@ fn of_request(quorum: &QuorumStatus, request: &FileRequest) -> String {
          make the leaving voters observers"
             .to_owned()
     } else if stored.is_quorum(&request.requesters) && file.is_quorum(&request.requesters) {
-        "enough servers have this list, and the ensemble adopts it when they are up to date"
-            .to_owned()
+        if quorum.has_quorum() {
+            "enough servers have this list, and the ensemble adopts it when they are up to date"
+        } else {
+            "enough servers have this list, but only a leader can adopt it; the warning \"not \
+             serving clients\" in the log of each server shows why there is none"
+        }
+        .to_owned()
     } else {
         let voters = stored.voters.union(&file.voters).intersection(&listed);
 

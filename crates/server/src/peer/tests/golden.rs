@@ -384,6 +384,8 @@ fn messages() -> Vec<PeerMsg> {
         },
         PeerMsg::SilenceQuery(silent.clone()),
         PeerMsg::SilenceReport(silent),
+        PeerMsg::AddressQuery(client_address("10.0.0.1")),
+        PeerMsg::AddressConfirmation(client_address("10.0.0.1")),
     ];
     let round = RoundId {
         origin: ServerId(2),

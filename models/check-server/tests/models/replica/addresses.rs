@@ -44,12 +44,22 @@ pub fn check(random: &mut Random) -> Outcome {
     bench.service = start(&bench);
     let mut agreed = None;
     let mut shown = None;
+    // The slots whose pending moves server 2 has confirmed to this leader.
+    let mut confirmed = Vec::new();
     for step in 0..6 {
         let new = [(); 4].map(|()| random.below(5));
         let leads = bench.log.leader == Some(ME);
         bench.log.status.is_changing = random.one_in(3);
         if random.one_in(3) {
+            confirmed.clear();
             bench.elect(random.pick(&[ME, OTHER]));
+        } else if random.one_in(3) {
+            let (slot, to) = (2 + random.below(2), random.below(5));
+            let message = PeerMsg::AddressConfirmation(address(slot, to));
+            bench.step(|it, env| it.on_peer(env, OTHER, message));
+            if leads && pending.get(&slot).is_some_and(|it| it.1 == to) {
+                confirmed.push(slot);
+            }
         } else if leads || random.one_in(4) {
             let from = random.pick(&[new[0], shown.unwrap_or(new)[0]]);
             let to = random.below(3);
@@ -76,10 +86,13 @@ pub fn check(random: &mut Random) -> Outcome {
             bench.settle();
         }
         bench.step(Service::on_session_timeout);
-        let public = apply(&pending, agreed.unwrap_or(configured), false);
+        let mut usable = pending.clone();
+        let leads = bench.log.leader == Some(ME);
+        usable.retain(|slot, _| !leads || *slot < 2 || confirmed.contains(slot));
+        let public = apply(&usable, agreed.unwrap_or(configured), false);
         let context = format!("at step {step} with {configured:?}, {agreed:?} and {pending:?}");
         let mut reports = Vec::new();
-        if bench.log.leader == Some(ME) && !(agreed.is_some() && bench.log.status.is_changing) {
+        if leads && !(agreed.is_some() && bench.log.status.is_changing) {
             (agreed, shown) = (agreed.and(Some(public)), Some(public));
         } else if let (Some(OTHER), Some([.., old, _])) = (bench.log.leader, shown)
             && !is_wildcard(2, public[2])
@@ -92,11 +105,27 @@ pub fn check(random: &mut Random) -> Outcome {
         if bench.log.leader.is_some() {
             pending.retain(|slot, (from, _)| from.contains(&agreed.unwrap_or(configured)[*slot]));
         }
+        let queries = pending
+            .iter()
+            .filter(|(slot, (_, to))| !usable.contains_key(slot) && !is_wildcard(**slot, *to));
+        reports.extend(
+            queries.map(|(slot, (_, to))| (OTHER, PeerMsg::AddressQuery(address(*slot, *to)))),
+        );
         let found = Members::parse(&bench.shown().0).ok();
         let found = found.map(|it| (it.lines(), it.version().is_some()));
         let expected = shown.map(|it| (text(it), agreed.is_some()));
         same!(found, expected, "the list {context}");
-        same!(bench.sent(), reports, "the reports {context}");
+        let mut sent = bench.sent();
+        sent.sort_by_key(|it| reports.iter().position(|report| report == it));
+        same!(sent, reports, "the reports {context}");
+        let (slot, to) = (random.below(2), random.below(5));
+        bench.step(|it, env| it.on_peer(env, OTHER, PeerMsg::AddressQuery(address(slot, to))));
+        let own = apply(&pending, agreed.unwrap_or(configured), true)[slot];
+        let confirms =
+            bench.log.leader == Some(OTHER) && (own == to || is_wildcard(slot, configured[slot]));
+        let confirmation = (OTHER, PeerMsg::AddressConfirmation(address(slot, to)));
+        let expected = Vec::from_iter(confirms.then_some(confirmation));
+        same!(bench.sent(), expected, "the confirmation {context}");
         let moves = bench.service.moves();
         same!(moves.as_slice().len(), pending.len(), "the moves {context}");
         let used = keepright_service::reconfig::servers(

@@ -216,6 +216,8 @@ impl Model {
             PeerMsg::DigestMismatch { .. }
             | PeerMsg::Capacity(_)
             | PeerMsg::LeaderAddress { .. }
+            | PeerMsg::AddressQuery(_)
+            | PeerMsg::AddressConfirmation(_)
             | PeerMsg::ReadIndex(..)
             | PeerMsg::Renewal(..)
             | PeerMsg::SilenceQuery(_)
