@@ -84,8 +84,9 @@ exemptions! {
     EndedSession: "ended session",
     "The operator has ended a session. Its client may lose its connection.",
     AbandonedHandshake: "abandoned handshake",
-    "A client has given up a handshake within the last syncLimit and the prompt limit. As in \
-    ZooKeeper, that handshake may still move the session, and so close the next connection.",
+    "A client has given up a handshake within the last syncLimit and the prompt limit. That time \
+    starts when its server has neither a pause nor faulty links. As in ZooKeeper, the handshake may \
+    still move the session, and so close the next connection.",
     MissedTransactions: "missed transactions",
     "A server has fallen so far behind during a connection that it has received a snapshot. It may \
     close the connection, because the snapshot hides responses and events.",

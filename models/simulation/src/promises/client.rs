@@ -444,12 +444,12 @@ impl Client {
         }
     }
 
-    /// Handles a lost connection, whose server has paused until `resumed`. The outcome of the
-    /// outstanding requests is unknown.
-    pub fn lose_connection(&mut self, resumed: Instant) {
+    /// Handles a lost connection. The outcome of the outstanding requests is unknown. A pause of its
+    /// server, or a fault of that server's links, may hold them until `delayed_until`.
+    pub fn lose_connection(&mut self, delayed_until: Instant) {
         // A request for a new session cannot move any session.
         if self.stream.take().is_some() && !self.opened && self.session != SessionId(0) {
-            let arrival = self.last_sent.max(resumed);
+            let arrival = self.last_sent.max(delayed_until);
             self.abandoned_handshake = self.abandoned_handshake.max(Some(arrival));
         }
         self.opened = false;

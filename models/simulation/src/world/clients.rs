@@ -258,8 +258,12 @@ impl World<'_> {
     fn abandon_connection(&mut self, number: usize) {
         let client = &mut self.users[number].client;
         let connection = client.stream.and_then(|id| self.connections.remove(&id));
-        let resumed = connection.map(|it| self.machines[it.machine].paused_until);
-        client.lose_connection(self.origin + resumed.unwrap_or_default());
+        let delayed_until = connection.map(|Connection { machine, .. }| {
+            let faulty_until = self.network.lossy[machine].period.end;
+            let faulty_until = faulty_until.max(self.network.narrow_until[machine]);
+            faulty_until.max(self.machines[machine].paused_until)
+        });
+        client.lose_connection(self.origin + delayed_until.unwrap_or_default());
     }
 
     /// Resets the connections of a machine. A client behind a faulty network learns of that later.
