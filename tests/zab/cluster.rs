@@ -15,7 +15,9 @@ mod checks;
 mod environment;
 mod queries;
 
-pub use checks::{JOINING_WITNESS, RECONFIG_WITNESSES, STANDALONE_WITNESS, witnesses_except};
+pub use checks::{
+    JOINING_WITNESS, RECONFIG_WITNESSES, RECOVERY_WITNESS, STANDALONE_WITNESS, witnesses_except,
+};
 pub use environment::Faults;
 
 use crate::seeds::Random;

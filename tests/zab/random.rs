@@ -4,8 +4,8 @@
 //! Spec: `spec/protocol/assumptions.md`.
 
 use crate::cluster::{
-    Cluster, Faults, JOINING_WITNESS, RECONFIG_WITNESSES, STANDALONE_WITNESS, config,
-    witnesses_except,
+    Cluster, Faults, JOINING_WITNESS, RECONFIG_WITNESSES, RECOVERY_WITNESS, STANDALONE_WITNESS,
+    config, witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
 use keepright_types::ServerId;
@@ -208,8 +208,8 @@ fn run(seed: u64, steps: usize, missing: &mut Vec<&'static str>) -> (Run, Durati
 #[test]
 fn random_schedules_are_safe_and_every_run_recovers() {
     let mut seen: VecMap<&'static str, u64> = VecMap::new();
-    let unreachable = [RECONFIG_WITNESSES, [STANDALONE_WITNESS, JOINING_WITNESS]];
-    let mut missing = witnesses_except(unreachable.as_flattened());
+    let unreachable = [STANDALONE_WITNESS, JOINING_WITNESS, RECOVERY_WITNESS];
+    let mut missing = witnesses_except(&[&RECONFIG_WITNESSES[..], &unreachable].concat());
     let mut worst = (Duration::ZERO, 0);
     with_seeds("random_schedules", 400, |seed| {
         let (run, took) = run(seed, 1500, &mut missing);

@@ -6,8 +6,8 @@
 //! Spec: `spec/verification/zab-models.md`.
 
 use crate::cluster::{
-    Cluster, Event, JOINING_WITNESS, STANDALONE_WITNESS, config, is_status, voters,
-    witnesses_except,
+    Cluster, Event, JOINING_WITNESS, RECOVERY_WITNESS, STANDALONE_WITNESS, config, is_status,
+    voters, witnesses_except,
 };
 use crate::seeds::{Random, few_seeds, with_seeds};
 use keepright_properties::Mutant;
@@ -298,7 +298,7 @@ impl Walk {
 
 #[test]
 fn walks_reach_every_witness_and_violate_no_invariant() {
-    let mut missing = witnesses_except(&[STANDALONE_WITNESS, JOINING_WITNESS]);
+    let mut missing = witnesses_except(&[STANDALONE_WITNESS, JOINING_WITNESS, RECOVERY_WITNESS]);
     for (elections, seeds) in [(Elections::External, 40), (Elections::Held, 40)] {
         with_seeds("walks_reach", seeds, |seed| {
             let mut walk = Walk::new(seed, elections);

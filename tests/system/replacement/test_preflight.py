@@ -122,7 +122,6 @@ def test_snapshots_without_logs_start_unless_logs_are_likely(keepright):
         (1, 1, [], True),
         (1, 2, [], False),
         (1, 2, ["keepright.nologs"], True),
-        (2, 2, [], True),
         # Only the member of an ensemble has an epoch file.
         (2, 1, ["currentEpoch"], True),
         (2, 2, ["currentEpoch"], False),

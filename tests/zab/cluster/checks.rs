@@ -10,6 +10,8 @@ use keepright_zab::State;
 pub const RECONFIG_WITNESSES: [&str; 2] = ["reconfiguration_delivered", "membership_activated"];
 /// The witness that requires a standalone server. Only `lineage.rs` reaches it.
 pub const STANDALONE_WITNESS: &str = "peer_rejected";
+/// The witness that requires a replaced disk. The models `replaced` and `lifecycle` reach it.
+pub const RECOVERY_WITNESS: &str = "recovering_voter_caught_up";
 /// The witness that only the model `joining` records.
 pub const JOINING_WITNESS: &str = "leader_dispensable";
 

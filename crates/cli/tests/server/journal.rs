@@ -165,7 +165,7 @@ fn journals_of_a_run_with_a_killed_leader_replay_without_violations() {
         "{text}"
     );
     let verdicts = text.matches(" holds ").count() + text.matches(" vacuous ").count();
-    assert_eq!(verdicts, 29, "{text}");
+    assert_eq!(verdicts, 30, "{text}");
     assert_eq!(number_before(&text, " restarts"), 1, "{text}");
     // Creating a session is a transaction too.
     assert!(

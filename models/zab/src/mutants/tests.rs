@@ -8,13 +8,17 @@ use crate::liveness::recovery_time;
 use keepright_engine::search::engine::{self, End, Limits, Progress};
 use keepright_properties::refinement::ID;
 
-/// The invariants that describe no safety property of the replicated history, each with the reason.
+/// The invariants that describe no safety property of the abstract specification, each with the reason.
 /// A mutant is exempt only if all its cases violate one of these or a liveness property.
 const NOT_SAFETY: &[(&str, &str)] = &[
     ("highest_vote_wins", "discovery is safe with any leader"),
     (
         "late_joiner_caught_up",
         "an omitted message is the same as a lost one",
+    ),
+    (
+        "recovery_needs_a_later_commit",
+        "it protects against a lost promise, which the abstract specification cannot express",
     ),
 ];
 
