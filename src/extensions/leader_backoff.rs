@@ -85,6 +85,13 @@ impl<P: Payload> Step<'_, '_, P> {
             return;
         };
         let known = &mut self.state.to_mut().election.unproductive;
+        // A server that wins despite its penalty has only rivals that have crashed too. They get
+        // another chance, because otherwise the same server would win each further election.
+        let has_crashed_again =
+            |it: &LeaderProcess| it.has_restarted && it.incarnation != incarnation;
+        if known.get(&id).is_some_and(has_crashed_again) {
+            known.retain(|other, _| *other == id);
+        }
         let differs = |it: &LeaderProcess| it.has_restarted || it.incarnation != incarnation;
         let process = LeaderProcess {
             id,

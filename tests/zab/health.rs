@@ -221,6 +221,22 @@ fn leaders_that_crash_twice_without_a_commit_rank_last() {
     }
 }
 
+/// An observer remembers every crash, so all voters have the penalty after some time.
+#[test]
+fn leaders_take_turns_if_all_of_them_keep_crashing() {
+    let mut cluster = Cluster::established(config(3, 1), 1);
+    let mut leaders = Vec::new();
+    for incarnation in 11..41 {
+        let leader = cluster.leader().unwrap();
+        cluster.crash(leader, 0);
+        cluster.disk_mut(leader).incarnation = incarnation;
+        cluster.start(leader);
+        cluster.run_ms(500);
+        leaders.push(cluster.leader().unwrap().0);
+    }
+    assert!((1..=3).all(|it| leaders[15..].contains(&it)), "{leaders:?}");
+}
+
 #[test]
 fn discovery_has_more_time_if_it_needs_a_slow_disk_or_a_transfer() {
     for cause in [SLOW, Msg::Transferring(set(&[1]))] {
