@@ -107,16 +107,16 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         assert 120 < count < 135
 
         epoch = latest_epoch(servers)
-        lost = []
+        lost = set()
 
         def try_to_write(number):
             writes = (set_data(f"/{(6 * number + it) % count}", value) for it in range(6))
             try:
                 # A server whose memory is nearly full refuses large values for a moment.
                 return pipeline(servers.host(number % 3 + 1), writes, window=1) == 6
-            except ConnectionError as error:
+            except ConnectionError:
                 servers.check_alive()
-                lost.append(error)
+                lost.add(number % 3 + 1)
                 return False
 
         def write(number):
@@ -124,8 +124,10 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
 
         with ThreadPoolExecutor(165) as pool:
             list(pool.map(write, range(165)))
-        # This load can stall the leader until it is replaced. Only that may close a connection.
-        assert not lost or latest_epoch(servers) > epoch
+        # This load can stall the leader until it is replaced, or a follower until it needs a
+        # snapshot. Nothing else may close a connection.
+        for sid in lost:
+            assert latest_epoch(servers) > epoch or "replaced by a snapshot" in servers.log(sid)
         assert servers.take_peak() < 0.9 * 256
 
 
