@@ -66,6 +66,10 @@ exemptions! {
     "A leader is cut off from a part of every healthy quorum, and reaches a server with a slow or \
     hung disk. The longer limit applies, because the leader cannot know that a better quorum \
     exists. The same holds for a new leader that reaches a server which needs a snapshot.",
+    SlowDiskAfterCrashes: "slow disk after crashes",
+    "Leaders have crashed twice since the last acknowledged write, and the disk of the next one is \
+    slow. The longer limit applies, because no server can know whether the others would crash \
+    again.",
     Election: "election",
     "A server has not been in a healthy quorum with the leader for the longest stall. That time \
     starts again after a change of the members or of the paths, a planned transfer of leadership, \
@@ -100,6 +104,9 @@ impl Exemption {
         Self::UnusableNetwork,
         Self::NoIntactCopy,
     ];
+    /// The exemptions of a leader under which only the longer limit on a stall applies.
+    pub(super) const OF_LEADERS: [Self; 2] =
+        [Self::DiskBehindPartition, Self::SlowDiskAfterCrashes];
     /// The exemptions that allow the loss of a connection.
     pub(super) const OF_CLIENTS: [Self; 6] = [
         Self::FaultyClient,
@@ -154,6 +161,11 @@ impl Checks {
             Exemption::ForeignDisk => cannot_replace_disk(view, index),
             Exemption::LargeSnapshot => view.needs_snapshot(index),
             Exemption::DiskBehindPartition => self.needs_faulty_disk(view, index),
+            Exemption::SlowDiskAfterCrashes => {
+                machine.leader() == Some(machine.id)
+                    && now < machine.slow_until
+                    && self.leadership.crashes[0] > view.oracle.last_acknowledged
+            }
             Exemption::Election => {
                 let has_responded =
                     |since| client.is_none_or(|it| it.confirmed_at() >= view.origin + since);

@@ -25,12 +25,18 @@ pub struct Leadership {
     after_pauses: u32,
     /// Whether the last fault or planned change since the election was such a pause.
     pub(super) has_paused: bool,
+    /// The times of the last two crashes of a leader, the earlier one first.
+    pub(super) crashes: [Duration; 2],
 }
 
 impl Leadership {
-    /// Starts to count the pauses again, because a new process has not learned from them.
-    pub fn on_crash(&mut self) {
+    /// Records a crash. The count of pauses starts again, because a new process has not learned from
+    /// them.
+    pub fn on_crash(&mut self, now: Duration, was_leader: bool) {
         self.after_pauses = 0;
+        if was_leader {
+            self.crashes = [self.crashes[1], now];
+        }
     }
 }
 

@@ -221,9 +221,10 @@ impl Checks {
         self.update_round_trip(view);
         self.check_leadership(view);
         self.check_catch_up(view);
-        let mut leaders = view.indices();
-        if leaders.any(|it| self.is_exempt(view, Exemption::DiskBehindPartition, Party::server(it)))
-        {
+        let is_excused = |index| {
+            (Exemption::OF_LEADERS.iter()).any(|it| self.is_exempt(view, *it, Party::server(index)))
+        };
+        if view.indices().any(is_excused) {
             self.progress.on_disturbance(view.now, false);
             self.progress_after_transfers
                 .on_disturbance(view.now, false);

@@ -145,7 +145,8 @@ impl World<'_> {
     /// saves, and perhaps a part of the next one.
     pub(super) fn crash(&mut self, index: usize, downtime: Duration) {
         self.on_failure(index);
-        self.checks.leadership.on_crash();
+        let was_leader = self.machines[index].leader() == Some(self.setup.ids[index]);
+        self.checks.leadership.on_crash(self.now, was_leader);
         self.break_connections(index);
         let mutant = self.subject.bug.protocol;
         let machine = &mut self.machines[index];
