@@ -112,9 +112,14 @@ impl Identity {
         tls::verify_host(&chain.unwrap_or_default(), host)
     }
 
-    /// Returns whether a peer proves that it belongs to the ensemble, even if its host is unknown.
-    pub(crate) fn authenticates_any_host(&self) -> bool {
-        !self.accepts_all && !self.verify_hostnames[0]
+    /// Returns whether a peer must prove that it belongs to the ensemble.
+    pub(crate) fn requires_credentials(&self) -> bool {
+        !self.accepts_all
+    }
+
+    /// Returns whether the certificate of a peer that dials must match its host.
+    pub(crate) fn verifies_dialing_hosts(&self) -> bool {
+        self.verify_hostnames[0]
     }
 }
 

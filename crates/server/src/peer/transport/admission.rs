@@ -180,10 +180,7 @@ impl Transport {
     fn check(&self, heartbeat: &Heartbeat) -> Result<(), Problem> {
         let id = heartbeat.from;
         let peer = &self.peers[&heartbeat.from];
-        if peer.host.is_none()
-            && !self.settings.admits_non_members
-            && !self.may_join_early(heartbeat)
-        {
+        if peer.host.is_none() && !self.admits_unlisted(heartbeat) {
             return Err(Problem::NotAMember(id));
         }
         // A member with foreign data is admitted at its configured address, so that the actor can
@@ -202,18 +199,38 @@ impl Transport {
         Ok(())
     }
 
-    /// Returns whether an unlisted server may connect although reconfiguration is disabled. This
-    /// lets a new server follow before a rolling restart has added it to the other member lists.
+    /// Returns whether a server without a configured host may connect. Unless reconfiguration is
+    /// enabled, a certificate that must match a host excludes that.
+    fn admits_unlisted(&self, heartbeat: &Heartbeat) -> bool {
+        self.settings.admits_non_members
+            || !self.identity.verifies_dialing_hosts()
+                && (self.is_voter_of_a_member(heartbeat) || self.may_join_early(heartbeat))
+    }
+
+    /// Returns whether a member counts the sender as a voter of their common ensemble. This server
+    /// has then missed a change of the members, and the sender may be its only possible leader.
+    fn is_voter_of_a_member(&self, heartbeat: &Heartbeat) -> bool {
+        let members = self.peers.values().filter(|it| it.host.is_some());
+        let links = members.filter_map(|it| it.link.as_ref().filter(|link| link.is_receiving()));
+        links.map(|link| &link.latest).any(|it| {
+            it.ensemble.is_some()
+                && it.ensemble == heartbeat.ensemble
+                && (it.voters.as_ref()).is_some_and(|voters| voters.contains(heartbeat.from))
+        })
+    }
+
+    /// Returns whether a new server may follow before a rolling restart has added it to the other
+    /// member lists.
     ///
     /// New servers that are a majority of their own list must stay empty, because they could
     /// otherwise elect a second leader. The new server must have the key, because it receives all
-    /// data (D322). A certificate can be matched only to a listed host.
+    /// data (D322).
     fn may_join_early(&self, heartbeat: &Heartbeat) -> bool {
         let (Some(ours), Some(theirs)) = (&self.own.voters, &heartbeat.voters) else {
             return false;
         };
         let unlisted = theirs.difference(ours);
-        !unlisted.is_majority_of(theirs) && self.identity.authenticates_any_host()
+        !unlisted.is_majority_of(theirs) && self.identity.requires_credentials()
     }
 
     /// Checks that both servers support the ensemble version, and a common version of the messages.
