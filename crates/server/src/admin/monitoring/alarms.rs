@@ -131,7 +131,8 @@ fn of_request(quorum: &QuorumStatus, request: &FileRequest) -> String {
 
         format!(
             "{}the ensemble adopts this list when a quorum of its old and of its new voters have \
-             it, so correct this file, or start more of the servers {} with it",
+             it; correct this file, or, if its list is the intended one, give it to more of the \
+             servers {}",
             if is_member(quorum) {
                 ""
             } else {

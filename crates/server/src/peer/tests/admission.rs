@@ -182,18 +182,21 @@ fn unlisted_servers_need_the_key_and_must_be_a_minority_of_their_list() {
 
 #[test]
 fn unlisted_server_without_the_key_is_admitted_if_it_is_a_voter_of_a_member() {
-    // Server 1 has missed the addition of server 4. Server 2 reports its own voters.
-    for (voters, of_2, of_4, is_admitted) in [
-        (ids([1, 2, 3, 4]), ensemble(1), ensemble(1), true),
-        (ids([1, 2, 3]), ensemble(1), ensemble(1), false),
-        (ids([1, 2, 3, 4]), ensemble(1), None, false),
-        (ids([1, 2, 3, 4]), None, None, false),
+    // Server 1 does not list server 4. Server 2 reports its own voters.
+    let (ours, all) = (ensemble(1), ids([1, 2, 3, 4]));
+    for (role, voters, of_2, of_4, is_admitted) in [
+        (Role::NotServing, all.clone(), ours, ours, true),
+        (Role::Leader, all.clone(), ours, ours, false),
+        (Role::NotServing, ids([1, 2, 3]), ours, ours, false),
+        (Role::NotServing, all.clone(), ours, None, false),
+        (Role::NotServing, all, None, None, false),
     ] {
         let mut net = Net::empty();
-        for (id, ensemble) in [(1, ensemble(1)), (2, of_2), (4, of_4)] {
+        for (id, ensemble) in [(1, ours), (2, of_2), (4, of_4)] {
             net.start(id, id, load_keys(&[1], true));
             net.transport(id).own.ensemble = ensemble;
         }
+        net.transport(1).set_role(role);
         net.transport(2).own.voters = Some(voters);
         net.run(2000);
         assert_eq!(net.links(1).contains(ServerId(4)), is_admitted);

@@ -8,6 +8,7 @@
 //! `spec/deviations.toml`.
 
 use super::connection::{Close, Connection, parameters};
+use super::schedule::Role;
 use super::{Handle, Heartbeat, Link, Pace, Problem, Socket, Transport, links::ticks};
 use quinn_proto::{ConnectionError, EndpointEvent, Event, Incoming, TransportErrorCode};
 use std::time::Instant;
@@ -204,12 +205,16 @@ impl Transport {
     fn admits_unlisted(&self, heartbeat: &Heartbeat) -> bool {
         self.settings.admits_non_members
             || !self.identity.verifies_dialing_hosts()
-                && (self.is_voter_of_a_member(heartbeat) || self.may_join_early(heartbeat))
+                && (self.may_have_missed(heartbeat) || self.may_join_early(heartbeat))
     }
 
-    /// Returns whether a member counts the sender as a voter of their common ensemble. This server
-    /// has then missed a change of the members, and the sender may be its only possible leader.
-    fn is_voter_of_a_member(&self, heartbeat: &Heartbeat) -> bool {
+    /// Returns whether this server may have missed the addition of the sender, which a member counts
+    /// as a voter of their common ensemble. The sender may then be its only possible leader.
+    fn may_have_missed(&self, heartbeat: &Heartbeat) -> bool {
+        // A server with a leader is up to date, so the member has missed a removal instead.
+        if self.schedule.role != Role::NotServing {
+            return false;
+        }
         let members = self.peers.values().filter(|it| it.host.is_some());
         let links = members.filter_map(|it| it.link.as_ref().filter(|link| link.is_receiving()));
         links.map(|link| &link.latest).any(|it| {

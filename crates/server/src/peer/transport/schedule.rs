@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The role of a server, as far as it affects the heartbeats.
+/// The role of a server, as far as it affects the transport.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
     #[default]
