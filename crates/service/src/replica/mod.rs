@@ -59,6 +59,8 @@ pub struct State {
     reads: ReadIndexes,
     /// The jobs that wait for [`Timer::Jobs`].
     paused: Paused,
+    /// The requests of learners that have begun to serve before this leader.
+    early_requests: Vec<(ServerId, PeerMsg)>,
 }
 
 /// The timers of a server.
@@ -247,6 +249,7 @@ impl Replica {
             forwarding: Forwarding::default(),
             reads: ReadIndexes::default(),
             paused: Paused::default(),
+            early_requests: Vec::new(),
         };
         ActorStep::new(self, &mut state, o).finish();
         state
@@ -351,6 +354,7 @@ struct ActorStep<'a> {
     forwarding: &'a mut Forwarding,
     reads: &'a mut ReadIndexes,
     paused: &'a mut Paused,
+    early_requests: &'a mut Vec<(ServerId, PeerMsg)>,
     /// A buffer for the effects of the sessions.
     effects: lifetime::Effects,
     env: Env<'a>,
@@ -505,6 +509,7 @@ impl<'a> ActorStep<'a> {
             effects: lifetime::Effects::new(),
             env: Env::with_paused(&replica.config, state.paused),
             paused: &mut state.paused,
+            early_requests: &mut state.early_requests,
             replication,
         }
     }
@@ -516,6 +521,10 @@ impl<'a> ActorStep<'a> {
     }
 
     fn on_peer(&mut self, from: ServerId, message: PeerMsg) {
+        // The learner would repeat a dropped request only after a timeout.
+        if matches!(message, PeerMsg::Forward(_) | PeerMsg::Touch(_)) && self.is_starting_leader() {
+            return self.early_requests.push((from, message));
+        }
         let Some(message) = self.with_sessions(|it| it.on_peer(from, message)) else {
             return;
         };
@@ -555,6 +564,15 @@ impl<'a> ActorStep<'a> {
             }
             message => self.service.on_peer(&mut self.env, from, message),
         }
+    }
+
+    /// Returns whether this server leads, but must apply more of its history before it serves.
+    fn is_starting_leader(&self) -> bool {
+        let zab = &self.replication.state;
+        !self.service.is_serving()
+            && zab.is_leading()
+            && zab.is_ready()
+            && !self.env.budget.paused().is_empty()
     }
 
     /// Sends a message to a server, or handles it at once if that is this server.
@@ -634,6 +652,12 @@ impl<'a> ActorStep<'a> {
             self.with_sessions(|it| it.on_new_period());
         } else if last_change != self.replication.history().last_change() {
             self.update_limit();
+        }
+        if !self.early_requests.is_empty() && !self.is_starting_leader() {
+            for (from, message) in std::mem::take(self.early_requests) {
+                self.on_peer(from, message);
+            }
+            return self.finish();
         }
         self.request_read_index();
         self.with_sessions(|it| it.review());

@@ -301,6 +301,43 @@ fn next_large_write_is_proposed_once_the_leader_has_saved_the_previous_one() {
 }
 
 #[test]
+fn write_that_precedes_the_start_of_the_leader_needs_no_retransmission() {
+    let mut ensemble = Ensemble {
+        // Server 3 wins every election, and applies its history in many slices.
+        configure: Some(|config, _| {
+            config.snap_count = 10_000;
+            if config.sid == ServerId(3) {
+                config.job_budget = 40;
+            }
+        }),
+        ..Ensemble::default()
+    };
+    (1..=3).for_each(|sid| ensemble.start(sid, THREE, Storage::default()));
+    ensemble.advance(1000);
+    for client in 0..100 {
+        ensemble.connect(1, client);
+    }
+    for (sid, disk) in [1, 2, 3].map(|sid| (sid, ensemble.stop(sid))) {
+        ensemble.start(sid, THREE, disk);
+    }
+    let deadline = ensemble.now + Duration::from_secs(1);
+    while !ensemble.service(1).is_serving() && ensemble.now < deadline {
+        ensemble.now += Duration::from_micros(1);
+        ensemble.advance(0);
+    }
+    assert_eq!(ensemble.service(1).leader(ServerId(1)), Some(ServerId(3)));
+    assert!(!ensemble.service(3).is_serving());
+
+    ensemble.outputs.clear();
+    ensemble.run(1, Input::Client(1 << 33, super::actor::connect_input()));
+    ensemble.advance(1);
+    assert!(matches!(
+        ensemble.outputs[..],
+        [(_, ClientOutput::Connected(_))]
+    ));
+}
+
+#[test]
 fn leader_with_a_diverged_tree_steps_down_without_losing_acknowledged_writes() {
     let mut ensemble = Ensemble::default();
     for (sid, data) in [(1, b"right"), (2, b"right"), (3, b"wrong")] {
