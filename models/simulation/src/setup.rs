@@ -252,8 +252,6 @@ impl Setup {
         if let Some(flow) = zab.flow_control.as_mut().filter(|_| !self.has_sites) {
             vary(rng, &mut flow.window_bytes, &[1000, 5000]);
             vary(rng, &mut flow.repeat_bytes, &[200, 500]);
-
-            // A buffer that holds no proposal cannot keep up with a network that reorders them.
             vary(rng, &mut flow.early_bytes, &[1000]);
             vary(rng, &mut flow.unsaved_bytes, &[2000, 5000]);
             // On a slow path, such small limits would make catching up look like a stall.
@@ -265,6 +263,8 @@ impl Setup {
             // As in production, a window must fit. Otherwise each request would end in a timeout.
             flow.window_bytes = flow.window_bytes.min(flow.unsaved_bytes / 2);
             flow.repeat_bytes = flow.repeat_bytes.min(flow.window_bytes);
+            // It must also fit if the network reorders it.
+            flow.early_bytes = flow.early_bytes.max(flow.window_bytes);
         }
         zab
     }
