@@ -53,7 +53,7 @@ pub static CHECK: Program = Program {
         ("lifecycle identity (3) deviations 0", 4),
         ("lifecycle backlog (3) observers 1 deviations 0", 10),
         ("election (3,0,0,1)", 1_003),
-        ("zab (2,2,0,0) snapshots 1 weights 2", 767),
+        ("zab (2,2,0,0) snapshots 1 weights 2 pending", 3_552),
         ("zab (2,2,0,0) counter 3 batches", 507),
         ("zab (1,2,0,0) observers 1 snapshots 1 batches", 12_783),
         ("zab (3,1,1,0)", 11_101),

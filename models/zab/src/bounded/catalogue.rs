@@ -230,7 +230,7 @@ pub const ALL: &[Spec] = &[
                 .with_por(),
             Bounds::new(1, 1, 0, 0).with(OBSERVER | SNAPSHOT | LINK_FAILURE | RECONFIG),
             // Pairs of features.
-            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS),
+            Bounds::new(2, 2, 0, 0).with(SNAPSHOT | WEIGHTS | PENDING),
             Bounds::new(2, 2, 0, 0).with(OUTAGE | PENDING),
             Bounds::new(2, 2, 0, 0).with(LINK_FAILURE | DISK_ERROR | COUNTER),
             Bounds::new(2, 1, 0, 0).with(OBSERVER | WIPE | LINK_FAILURE | WEIGHTS),
