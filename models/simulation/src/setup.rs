@@ -322,7 +322,10 @@ impl Setup {
             service.snap_count = service.snap_count.min(30);
         }
         if !self.has_sites {
-            vary(rng, &mut service.forwarding.window_writes, &[1, 2]);
+            // Without the transport, messages get lost, and only a later write reveals that. With
+            // a smaller window, each loss would stop all writes until a timeout.
+            let windows = if self.runs_servers { [1, 2] } else { [4, 8] };
+            vary(rng, &mut service.forwarding.window_writes, &windows);
             vary(rng, &mut service.forwarding.burst_writes, &[1, 2]);
         }
         vary(rng, &mut service.job_budget, &[1, 1, 10]);
