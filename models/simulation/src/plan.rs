@@ -20,6 +20,8 @@ const OUTAGES: [FaultKind; 6] = [
 ];
 /// The duration of the outages at the end of a run. It exceeds the limits on a stall.
 const LAST_OUTAGE_MS: u64 = 18_000;
+/// The longest slowdown of a disk that a plan combines with epochs of a few transactions.
+const SHORT_SLOWDOWN_MS: u64 = 3000;
 /// The time within which faults begin.
 pub(crate) const DURATION_MS: u64 = 30_000;
 /// The time for which a short disturbance recurs.
@@ -66,11 +68,12 @@ impl Plan {
         if self.has(Feature::Sites) {
             setup.spread(self.seed);
         }
-        if self
-            .faults
-            .iter()
-            .any(|it| it.kind == FaultKind::NarrowLinks)
-        {
+        let slows_rollovers = |it: &Fault| match it.kind {
+            FaultKind::NarrowLinks => true,
+            FaultKind::SlowDisk => it.lasts_ms > SHORT_SLOWDOWN_MS,
+            _ => false,
+        };
+        if self.faults.iter().any(slows_rollovers) {
             setup.avoid_short_epochs();
         }
         if self.has(Feature::Drift) {

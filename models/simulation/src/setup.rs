@@ -165,8 +165,8 @@ impl Setup {
         };
     }
 
-    /// Leaves room for writes in each epoch. Over congested links, the handshakes of the clients alone
-    /// could use up an epoch of a few transactions.
+    /// Leaves room for writes in each epoch. If congested links or a slow disk delay each rollover,
+    /// the handshakes of the clients alone could use up an epoch of a few transactions.
     pub fn avoid_short_epochs(&mut self) {
         self.max_counter = self.max_counter.max(200);
     }
