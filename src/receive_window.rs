@@ -17,6 +17,8 @@ const FIRST_TIMEOUT_TICKS: u32 = 40;
 /// The time within which more must arrive than a heartbeat repeats, as a multiple of the timeout
 /// between two transactions. Those repetitions arrive even if the request was lost.
 const RESPONSE_TIMEOUTS: u32 = 4;
+/// The upper limit of that time, in ticks. After an outage, the timeout itself can be very long.
+const MAX_RESPONSE_TICKS: u32 = 400;
 
 /// A learner's record of the transactions in flight from the leader to its disk. It stays empty
 /// without [`FlowControl`].
@@ -164,7 +166,8 @@ impl<P: Payload> Gap<P> {
         };
         request.age += 1;
         request.idle += 1;
-        if request.idle >= self.timeout || request.age >= RESPONSE_TIMEOUTS * self.timeout {
+        let max_age = (RESPONSE_TIMEOUTS * self.timeout).min(MAX_RESPONSE_TICKS);
+        if request.idle >= self.timeout || request.age >= max_age {
             self.request = None;
             self.timeout = (2 * self.timeout).min(flow.max_fetch_ticks);
         }

@@ -517,3 +517,26 @@ fn learner_fetches_a_dropped_response_as_soon_as_its_disk_has_caught_up() {
     cluster.fire(s(1), Timer::Fetch);
     assert_eq!(fetches(&cluster), 2);
 }
+
+#[test]
+fn repeated_proposals_hide_a_lost_request_for_at_most_two_seconds() {
+    let fetches = |it: &Cluster| count(it, s(1), LEADER, |it| matches!(it, Message::Fetch(_)));
+    let tick = |it: &mut Cluster, ticks| (0..ticks).for_each(|_| drop(it.fire(s(1), Timer::Fetch)));
+    let mut cluster = ensemble();
+    write(&mut cluster, 1);
+    cluster.run_ms(20);
+    cluster.cut_one_way(LEADER, s(1));
+    assert!((2..=12).all(|number| cluster.write(number)));
+    cluster.run_ms(50);
+    cluster.deliver(&commit(s(1), 12));
+    // Three requests time out, and each doubles the timeout.
+    tick(&mut cluster, 290);
+    assert_eq!(fetches(&cluster), 4);
+    for after in 1..=3 {
+        tick(&mut cluster, 120);
+        cluster.deliver(&batch(s(1), after, after + 1));
+    }
+    assert_eq!(fetches(&cluster), 4);
+    tick(&mut cluster, 40);
+    assert_eq!(fetches(&cluster), 5);
+}
