@@ -17,7 +17,7 @@ use crate::directory::layout::{LOG_METADATA, Layout, METADATA, list};
 use crate::disk::files::{self, in_memory};
 use crate::error::StorageError;
 use crate::metadata::Copies;
-use crate::metadata::CopyState::{Missing, Valid};
+use crate::metadata::CopyState::{Corrupt, Missing, Valid};
 use crate::metadata::epochs::EpochFiles;
 use std::path::Path;
 
@@ -68,6 +68,15 @@ pub(crate) fn examine(layout: &Layout) -> Result<(), StorageError> {
         {
             missing(&data, &logs, &last_known(&own.logs))
         }
+        // A power loss can tear this copy, but only after the other one has been written.
+        (Corrupt, Missing) if !has_logs => (
+            format!("{logs_name} has neither logs nor {LOG_METADATA}, and {METADATA} is corrupt"),
+            format!(
+                "set dataLogDir (for a tool, --log-dir) to the directory that has the logs. If the \
+                 logs are lost, move {data_name} away so that this server resynchronizes from the \
+                 leader"
+            ),
+        ),
         _ => return Ok(()),
     };
     Err(mismatch_error(layout, problem, hint))

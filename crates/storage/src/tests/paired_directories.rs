@@ -93,6 +93,11 @@ fn mismatched_log_directory_is_rejected_with_a_hint() {
     rejected(&at(&dir, "data", "logs2"), &["do not belong to", &home]);
     rejected(&at(&dir, "new", "logs2"), &["logs of another dataDir"]);
     starts(&layout, &content);
+
+    fs::write(layout.snapshots().join("keepright.meta"), "torn").unwrap();
+    rejected(&at(&dir, "data", "data"), &["set dataLogDir", "corrupt"]);
+    rejected(&at(&dir, "data", "others"), &["set dataLogDir", "corrupt"]);
+    starts(&layout, &content);
 }
 
 #[test]
