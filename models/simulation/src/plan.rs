@@ -73,7 +73,7 @@ impl Plan {
             FaultKind::SlowDisk => it.lasts_ms > SHORT_SLOWDOWN_MS,
             _ => false,
         };
-        if self.faults.iter().any(slows_rollovers) {
+        if self.has(Feature::Limited) || self.faults.iter().any(slows_rollovers) {
             setup.avoid_short_epochs();
         }
         if self.has(Feature::Drift) {

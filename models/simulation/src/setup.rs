@@ -166,7 +166,8 @@ impl Setup {
     }
 
     /// Leaves room for writes in each epoch. If congested links or a slow disk delay each rollover,
-    /// the handshakes of the clients alone could use up an epoch of a few transactions.
+    /// the handshakes of the clients alone could use up an epoch of a few transactions. The cleanup
+    /// of a full ensemble would cause dozens of rollovers without a pause.
     pub fn avoid_short_epochs(&mut self) {
         self.max_counter = self.max_counter.max(200);
     }
