@@ -60,9 +60,11 @@ impl Lossy {
         !self.period.is_empty() && now < self.period.end + Self::MEASUREMENT
     }
 
-    /// Returns whether the loss has begun or ended too recently to be measured.
-    pub fn is_changing(&self, now: Duration) -> bool {
-        let has_settled = (self.period.start + Self::MEASUREMENT..self.period.end).contains(&now);
+    /// Returns whether the loss has begun or ended too recently to be measured. `last_start` is the
+    /// latest start of a server, whose links have no earlier measurement.
+    pub fn is_changing(&self, now: Duration, last_start: Duration) -> bool {
+        let measured_at = self.period.start.max(last_start) + Self::MEASUREMENT;
+        let has_settled = (measured_at..self.period.end).contains(&now);
         self.has_effect(now) && !has_settled
     }
 }

@@ -212,8 +212,10 @@ impl Checks {
         self.on_checked(Promise::Sessions, "no connected session expires");
         self.on_checked(Promise::OneEnsemble, "all leaders");
         self.on_checked(Promise::Durability, "all flushes and crashes");
+        let processes = view.machines.iter().filter_map(|it| it.process.as_ref());
+        let last_start = processes.map(|it| it.started_at).max().unwrap_or_default();
         for index in view.indices() {
-            if view.network.lossy[index].is_changing(view.now) {
+            if view.network.lossy[index].is_changing(view.now, last_start) {
                 self.on_failure(view, index);
             }
         }
