@@ -255,6 +255,10 @@ impl<P: Payload> LeaderHandler<'_, '_, '_, P> {
                 .is_some_and(|it| info.accepted_epoch > it);
         mutant!(self.hooks, is_ahead = voter_is_ahead());
         if is_ahead && self.state.broadcast().is_some() {
+            // On a new link, this message can precede the status. The learner will repeat it.
+            if status.is_none() && self.zab.config.elections == Elections::Held {
+                return StepOutcome::Ignored(Ignored::Gap);
+            }
             // This voter can never join the epoch. A new election leads to a later epoch.
             return self.step_down(ElectionReason::HigherEpoch(peer));
         }

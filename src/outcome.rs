@@ -63,7 +63,8 @@ pub enum Ignored {
     /// The input contains nothing new.
     #[error("duplicate")]
     Duplicate,
-    /// The message does not continue this server's history. The leader will resend what is missing.
+    /// The message depends on one that has not arrived, such as the previous proposal. The sender
+    /// will repeat what is missing.
     #[error("an earlier message is missing")]
     Gap,
     /// Too much data waits for this learner's disk. It will fetch the transaction later.
