@@ -319,6 +319,6 @@ fn add_small_files(
         [Some(one), Some(other)] => one != other,
         [None, Some(_)] => !files.exists(&paths[0]) && (has_moved || is_split && !has_logs),
         [Some(_), None] => !files.exists(&paths[1]) && is_split && has_logs && !has_checksum,
-        [None, None] => false,
+        [None, None] => !files.exists(&paths[0]) && files.exists(&paths[1]) && !has_logs,
     };
 }
