@@ -73,10 +73,7 @@ pub fn run(options: &Options, global: &Global) -> Result<()> {
         return Ok(());
     }
     let to = id.map(ServerId);
-    let serving = before.servers.iter().filter(|server| server.role.serves());
-    let serving: Vec<_> = serving
-        .filter_map(|server| server.address.clone())
-        .collect();
+    let serving = before.serving_addresses(&hosts.servers);
     let seconds = options.timeout;
     let timeout = Duration::from_secs(seconds.into());
     let session = Session::open(&serving, login.connector, timeout, Box::new(drop))?;

@@ -7,6 +7,7 @@ use keepright_client::status::versions::Versions;
 use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
 use keepright_client::{RequestError, Session};
 use keepright_data::jute::Request;
+use keepright_data::members::Endpoint;
 use keepright_data::znode::ErrorCode;
 use keepright_platform::outln;
 use keepright_types::version::EnsembleVersion;
@@ -84,6 +85,8 @@ pub fn finalize_upgrade(options: &Options, global: &Global) -> Result<()> {
 /// The ensemble whose version is raised.
 struct Target {
     ensemble: EnsembleStatus,
+    /// The addresses at which a session can be opened, in the order of preference.
+    serving: Vec<Endpoint>,
     query: QueryOptions,
     /// The highest version that a server supports.
     latest: EnsembleVersion,
@@ -92,7 +95,8 @@ struct Target {
 impl Target {
     fn find(options: &Options, global: &Global) -> Result<Self> {
         let query = global.query(options.timeout)?;
-        let ensemble = discover(&options.hosts.or(global).servers, &query)?;
+        let named = options.hosts.or(global).servers;
+        let ensemble = discover(&named, &query)?;
         ensure!(
             ensemble.servers.iter().any(|it| it.role.serves()),
             "{}",
@@ -104,6 +108,7 @@ impl Target {
             bail!("no server reported its versions; run keepright, and allow the command quor");
         };
         Ok(Self {
+            serving: ensemble.serving_addresses(&named),
             ensemble,
             query,
             latest,
@@ -112,10 +117,8 @@ impl Target {
 
     fn raise(&self, global: &Global) -> Result<()> {
         let auth = global.login()?.auth;
-        let serving = self.ensemble.servers.iter().filter(|it| it.role.serves());
-        let serving = Vec::from_iter(serving.filter_map(|it| it.address.clone()));
         let connector = self.query.connector.clone();
-        let session = Session::open(&serving, connector, self.query.timeout, Box::new(drop))?;
+        let session = Session::open(&self.serving, connector, self.query.timeout, Box::new(drop))?;
         let mut requests = auth
             .into_iter()
             .chain([Request::RaiseVersion { to: self.latest }]);

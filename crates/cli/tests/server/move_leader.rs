@@ -72,6 +72,23 @@ fn a_client_that_may_reconfigure_may_move_the_leader() {
 }
 
 #[test]
+fn the_credentials_of_each_server_may_move_the_leader() {
+    let mut ensemble = Ensemble::start_with_client_ports_and(SETTINGS);
+    ensemble.all_serve();
+    for server in &ensemble.servers {
+        let host = format!("127.0.0.1:{}", server.port);
+        let old = leader(&host);
+        let auth = server.dir.path().join("keepright.auth");
+        let (_, error, code) = run(
+            &["move-leader", "--auth", auth.to_str().unwrap(), &host],
+            "",
+        );
+        assert_eq!((error.as_str(), code), ("", 0));
+        assert_ne!(leader(&host), old);
+    }
+}
+
+#[test]
 fn servers_with_large_ids_report_them_and_restart() {
     let ids = [1001, 4_294_967_297, 9_223_372_036_854_775_806];
     let mut ensemble = Ensemble::start_with_ids(ids, SETTINGS);

@@ -280,6 +280,18 @@ fn describe_leader(servers: &[ServerStatus]) -> String {
 }
 
 impl EnsembleStatus {
+    /// Returns the addresses of the servers that serve clients. Those in `named` come first, because
+    /// the user's credentials may be valid only there.
+    pub fn serving_addresses(&self, named: &[Endpoint]) -> Vec<Endpoint> {
+        let serving = self.servers.iter().filter(|server| server.role.serves());
+        let mut addresses = Vec::from_iter(serving.filter_map(|server| server.address.clone()));
+        addresses.sort_by_key(|address| {
+            let position = named.iter().position(|it| it == address);
+            position.unwrap_or(named.len())
+        });
+        addresses
+    }
+
     /// Evaluates the health of an ensemble from the status of its servers.
     pub fn new(mut servers: Vec<ServerStatus>) -> Self {
         explain_waiting(&mut servers);
