@@ -97,7 +97,7 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         .iter()
         .find(|step| options.child.as_deref() == Some(step.name))
     {
-        return timed(step.name, || (step.action)(sh, options));
+        return perform(sh, step, options);
     }
     let selected = || steps.iter().filter(|step| options.selects(step.name));
     if options.list {
@@ -112,16 +112,16 @@ pub fn run(sh: &Shell, task: &str, steps: &[Step], options: &Options) -> Result<
         for later in selected().filter(|later| later.starts_with == Some(step.name)) {
             // If the inputs are missing, the step reports that at its own position.
             if let Ok(record) = find_record(sh, later, options)
-                && !record.as_ref().is_some_and(|it| it.exists())
+                && !record.is_some_and(|it| it.exists())
             {
-                background.push((Job::start(sh, task, later, options)?, record));
+                background.push(Job::start(sh, task, later, options)?);
             }
         }
         if !options.selects(step.name) {
             continue;
         }
         println!("\n=== {} (after {})", step.name, elapsed(start));
-        let started = background.iter().position(|it| it.0.name == step.name);
+        let started = background.iter().position(|it| it.name == step.name);
         let started = started.map(|index| background.remove(index));
         if let Err(error) = complete(sh, task, step, options, started) {
             println!("FAILED: {}: {error:#}", step.name);
@@ -151,30 +151,27 @@ fn find_record(sh: &Shell, step: &Step, options: &Options) -> Result<Option<Path
     options.record.map(find).transpose()
 }
 
-/// Runs a step or waits for it, and records its success. `started` has its process in the background,
-/// and the record for the inputs that it began with.
+/// Runs a step, or waits for the process that has `started` it in the background.
 fn complete(
     sh: &Shell,
     task: &str,
     step: &Step,
     options: &Options,
-    started: Option<(Job, Option<PathBuf>)>,
+    started: Option<Job>,
 ) -> Result<()> {
-    let (job, record) = match started {
-        Some((job, record)) => (Some(job), record),
-        None => (None, find_record(sh, step, options)?),
-    };
-    if let Some(record) = record.as_ref().filter(|it| job.is_none() && it.exists()) {
+    if started.is_none()
+        && let Some(record) = find_record(sh, step, options)?.filter(|it| it.exists())
+    {
         println!(
             "passed before with the same inputs:\n{}",
             sh.read_file(record)?
         );
         return Ok(());
     }
-    let mut job = match job {
+    let mut job = match started {
         Some(job) => job,
         None if step.is_logged => Job::start(sh, task, step, options)?,
-        None => return timed(step.name, || (step.action)(sh, options)),
+        None => return perform(sh, step, options),
     };
     let result = job.wait();
     let output = String::from_utf8_lossy(&fs::read(&job.log)?).into_owned();
@@ -189,6 +186,28 @@ fn complete(
             output.trim_end()
         }
     );
+    result
+}
+
+/// Returns the path of a step's log, and creates its directory.
+pub fn log_path(sh: &Shell, task: &str, step: &str) -> Result<PathBuf> {
+    let directory = sh.create_dir(tools::target(sh).join(task))?;
+    Ok(directory.join(Path::new(step).with_extension("log")))
+}
+
+/// Runs a step in this process, prints its duration and the CPU time of its commands, and records
+/// its success. The record therefore survives if the runner is interrupted before it reaches the step.
+fn perform(sh: &Shell, step: &Step, options: &Options) -> Result<()> {
+    let record = find_record(sh, step, options)?;
+    let start = Instant::now();
+    let before = cpu_seconds();
+    let result = (step.action)(sh, options);
+    let cpu = before
+        .zip(cpu_seconds())
+        .map(|(before, after)| format!(", with {} CPU s", after - before));
+    let cpu = cpu.unwrap_or_default();
+    let duration = format!("--- {} took {}{cpu}", step.name, elapsed(start));
+    println!("{duration}");
     result?;
     if let Some(record) = record {
         ensure!(
@@ -198,28 +217,6 @@ fn complete(
         sh.write_file(record, duration)?;
     }
     Ok(())
-}
-
-/// Returns the path of a step's log, and creates its directory.
-pub fn log_path(sh: &Shell, task: &str, step: &str) -> Result<PathBuf> {
-    let directory = sh.create_dir(tools::target(sh).join(task))?;
-    Ok(directory.join(Path::new(step).with_extension("log")))
-}
-
-/// Runs a step, and prints its duration and the CPU time of its commands.
-fn timed(name: &str, action: impl FnOnce() -> Result<()>) -> Result<()> {
-    let start = Instant::now();
-    let before = cpu_seconds();
-    let result = action();
-    let cpu = before
-        .zip(cpu_seconds())
-        .map(|(before, after)| format!(", with {} CPU s", after - before));
-    println!(
-        "--- {name} took {}{}",
-        elapsed(start),
-        cpu.unwrap_or_default()
-    );
-    result
 }
 
 /// Returns the CPU time of all finished commands on Linux (`cutime` and `cstime` in proc(5)).

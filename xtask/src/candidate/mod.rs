@@ -1,0 +1,288 @@
+//! The checks that one commit must pass before it is released. They publish nothing.
+//!
+//! They need root, Debian 12, `micromamba` and `npm`. Each step writes its output to
+//! `target/candidate/STEP.log`. The step `build` makes the packaged server, and every later step
+//! tests that file. `--programs DIR` tests other programs instead.
+//!
+//! A step that has passed is recorded in the user's cache, under a hash of its inputs. The same
+//! command therefore continues after a failure, and an edit repeats only the steps that read it.
+//!
+//! Without access to GitHub, set `KEEPER_TESTS` (see `tests/system/clients/test_suites.py`).
+
+mod checkers;
+mod pauses;
+mod suites;
+mod workspace;
+
+use crate::steps::{self, Options, Step};
+use crate::{pgo, tools};
+use anyhow::{Context, Result, ensure};
+use std::path::{Path, PathBuf};
+use xshell::{Shell, cmd};
+
+/// The files and the programs on which the result of a step depends.
+#[derive(Clone, Copy)]
+enum Inputs {
+    /// The sources of the server.
+    ServerSources,
+    /// The sources of the three programs.
+    Sources,
+    /// The sources and their tests, but not the system tests.
+    Workspace,
+    /// All files except the documents.
+    Code,
+    /// The two checkers.
+    Checkers,
+    /// The server, the harness of the system tests, and these paths.
+    Suite(&'static [&'static str]),
+    /// The three programs, all system tests and the benchmarks.
+    Benchmarks,
+    /// The three programs and all files.
+    Everything,
+}
+
+use Inputs::{Benchmarks, Checkers, Code, Everything, ServerSources, Sources, Suite, Workspace};
+
+const SERVER: &str = "keepright";
+const CHECKERS: [&str; 2] = ["check", "check-server"];
+
+const SERVERS: Inputs = Suite(&[
+    "tests/system/servers",
+    "tests/system/network",
+    "tests/system/security",
+    "tests/versions",
+]);
+const KILLS: Inputs = Suite(&["tests/system/soak"]);
+const CLIENTS: Inputs = Suite(&["tests/system/clients"]);
+const APPS: Inputs = Suite(&["tests/system/apps"]);
+const CLUSTER: Inputs = Suite(&[
+    "tests/system/cluster",
+    "docs/src/operators/kubernetes.md",
+    "docs/src/operators/statefulset.md",
+]);
+const ZOOKEEPER: Inputs = Suite(&[
+    "tests/system/zookeeper",
+    "crates/server/src/config/tests/as_zookeeper.txt",
+    "spec/deviations.toml",
+    "README.md",
+]);
+const REPLACEMENT: Inputs = Suite(&[
+    "tests/system/replacement",
+    "tests/system/apps/test_clickhouse.py",
+    "docs/src/operators/zookeeper.md",
+]);
+const PACKAGES: Inputs = Suite(&[
+    "tests/system/deploy",
+    "xtask/src/release.rs",
+    "docs/src/operators/deployment.md",
+]);
+
+/// The steps that mostly compute run at low priority, beside those that mostly wait.
+const STEPS: &[(Inputs, Step)] = &[
+    (ServerSources, Step::new("build", build)),
+    (Sources, Step::new("checkers", build_checkers)),
+    (SERVERS, Step::new("servers", suites::servers)),
+    (KILLS, Step::new("kills", suites::kills)),
+    (CLIENTS, Step::new("clients", suites::clients)),
+    (
+        Checkers,
+        Step::new("searches", checkers::searches).starts_with("servers"),
+    ),
+    (APPS, Step::new("applications", suites::applications)),
+    (ZOOKEEPER, Step::new("zookeeper", suites::zookeeper)),
+    (REPLACEMENT, Step::new("replacement", suites::replacement)),
+    (
+        Checkers,
+        Step::new("simulations", checkers::simulations).starts_with("applications"),
+    ),
+    (
+        Workspace,
+        Step::new("corpus", workspace::corpus).starts_with("zookeeper"),
+    ),
+    (PACKAGES, Step::new("packages", suites::packages)),
+    (CLUSTER, Step::new("kubernetes", suites::kubernetes)),
+    (CLUSTER, Step::new("docker", suites::docker)),
+    (
+        Workspace,
+        Step::new("fuzzing", workspace::fuzzing).starts_with("packages"),
+    ),
+    (
+        Code,
+        Step::new("lints", workspace::lints).starts_with("kubernetes"),
+    ),
+    (
+        Code,
+        Step::new("fresh-clone", workspace::fresh_clone).starts_with("build"),
+    ),
+    (Workspace, Step::new("proof", workspace::proof)),
+    (Everything, Step::new("book", workspace::book)),
+    (Benchmarks, Step::new("timing", pauses::timing)),
+    (Benchmarks, Step::new("control", pauses::control)),
+];
+
+pub fn run(sh: &Shell, mut options: Options) -> Result<()> {
+    options.keep_going = true;
+    options.record = Some(record);
+    let logged: Vec<_> = STEPS.iter().map(|(_, step)| step.logged()).collect();
+    steps::run(sh, "candidate", &logged, &options)
+}
+
+impl Inputs {
+    /// Returns the selected files, as Git's pathspecs.
+    fn paths(self) -> Vec<&'static str> {
+        const SERVER_SOURCES: &[&str] = &[
+            ".cargo",
+            "Cargo.*",
+            "src",
+            "crates",
+            "benches/training.py",
+            "deploy/static.sh",
+            ":(exclude,glob)crates/*/tests/**",
+            ":!*.md",
+        ];
+        const CODE: &[&str] = &[".", ":!docs", ":!findings", ":!*.md"];
+        const SCRIPTS: &[&str] = &[":!benches", ":!deploy", ":!tests/system", ":!xtask"];
+        const HARNESS: &[&str] = &[
+            "deploy",
+            "tests/tls",
+            "tests/system/harness",
+            "tests/system/pyproject.toml",
+            "tests/system/zookeeper/wire.py",
+        ];
+        match self {
+            ServerSources => SERVER_SOURCES.to_vec(),
+            Sources => [SERVER_SOURCES, &["models", "spec/*.toml"]].concat(),
+            Workspace => [CODE, SCRIPTS].concat(),
+            Code => CODE.to_vec(),
+            Checkers => vec!["spec/*.toml"],
+            Suite(paths) => [HARNESS, paths].concat(),
+            Benchmarks => [HARNESS, &["benches", "tests/system", "tests/versions"]].concat(),
+            Everything => vec!["."],
+        }
+    }
+
+    /// Returns the code that defines the commands of the step.
+    fn commands(self) -> &'static [&'static str] {
+        const SUITES: &str = include_str!("suites.rs");
+        match self {
+            ServerSources | Sources | Code | Everything => &[],
+            Workspace => &[include_str!("workspace.rs")],
+            Checkers => &[include_str!("checkers.rs")],
+            Suite(_) => &[SUITES],
+            Benchmarks => &[SUITES, include_str!("pauses.rs")],
+        }
+    }
+
+    /// Returns the names of the programs that the step runs.
+    fn programs(self) -> Vec<&'static str> {
+        match self {
+            ServerSources | Sources | Workspace | Code => vec![],
+            Checkers => CHECKERS.to_vec(),
+            Suite(_) => vec![SERVER],
+            Benchmarks | Everything => [&[SERVER][..], &CHECKERS].concat(),
+        }
+    }
+
+    /// Returns a hash of the files and of the compiler. Fails if a file differs from the commit.
+    fn hash(self, sh: &Shell, more: &str) -> Result<String> {
+        let paths = &self.paths();
+        let changes = cmd!(sh, "git status --porcelain -- {paths...}").read()?;
+        ensure!(
+            changes.is_empty(),
+            "the results must belong to a commit; commit or remove these changes:\n{changes}"
+        );
+        let files = cmd!(sh, "git ls-files --stage -- {paths...}").read()?;
+        let compiler = cmd!(sh, "rustc --version").read()?;
+        let hash = cmd!(sh, "git hash-object --stdin").stdin(files + &compiler + more);
+        Ok(hash.read()?)
+    }
+}
+
+/// Returns the file that exists if a step has passed with its current inputs.
+fn record(sh: &Shell, options: &Options, name: &str) -> Result<PathBuf> {
+    let (inputs, _) = STEPS
+        .iter()
+        .find(|it| it.1.name == name)
+        .context("no such step")?;
+    // The record of a build must not outlive its programs.
+    match inputs {
+        ServerSources => return Ok(built_server(sh)?.join("passed")),
+        Sources => return Ok(built_programs(sh)?.join("passed")),
+        _ => {}
+    }
+    let mut more = inputs.commands().concat();
+    // Two builds of the same sources have different profiles, so they are different programs.
+    for name in inputs.programs() {
+        more += &checksum(sh, &program(sh, options, name)?)?;
+    }
+    let hash = inputs.hash(sh, &more)?;
+    Ok(cache(sh)?.join(format!("{name}-{hash}")))
+}
+
+fn checksum(sh: &Shell, file: &Path) -> Result<String> {
+    Ok(cmd!(sh, "git hash-object --no-filters {file}").read()?)
+}
+
+fn cache(sh: &Shell) -> Result<PathBuf> {
+    let root = match sh.var_os("XDG_CACHE_HOME").filter(|it| !it.is_empty()) {
+        Some(root) => root.into(),
+        None => PathBuf::from(sh.var("HOME")?).join(".cache"),
+    };
+    Ok(root.join("keepright/candidate"))
+}
+
+/// Returns the directory with the packaged server and its profile.
+fn built_server(sh: &Shell) -> Result<PathBuf> {
+    Ok(cache(sh)?.join(format!("server-{}", ServerSources.hash(sh, "")?)))
+}
+
+/// Returns the directory with both checkers and a copy of the packaged server.
+fn built_programs(sh: &Shell) -> Result<PathBuf> {
+    let server = built_server(sh)?.join(SERVER);
+    ensure!(server.exists(), "there is no server; run the step build");
+    let hash = Sources.hash(sh, &checksum(sh, &server)?)?;
+    Ok(cache(sh)?.join(format!("programs-{hash}")))
+}
+
+/// Returns the path of a program under test.
+fn program(sh: &Shell, options: &Options, name: &str) -> Result<PathBuf> {
+    let directory = match &options.programs {
+        Some(given) => sh.current_dir().join(given),
+        None if name == SERVER => built_server(sh)?,
+        None => built_programs(sh)?,
+    };
+    ensure!(
+        directory.join(name).exists(),
+        "{} has no program {name}; run the steps build and checkers, or correct --programs",
+        directory.display()
+    );
+    Ok(directory.join(name))
+}
+
+/// Builds the packaged server.
+fn build(sh: &Shell, _: &Options) -> Result<()> {
+    let directory = sh.create_dir(built_server(sh)?)?;
+    let packaged = pgo::build(sh, None)?;
+    for name in [SERVER, pgo::PROFILE] {
+        sh.copy_file(packaged.join(name), &directory)?;
+    }
+    println!(
+        "To package it: cargo xtask release --binary {}/{SERVER}",
+        directory.display()
+    );
+    Ok(())
+}
+
+fn build_checkers(sh: &Shell, _: &Options) -> Result<()> {
+    let directory = sh.create_dir(built_programs(sh)?)?;
+    sh.copy_file(built_server(sh)?.join(SERVER), &directory)?;
+    let checkers = cmd!(sh, "cargo build --locked --bin check --bin check-server");
+    checkers
+        .arg("--features=keepright-check/distributed")
+        .run()?;
+    for name in CHECKERS {
+        sh.copy_file(tools::target(sh).join("debug").join(name), &directory)?;
+    }
+    println!("The three programs are in {}.", directory.display());
+    Ok(())
+}
