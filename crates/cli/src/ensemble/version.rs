@@ -4,7 +4,7 @@ use crate::ensemble::status::{self, cell, format_table};
 use crate::options::{Global, Hosts, NOT_SUPERUSER};
 use anyhow::{Result, anyhow, bail, ensure};
 use keepright_client::status::versions::Versions;
-use keepright_client::status::{EnsembleStatus, QueryOptions, discover};
+use keepright_client::status::{QueryOptions, discover};
 use keepright_client::{RequestError, Session};
 use keepright_data::jute::Request;
 use keepright_data::members::Endpoint;
@@ -84,7 +84,6 @@ pub fn finalize_upgrade(options: &Options, global: &Global) -> Result<()> {
 
 /// The ensemble whose version is raised.
 struct Target {
-    ensemble: EnsembleStatus,
     /// The addresses at which a session can be opened, in the order of preference.
     serving: Vec<Endpoint>,
     query: QueryOptions,
@@ -109,7 +108,6 @@ impl Target {
         };
         Ok(Self {
             serving: ensemble.serving_addresses(&named),
-            ensemble,
             query,
             latest,
         })
