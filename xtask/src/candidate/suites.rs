@@ -31,7 +31,8 @@ pub fn replacement(sh: &Shell, options: &Options) -> Result<()> {
 }
 
 pub fn packages(sh: &Shell, options: &Options) -> Result<()> {
-    suite(sh, options, "deploy")
+    // Each worker that gets a test of the packages would build all of them.
+    suite(sh, options, "deploy --dist=loadfile")
 }
 
 pub fn kubernetes(sh: &Shell, options: &Options) -> Result<()> {
