@@ -60,6 +60,10 @@ impl Codec<TreePayload> for ZooKeeperCodec {
         Some(apply)
     }
 
+    fn digests(&self, tree: &Tree, txn: &Arc<Txn>) -> Option<(u64, u64)> {
+        Some((txn.digest?, tree.digest()))
+    }
+
     fn implies_metadata(&self, history: &History<TreePayload>) -> bool {
         keepright_service::version::of_history(history) > EnsembleVersion::ZOOKEEPER
     }

@@ -57,6 +57,11 @@ pub trait Codec<P: Payload>: Clone + Send + 'static {
         None
     }
 
+    /// Returns the logged digest of a transaction, if it has one, and the digest of `state`.
+    fn digests(&self, _state: &P::Snapshot, _: &P::Txn) -> Option<(u64, u64)> {
+        None
+    }
+
     /// Returns whether only keepright can have written this history. A directory that has it, but
     /// no metadata and no epoch files, has lost those files and is not an import.
     fn implies_metadata(&self, _: &keepright_zab::History<P>) -> bool {

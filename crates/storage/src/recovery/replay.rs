@@ -31,6 +31,12 @@ impl<P: Payload> Replay<P> {
         }
     }
 
+    /// Records the logged digest of the snapshot's last transaction, and the digest of the snapshot.
+    /// If they differ, the same difference in the next epoch is no sign of a missing log.
+    pub(crate) fn start_with_digests(&mut self, written: u64, found: u64) {
+        self.previous.1 = written.wrapping_sub(found);
+    }
+
     /// Applies the next transaction.
     pub(crate) fn step(&mut self, apply: Apply<P>, entry: &Entry<P::Txn>) {
         self.end.zxid = entry.zxid;

@@ -276,6 +276,11 @@ impl<'a, P: Payload> Sequence<'a, P> {
     /// snapshot, and drops the entries that need not be retained before the snapshot.
     fn extend_history(&mut self, codec: &impl Codec<P>, entry: Entry<P::Txn>) {
         let zxid = entry.zxid;
+        if self.base == Some(zxid)
+            && let Some((written, found)) = codec.digests(&self.replay.end.state, &entry.txn)
+        {
+            self.replay.start_with_digests(written, found);
+        }
         if let Some(apply) = codec.applier()
             && self.replay.end.zxid < zxid
             && zxid <= self.logs.snapshot

@@ -160,6 +160,27 @@ fn digests_in_any_character_set_are_accepted_and_reveal_a_missing_log() {
 }
 
 #[test]
+fn unknown_character_set_is_accepted_after_a_snapshot_at_the_end_of_an_epoch() {
+    let write = || {
+        let snapshot = std::cell::RefCell::new(Vec::new());
+        let dir = directory_with("éü日", |zxid, tree| {
+            if zxid == Zxid::new(Epoch(1), 3) {
+                jute::write_snapshot(tree, false, &mut *snapshot.borrow_mut()).unwrap();
+            }
+            Some(tree.digest_in_charset(0xe9))
+        });
+        let file = dir.path().join("version-2/snapshot.100000003");
+        fs::write(file, snapshot.take()).unwrap();
+        dir
+    };
+    start(&write(), true).unwrap();
+    let dir = write();
+    fs::remove_file(dir.path().join("version-2/log.200000001")).unwrap();
+    let started = start(&dir, true);
+    assert!(matches!(started, Err(StorageError::DigestMismatch { .. })));
+}
+
+#[test]
 fn leaders_may_have_different_locales() {
     let dir = directory_with("é", |zxid, tree| match zxid.epoch() {
         Epoch(3) => Some(tree.digest_in_charset(0x7f)),
