@@ -7,6 +7,7 @@ packages are installed in private namespaces, so nothing remains on this machine
 import contextlib
 import json
 import os
+import platform
 import shlex
 import shutil
 import subprocess
@@ -23,7 +24,7 @@ from harness.process import attempt, run, sh
 pytestmark = [pytest.mark.root, pytest.mark.namespaces]
 
 COMPOSE_FILE = ROOT / "deploy/compose.yaml"
-CLIENT = "artifacts/keepright-*-linux-*"
+CLIENT = f"artifacts/keepright-*-linux-{platform.machine()}"
 BUILDAH = "buildah --storage-driver vfs --root images --runroot run"
 
 
