@@ -135,15 +135,30 @@ fn coverage(sh: &Shell, _: &Options) -> Result<()> {
         .run()?)
 }
 
-/// Reports the changes to Zab that its tests do not detect, in `target/mutants.out`.
+/// Tests a share of Zab's mutants that depends on the commit, because all of them would take days.
+/// Fails unless the quick tests detect more than half. The report is in `target/mutants.out`.
 fn mutation(sh: &Shell, _: &Options) -> Result<()> {
-    // Some mutants have no effect, and others never terminate, so a full run has both results.
+    // The lowest bits of the seed are zero, so an odd number is needed to vary the shard.
+    const SHARDS: u64 = 25;
+    // Some mutants have no effect, and others never terminate, so a run can have both results.
     const MISSED: i32 = 2;
     const TIMED_OUT: i32 = 3;
 
-    let mutants = tools::cargo_plugin(sh, "mutants")?.args(["-p", "keepright-zab"]);
+    let shard = tools::seed_of_commit(sh)?.parse::<u64>()? % SHARDS;
+    let mutants = tools::cargo_plugin(sh, "mutants")?
+        .args(["-p", "keepright-zab", "--sharding=round-robin"])
+        .arg(format!("--shard={shard}/{SHARDS}"));
     let status = Command::from(mutants).status()?;
     let is_complete = matches!(status.code(), Some(0 | MISSED | TIMED_OUT));
     ensure!(is_complete, "cargo-mutants failed ({status})");
+    let count = |name| {
+        let list = sh.read_file(format!("target/mutants.out/{name}.txt"));
+        list.map(|it| it.lines().count())
+    };
+    let (detected, missed) = (count("caught")? + count("timeout")?, count("missed")?);
+    ensure!(
+        detected > missed,
+        "the tests detect {detected} mutants, and miss {missed}"
+    );
     Ok(())
 }

@@ -222,7 +222,7 @@ fn two_phase_commit_has_agreement_but_can_block() {
 }
 
 #[test]
-#[ignore = "needs the solver cvc5; .ci/run runs it"]
+#[ignore = "needs the solver cvc5; cargo xtask candidate runs it"]
 fn proof_fails_if_an_action_is_unreachable() {
     // Without a candidate, no epoch begins, so every theorem still holds.
     let text = proof::SPECIFICATION.replace(", candidate(n, e)", "");
