@@ -156,13 +156,13 @@ impl<P: Payload> State<P> {
     ///
     /// A slow disk counts only until the peer serves, and only if the candidate does not lag, because
     /// a download could take longer than the slow flushes. The rank ignores slow disks, so that veto
-    /// must last through the election.
+    /// must last through the election. It also ignores the candidate's vote. That vote depends on the
+    /// fitness of the slow peer, which depends on the vetoes, so the three could oscillate.
     fn is_kept_from_able_candidate(&self, me: ServerId, peer: ServerId, status: &Status) -> bool {
-        let is_waiting = |id: ServerId, it: &Status| {
-            it.fitness == Fitness::Able
-                && matches!(it.role, PeerRole::Looking(Some(vote)) if vote == id || vote == me)
-        };
-        let mut waiting = self.statuses().filter(|(id, it)| is_waiting(*id, it));
+        let mut candidates = self.statuses().filter_map(|(id, it)| match it.role {
+            PeerRole::Looking(Some(vote)) if it.fitness == Fitness::Able => Some((id, vote, it)),
+            _ => None,
+        });
         let follows = self.following() == Some(peer);
         match status.facts.disk_health {
             DiskHealth::Healthy => false,
@@ -175,9 +175,11 @@ impl<P: Payload> State<P> {
                 };
                 (follows || matches!(self.role, Role::Looking))
                     && !status.is_serving
-                    && waiting.any(|(_, it)| is_better(it))
+                    && candidates.any(|(_, _, it)| is_better(it))
             }
-            DiskHealth::Stalled => follows && waiting.next().is_some(),
+            DiskHealth::Stalled => {
+                follows && candidates.any(|(id, vote, _)| vote == id || vote == me)
+            }
         }
     }
 
