@@ -230,6 +230,7 @@ impl Checks {
             self.progress.on_disturbance(view.now, false);
             self.progress_after_transfers
                 .on_disturbance(view.now, false);
+            self.unsettled_at = view.now;
         }
         let stall = self.check_commits(view);
         self.is_stalled = stall.max(self.check_commits_after_transfers(view)) >= PROBE_AFTER;
