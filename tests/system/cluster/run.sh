@@ -3,7 +3,7 @@
 #   run.sh kubernetes|docker KEEPRIGHT [PYTEST_OPTION...]
 set -euo pipefail
 case ${1:-}:${2:+given} in
-    kubernetes:given) tests=(cluster/test_chart.py cluster/test_statefulset.py) ;;
+    kubernetes:given) tests=(-n3 cluster/test_statefulset.py cluster/test_chart.py) ;;
     docker:given) tests=(cluster/test_compose.py) ;;
     *) sed -n '2,3 s/^# //p' "$0" >&2; exit 2 ;;
 esac
