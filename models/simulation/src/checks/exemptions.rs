@@ -79,6 +79,10 @@ exemptions! {
     Reconfiguration: "reconfiguration",
     "A client waits for its own reconfiguration, for which the new voters must catch up. Only the \
     longer limit on its wait applies.",
+    LostMessages: "lost messages",
+    "In a run whose links do not retransmit, an outage between a learner and its leader has ended \
+    within the last 2 s. It may have lost a message that QUIC would have delivered, so that time does \
+    not count toward the waits of the learner's clients.",
     FaultyClient: "faulty client",
     "A client is not responsive. It may lose its connection, and may wait for its responses.",
     ShortTimeout: "short timeout",
@@ -175,6 +179,16 @@ impl Checks {
                         .is_some_and(has_responded)
             }
             Exemption::Reconfiguration => client.is_some_and(|it| it.awaits_reconfiguration()),
+            Exemption::LostMessages => {
+                let ends = |leader: usize| {
+                    let outages = &network.cut_until;
+                    [outages[index][leader], outages[leader][index]]
+                };
+                let loses = !view.setup.runs_servers && !view.setup.retransmits;
+                let leader = view.leader().filter(|_| loses);
+                let mut ends = leader.into_iter().flat_map(ends);
+                ends.any(|end| end <= now && is_unrepaired(end, now))
+            }
             Exemption::FaultyClient => client.is_some_and(|it| !it.is_responsive()),
             Exemption::ShortTimeout => client
                 .zip(retransmission_time(view))
@@ -245,6 +259,12 @@ impl Checks {
     }
 }
 
+/// Returns whether a message that a fault has lost may still be missing. The fault lasts until `end`,
+/// which is zero if it has never occurred.
+fn is_unrepaired(end: Duration, now: Duration) -> bool {
+    !end.is_zero() && now < end.saturating_add(MESSAGE_RETRANSMISSION)
+}
+
 /// Returns the time that the repair of a lost message takes, if the network may lose one now.
 fn retransmission_time(view: &View) -> Option<Duration> {
     let View {
@@ -256,8 +276,7 @@ fn retransmission_time(view: &View) -> Option<Duration> {
     // Without the transport, an outage loses messages even if it is too short to fail a link.
     let outages = network.cut_until.iter().flatten().filter(|it| **it <= now);
     let mut ends = outages.chain([&network.degraded_until]);
-    let has_lost =
-        |end: &Duration| !end.is_zero() && now < end.saturating_add(MESSAGE_RETRANSMISSION);
+    let has_lost = |end: &Duration| is_unrepaired(*end, now);
     if !setup.runs_servers && (ends.any(has_lost) || setup.sites.reorders()) {
         Some(MESSAGE_RETRANSMISSION)
     } else if view.payload_limits.iter().any(|it| now < it.1) {

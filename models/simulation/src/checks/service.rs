@@ -129,8 +129,9 @@ impl Checks {
             };
             let same = earlier.get(id).filter(|it| it.0 == sent_at);
             let mut waited = same.map_or(Duration::ZERO, |it| it.1);
+            let mut exemptions = [Exemption::Reconfiguration, Exemption::LostMessages].into_iter();
             if serving.contains(view.setup.ids[connection.machine])
-                && !self.is_exempt(view, Exemption::Reconfiguration, Party::client(connection))
+                && !exemptions.any(|it| self.is_exempt(view, it, Party::client(connection)))
             {
                 waited += SAMPLE_INTERVAL;
             }
