@@ -36,6 +36,8 @@ pub struct Stats {
     pub exempted_ms: VecMap<Exemption, u64>,
     /// The plan of each failed run, as text.
     pub failures: Vec<String>,
+    /// A description of each plan whose two runs differed. Such a run cannot be replayed.
+    pub unrepeatable: Vec<String>,
 }
 
 impl Stats {
@@ -50,6 +52,7 @@ impl Stats {
         add_counts(&mut self.checked_ms, other.checked_ms);
         add_counts(&mut self.exempted_ms, other.exempted_ms);
         self.failures.extend(other.failures);
+        self.unrepeatable.extend(other.unrepeatable);
     }
 }
 
@@ -84,8 +87,15 @@ impl Campaign<'_> {
                 .collect();
             let outcomes = self.run_all(&plans, self.max_failures - stats.failures.len());
             for (plan, outcome) in plans.into_iter().zip(outcomes) {
-                let Some(outcome) = outcome.into_inner() else {
-                    return stats;
+                let outcome = match outcome.into_inner() {
+                    Some(Ok(outcome)) => outcome,
+                    Some(Err(difference)) => {
+                        keepright_platform::errln!("{difference}");
+                        stats.runs += 1;
+                        stats.unrepeatable.push(difference);
+                        continue;
+                    }
+                    None => return stats,
                 };
                 let mut behaviours = outcome.behaviours;
                 behaviours.retain(|it| !stats.behaviours.contains(it));
@@ -118,6 +128,7 @@ impl Campaign<'_> {
                     checked_ms: checked_ms.collect(),
                     exempted_ms: exempted_ms.collect(),
                     failures: Vec::from_iter(outcome.violation.map(|_| plan.to_string())),
+                    unrepeatable: Vec::new(),
                 });
                 if stats.failures.len() >= self.max_failures {
                     return stats;
@@ -128,21 +139,24 @@ impl Campaign<'_> {
         stats
     }
 
-    /// Makes a run. If it fails, or if `repeats` is set, a second run must have the same events.
-    fn run_one(&self, plan: &Plan, repeats: bool) -> Outcome {
+    /// Makes a run. If it fails, or if `repeats` is set, a second run must be equal to it. The error
+    /// describes their difference.
+    fn run_one(&self, plan: &Plan, repeats: bool) -> Result<Outcome, String> {
         let outcome = world::run(plan, self.subject, false);
-        if repeats || outcome.violation.is_some() {
-            let again = world::run(plan, self.subject, false);
-            assert!(
-                again.fingerprint == outcome.fingerprint,
-                "the plan {plan} is not deterministic"
-            );
+        if (repeats || outcome.violation.is_some())
+            && let Some(difference) = outcome.difference(&world::run(plan, self.subject, false))
+        {
+            return Err(format!("Two runs of --plan '{plan}' differ: {difference}."));
         }
-        outcome
+        Ok(outcome)
     }
 
     /// Makes the runs in parallel. If it stops early, the last outcomes are missing.
-    fn run_all(&self, plans: &[Plan], max_failures: usize) -> Vec<OnceLock<Outcome>> {
+    fn run_all(
+        &self,
+        plans: &[Plan],
+        max_failures: usize,
+    ) -> Vec<OnceLock<Result<Outcome, String>>> {
         let outcomes: Vec<_> = plans.iter().map(|_| OnceLock::new()).collect();
         let next = AtomicUsize::new(0);
         let failures = AtomicUsize::new(0);
@@ -153,7 +167,8 @@ impl Campaign<'_> {
                 && let Some(plan) = plans.get(index)
             {
                 let outcome = outcomes[index].get_or_init(|| self.run_one(plan, index == 0));
-                failures.fetch_add(outcome.violation.is_some().into(), Relaxed);
+                let has_failed = outcome.as_ref().is_ok_and(|it| it.violation.is_some());
+                failures.fetch_add(has_failed.into(), Relaxed);
                 self.completed.fetch_add(1, Relaxed);
             }
         };

@@ -46,10 +46,7 @@ impl Report {
         let stats = &self.stats;
         for (number, plan) in stats.failures.iter().enumerate() {
             let plan: Plan = plan.parse()?;
-            let violated = |plan: &Plan| {
-                let violation = world::run(plan, subject, false).violation;
-                violation.map(|it| it.id)
-            };
+            let violated = |plan: &Plan| world::run(plan, subject, false).violation_id();
             let id = violated(&plan);
             let before = counted(plan.faults.len(), "fault");
             let plan = plan.shrink(|plan| id.is_some() && violated(plan) == id);
@@ -65,10 +62,16 @@ impl Report {
             self.print_shares(subject);
             files.write(None)?;
         }
+        for difference in &stats.unrepeatable {
+            outln!("{difference}\n");
+        }
         let missing = self.missing_coverage();
         let planned = self.seeds.end.saturating_sub(self.seeds.start);
         let has_failed = !stats.failures.is_empty();
         let conclusion = match missing {
+            _ if !stats.unrepeatable.is_empty() => {
+                Conclusion::new(Verdict::Failed, "two runs of the same plan differ")
+            }
             _ if has_failed => conclude(subject, true),
             _ if stats.runs < planned => {
                 Conclusion::new(Verdict::Incomplete, "no run has failed so far")

@@ -265,6 +265,21 @@ fn invalid_arguments_are_rejected_with_a_hint() {
 }
 
 #[test]
+fn run_that_cannot_be_repeated_fails_the_simulation() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("results.json");
+    let name = file.to_str().expect("text");
+    check(&format!("simulate --runs 1 --results {name}"));
+    let results = std::fs::read_to_string(&file).expect("the results");
+    let changed = results.replace(r#""unrepeatable":[]"#, r#""unrepeatable":["A difference"]"#);
+    std::fs::write(&file, changed).expect("the file is writable");
+    let (text, code) = check(&format!("merge {name}"));
+    assert!(text.contains("A difference"), "{text}");
+    assert!(text.contains("FAILED: two runs"), "{text}");
+    assert_eq!(code, Some(1));
+}
+
+#[test]
 fn merged_shards_are_reported_as_one_simulation() {
     let directory = tempfile::tempdir().expect("a directory");
     let files = [1, 2, 3].map(|shard| {

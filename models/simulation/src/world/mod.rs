@@ -56,8 +56,8 @@ pub struct Outcome {
     /// The number of inputs that the replicas have handled.
     pub steps: u64,
     pub simulated: Duration,
-    /// A hash of the times of all events. It reveals a run that is not deterministic.
-    pub fingerprint: u64,
+    /// For each [`SAMPLE_INTERVAL`], a hash of the times of its events.
+    pub fingerprints: Vec<u64>,
     /// The hashes of the kinds of steps and of ensemble states that the run has reached.
     pub behaviours: HashSet<u64, foldhash::fast::FixedState>,
     /// The number of injected faults of each kind.
@@ -69,6 +69,37 @@ pub struct Outcome {
     pub exempted: VecMap<Exemption, u64>,
     /// The notable steps, if the run was recorded.
     pub trace: Option<Vec<Step>>,
+}
+
+impl Outcome {
+    /// Describes how a second run of the same plan differs from this one, if it does.
+    pub fn difference(&self, again: &Self) -> Option<String> {
+        if self.fingerprints == again.fingerprints && self.violation_id() == again.violation_id() {
+            return None;
+        }
+        let pairs = self.fingerprints.iter().zip(&again.fingerprints);
+        let equal = pairs.take_while(|(one, other)| one == other).count();
+        let [first, second] = [self, again].map(|run| match &run.violation {
+            Some(it) => format!("violates {} at {:?} ({it})", it.id, run.simulated),
+            None => format!("passes after {:?}", run.simulated),
+        });
+        Some(format!(
+            "their events are equal for {:?}. The first {first}, and the second {second}",
+            SAMPLE_INTERVAL * equal as u32
+        ))
+    }
+
+    /// Returns the name of the check that has failed, if one has.
+    pub fn violation_id(&self) -> Option<&'static str> {
+        self.violation.as_ref().map(|it| it.id)
+    }
+
+    fn record_event(&mut self, at: Duration) {
+        let interval = (at.as_nanos() / SAMPLE_INTERVAL.as_nanos()) as usize;
+        self.fingerprints.resize(interval + 1, 0);
+        let hash = &mut self.fingerprints[interval];
+        *hash = hash.wrapping_mul(31).wrapping_add(at.as_nanos() as u64 + 1);
+    }
 }
 
 /// A fault, or a step that changes the status of a server or of a client.
@@ -236,10 +267,7 @@ impl<'a> World<'a> {
             let Some(event) = next.and_then(|_| self.events.take()) else {
                 return;
             };
-            let hash = &mut self.outcome.fingerprint;
-            *hash = hash
-                .wrapping_mul(31)
-                .wrapping_add(self.now.as_nanos() as u64);
+            self.outcome.record_event(self.now);
             self.dispatch(event);
         }
     }
@@ -354,4 +382,31 @@ impl<'a> World<'a> {
 
 pub fn millis(count: u64) -> Duration {
     Duration::from_millis(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outcome(times_ms: &[u64]) -> Outcome {
+        let mut outcome = Outcome::default();
+        for &ms in times_ms {
+            outcome.simulated = millis(ms);
+            outcome.record_event(millis(ms));
+        }
+        outcome
+    }
+
+    #[test]
+    fn difference_names_its_time_and_keeps_the_violation() {
+        let passed = outcome(&[0, 60, 120, 300]);
+        assert_eq!(passed.difference(&outcome(&[0, 60, 120, 300])), None);
+        let text = passed.difference(&outcome(&[0, 60, 121, 300])).unwrap();
+        assert!(text.contains("equal for 100ms"), "{text}");
+        // The last check of a run has no event after it.
+        let mut failed = outcome(&[0, 60, 120, 300]);
+        failed.violation = Some(Violation::new("limits", "a leak".to_owned()));
+        let text = failed.difference(&passed).unwrap();
+        assert!(text.contains("violates limits at 300ms (a leak)"), "{text}");
+    }
 }
