@@ -74,6 +74,9 @@ const REPLACEMENT: Inputs = Suite(&[
 const PACKAGES: Inputs = Suite(&[
     "tests/system/deploy",
     "xtask/src/release.rs",
+    "Cargo.*",
+    "LICENSE-*",
+    "README.md",
     "docs/src/operators/deployment.md",
 ]);
 
@@ -137,6 +140,7 @@ impl Inputs {
             "crates",
             "benches/training.py",
             "deploy/static.sh",
+            "xtask/src/pgo.rs",
             ":(exclude,glob)crates/*/tests/**",
             ":!*.md",
         ];
@@ -210,7 +214,7 @@ fn record(sh: &Shell, options: &Options, name: &str) -> Result<PathBuf> {
         Sources => return Ok(built_programs(sh)?.join("passed")),
         _ => {}
     }
-    let mut more = inputs.commands().concat();
+    let mut more = inputs.commands().concat() + include_str!("../tools.rs");
     // Two builds of the same sources have different profiles, so they are different programs.
     for name in inputs.programs() {
         more += &checksum(sh, &program(sh, options, name)?)?;
