@@ -105,6 +105,7 @@ impl<P: Payload> LearnerHandler<'_, '_, '_, P> {
             return StepOutcome::Ignored(Ignored::StaleEpoch);
         }
         let checked = self.check_proposed_epoch(&proposal);
+        let checked = checked.and_then(|()| self.check_ensemble_of(peer));
         // A leader of another ensemble is rejected in any epoch, so that the operator learns of it.
         let is_foreign =
             matches!(&checked, Err(it) if matches!(it.reason, Reason::OtherEnsemble(..)));

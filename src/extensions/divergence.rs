@@ -39,6 +39,24 @@ impl<P: Payload> Step<'_, '_, P> {
         self.check_compatible(proposal.summary(), &proposal.lineage)
     }
 
+    /// Learner: checks that a serving leader belongs to this server's ensemble. The proposal of an
+    /// ensemble's first epoch cannot show that, because it describes the history before that epoch.
+    pub(crate) fn check_ensemble_of(&self, leader: ServerId) -> Result<(), Divergence> {
+        let storage = &self.state.storage;
+        if let Some(status) = self.state.status_of(leader).filter(|it| it.is_serving)
+            && let Some((ours, theirs)) = storage.ensemble().zip(status.facts.ensemble)
+            && ours != theirs
+        {
+            return Err(Divergence {
+                reason: Reason::OtherEnsemble(ours, theirs),
+                common: Zxid::ZERO,
+                last: storage.end(),
+                other: status.facts.history.last_zxid,
+            });
+        }
+        Ok(())
+    }
+
     /// Checks that a leader's epoch has the same id as this server's current epoch, if both have
     /// the same number. `leader_last` is the last zxid of that leader.
     pub(crate) fn check_epoch_id(

@@ -123,6 +123,42 @@ fn learner_rejects_a_leader_that_would_truncate_committed_transactions() {
 }
 
 #[test]
+fn learner_with_a_later_epoch_rejects_the_first_leader_of_another_ensemble() {
+    let mut other = with_history(&[1], &[]);
+    let mut first = record(1, Zxid::ZERO);
+    first.id.incarnation += 1;
+    other.state.to_mut().storage.lineage = Lineage::new_ensemble(first.clone());
+    for is_foreign in [false, true] {
+        let mut server = with_history(&[1], &[]);
+        let storage = &mut server.state.to_mut().storage;
+        storage.lineage = Lineage::new_ensemble(record(1, Zxid::ZERO));
+        storage.accepted_epoch = Epoch(9);
+        let status = Status {
+            facts: (server.zab).facts(if is_foreign {
+                &other.state
+            } else {
+                &server.state
+            }),
+            role: LEADING,
+            is_serving: true,
+            ..Status::default()
+        };
+        let _ = server.handle(2, Msg::Peer(Message::Status(status.into())));
+        server.step().follow(ServerId(2));
+        // The proposal describes the time before the first epoch, so it has no ensemble id.
+        let proposal = NewEpoch {
+            epoch: Epoch(1),
+            id: first.id,
+            current_epoch: Epoch(0),
+            last_zxid: Zxid::ZERO,
+            lineage: Lineage::default(),
+        };
+        let _ = server.handle(2, Msg::Peer(Message::NewEpoch(proposal)));
+        assert_eq!(server.state.diverged.contains_key(&ServerId(2)), is_foreign);
+    }
+}
+
+#[test]
 fn partly_synchronized_learner_accepts_a_prospective_leader_that_is_behind_it() {
     let mut server = with_history(&[1, 2], &[record(1, Zxid::ZERO)]);
     server.state.to_mut().committed = at(2);
