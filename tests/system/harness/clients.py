@@ -42,7 +42,8 @@ def run_session(servers, *command, **variables):
     with a dash describe its progress, and `PASSED` ends the test.
     """
     with Program(command, {"HOSTS": servers.hosts, **variables}) as program:
-        while (line := program.expect(r"^(KILL .*|- .*|PASSED)\n")[1]) != "PASSED":
+        # A program has its own limits, and waits for up to three minutes between two lines.
+        while (line := program.expect(r"^(KILL .*|- .*|PASSED)\n", 240)[1]) != "PASSED":
             if line == "KILL leader":
                 servers.kill_leader()
             elif line.startswith("KILL"):
