@@ -85,19 +85,16 @@ impl Service {
         }
     }
 
-    /// On a learner, confirms an address that it uses itself. A server that listens on all
-    /// interfaces does not know its peer address, so it confirms any.
+    /// On a learner, confirms an address that it uses itself, or that its own file has. A server
+    /// that listens on all interfaces does not know its peer address, so it confirms any.
     pub(crate) fn on_address_query(&self, env: &mut Env, leader: ServerId, address: Address) {
         let (Some(configured), me) = (&env.config.members, env.config.sid) else {
             return;
         };
         let agreed = reconfig::agreed(&self.tree);
         let used = self.moves.apply(agreed.as_ref().unwrap_or(configured));
-        let mut own = used
-            .servers()
-            .get(&me)
-            .into_iter()
-            .flat_map(Address::all_of);
+        let lines = [&used, configured].map(|it| it.servers().get(&me));
+        let mut own = lines.into_iter().flatten().flat_map(Address::all_of);
         let is_unknown = |it: Address| it.is_wildcard() && it.is_same_kind(&address);
         if own.any(|it| it == address) || peer_address(configured, me).is_some_and(is_unknown) {
             env.send_to_peer(leader, PeerMsg::AddressConfirmation(address));

@@ -11,6 +11,7 @@ import shutil
 import signal
 import threading
 import time
+from pathlib import Path
 
 import pytest
 from kazoo.exceptions import KazooException
@@ -344,3 +345,39 @@ def test_with_reconfig_a_mistyped_address_in_one_file_is_reported_and_is_not_sto
         servers.stop(3)
         servers.start(3)
         servers.wait_serving()
+
+
+@pytest.mark.parametrize("method", ["files", "reconfig"])
+@pytest.mark.parametrize("part", ["peer", "client"])
+def test_an_address_that_the_first_change_has_stored_can_be_corrected(files, part, method):
+    servers = files(RECONFIG)
+    servers.begin([1])
+    right = servers.listing([1, 2])
+    old = servers.location(2) if part == "peer" else servers.host(2)
+    typo = old.replace("127.0.0.1", "192.0.2.1" if part == "peer" else "127.0.0.99")
+    servers.stop(1)
+    servers.files[1] = [it.replace(old, typo) for it in right]
+    servers.start(1)
+    servers.restart(2, [1, 2])
+
+    def stored():
+        with connected(servers.host(1)) as client:
+            return client.get("/zookeeper/config")[0].decode()
+
+    def is_accepted(client):
+        with contextlib.suppress(KazooException):
+            return client.reconfig(right[1], None, None)
+
+    eventually(lambda: "\nVoters: 1 2\n" in servers.quor(1), "the ensemble has grown")
+    eventually(lambda: list(Path(servers.home(2)).glob("*.dynamic.*")), "server 2 has the list")
+    assert typo in stored()
+    for sid in (2, 1):
+        servers.restart(sid, [1, 2])
+    eventually(lambda: servers.mode(1), "server 1 serves")
+    if method == "reconfig":
+        with connected(servers.host(1)) as client:
+            eventually(lambda: is_accepted(client), "no other change is in progress")
+    elif part == "client" and servers.mode(1) != "leader":
+        run(servers.binary, "move-leader", f"{servers.host(1)},{typo}", "1")
+    eventually(lambda: typo not in stored(), "the leader stores the right address")
+    servers.wait_members([1, 2])

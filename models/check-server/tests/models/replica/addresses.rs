@@ -121,8 +121,8 @@ pub fn check(random: &mut Random) -> Outcome {
         let (slot, to) = (random.below(2), random.below(5));
         bench.step(|it, env| it.on_peer(env, OTHER, PeerMsg::AddressQuery(address(slot, to))));
         let own = apply(&pending, agreed.unwrap_or(configured), true)[slot];
-        let confirms =
-            bench.log.leader == Some(OTHER) && (own == to || is_wildcard(slot, configured[slot]));
+        let is_own = [own, configured[slot]].contains(&to) || is_wildcard(slot, configured[slot]);
+        let confirms = bench.log.leader == Some(OTHER) && is_own;
         let confirmation = (OTHER, PeerMsg::AddressConfirmation(address(slot, to)));
         let expected = Vec::from_iter(confirms.then_some(confirmation));
         same!(bench.sent(), expected, "the confirmation {context}");
