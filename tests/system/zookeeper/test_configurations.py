@@ -25,8 +25,28 @@ USUAL = {
     "clientPortAddress": "127.0.0.1",
 }
 PORTS = ["2181", "2182", "2281", "2888", "2889", "2890", "3888", "3889", "3890"]
-# A process that still runs after this time counts as started. Java can take seconds to start.
-LIMIT = 20
+# A process that has been idle for this number of seconds counts as started.
+LIMIT = 10
+STEP = 0.2
+
+
+def is_busy(pid):
+    """Return whether a thread of the process needs the CPU or the disk."""
+    states = []
+    for file in Path(f"/proc/{pid}/task").glob("*/stat"):
+        with contextlib.suppress(OSError):
+            states.append(file.read_text().rpartition(") ")[2][:1])
+    return "R" in states or "D" in states
+
+
+def wait_idle(server, seconds, is_done=lambda: False):
+    """Wait until a process ends, or has been idle for a total time. Java is slow on a busy machine."""
+    for _ in range(int(300 / STEP)):
+        if seconds <= 0 or server.poll() is not None or is_done():
+            return
+        time.sleep(STEP)
+        seconds -= 0 if is_busy(server.pid) else STEP
+    pytest.fail("ZooKeeper is still busy after five minutes")
 
 
 def responses(port):
@@ -71,12 +91,9 @@ def starts(row):
             stderr=subprocess.DEVNULL,
         )
         try:
-            end = time.monotonic() + LIMIT
-            while server.poll() is None and time.monotonic() < end and not responses(ports["2181"]):
-                time.sleep(0.2)
+            wait_idle(server, LIMIT, lambda: responses(ports["2181"]))
             # ZooKeeper serves on its plain port before it checks the settings of the secure one.
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                server.wait(3)
+            wait_idle(server, 3)
             return server.poll() is None
         finally:
             server.kill()
