@@ -305,3 +305,10 @@ fn merged_shards_are_reported_as_one_simulation() {
     assert!(twice.contains("overlap"), "{twice}");
     assert_eq!(code, Some(2));
 }
+
+#[test]
+fn pause_of_an_isolated_leader_is_not_the_cause_of_the_next_election() {
+    assert_passes(
+        "19003058/3/Isolation,1876,0,2730,8,557,10180/Pause@Leader,2373,0,700,16,3000,35069",
+    );
+}
