@@ -129,7 +129,7 @@ def test_many_large_writes_do_not_exceed_a_cgroup(keepright):
         for sid in lost:
             assert latest_epoch(servers) > epoch or "replaced by a snapshot" in servers.log(sid)
         assert servers.take_peak() < 0.9 * 256
-        # A server that kept the memory of replaced values could refuse large writes for good.
+        # A server that kept the memory of replaced values could refuse large writes permanently.
         is_released = lambda: max(map(servers.used_bytes, servers.ids)) < 128 * MIB
         eventually(is_released, "the servers release the memory of the old values")
 

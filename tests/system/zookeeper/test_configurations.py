@@ -40,7 +40,7 @@ def is_busy(pid):
 
 
 def wait_idle(server, seconds, is_done=lambda: False):
-    """Wait until a process ends, or has been idle for a total time. Java is slow on a busy machine."""
+    """Wait until a process ends, or has been idle for a total time. A busy machine slows Java."""
     for _ in range(int(300 / STEP)):
         if seconds <= 0 or server.poll() is not None or is_done():
             return

@@ -312,3 +312,11 @@ fn pause_of_an_isolated_leader_is_not_the_cause_of_the_next_election() {
         "19003058/3/Isolation,1876,0,2730,8,557,10180/Pause@Leader,2373,0,700,16,3000,35069",
     );
 }
+
+#[test]
+fn repair_need_not_succeed_over_lossy_links() {
+    assert_passes(
+        "servers/limited/tuned/19200674/3/LossyLinks,9704,4,18573,1,13,12351/\
+         LossyLinks,19955,2,19099,1,36,34995/Corruption,27429,2,98,1,1380,14082",
+    );
+}

@@ -154,9 +154,7 @@ impl Checks {
         let client = party.connection.map(|it| &view.users[it.user].client);
         match exemption {
             Exemption::FaultyServer => !machine.is_responsive(now),
-            Exemption::FaultyLinks => {
-                now < network.narrow_until[index] || network.lossy[index].has_effect(now)
-            }
+            Exemption::FaultyLinks => view.has_faulty_links(index),
             Exemption::UnusableNetwork => network.is_unusable(now),
             Exemption::NoIntactCopy => !view.can_complete_history(index),
             Exemption::EmptyDisk => {

@@ -87,6 +87,12 @@ impl<'a> View<'a> {
             .collect()
     }
 
+    /// Returns whether the links of a machine are narrow or lose many packets.
+    pub fn has_faulty_links(&self, index: usize) -> bool {
+        let network = self.network;
+        self.now < network.narrow_until[index] || network.lossy[index].has_effect(self.now)
+    }
+
     /// Returns whether the members that a server reaches have a copy of everything that it lacks.
     /// Such a server counts as healthy, so its repair must fit within the limits on a stall.
     pub fn can_complete_history(&self, index: usize) -> bool {
@@ -96,7 +102,7 @@ impl<'a> View<'a> {
         };
         let reached = self
             .indices()
-            .filter(|it| !self.network.is_cut(self.now, index, *it));
+            .filter(|it| !self.network.is_cut(self.now, index, *it) && !self.has_faulty_links(*it));
         let sources = reached.map(|it| &self.machines[it]).filter(|it| {
             it.has_data
                 && it.is_responsive(self.now)
