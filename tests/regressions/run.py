@@ -3,7 +3,7 @@
 
 The script copies the source tree to target/regressions and never modifies the original. In the
 copy, the variable KEEPRIGHT_WITHOUT can disable each fix, so one build covers all bugs. Requires
-Python 3.11.
+Linux and Python 3.11.
 """
 
 import argparse
@@ -11,6 +11,7 @@ import functools
 import os
 import random
 import re
+import signal
 import subprocess
 import sys
 import tomllib
@@ -128,8 +129,18 @@ def copy_tree(woven):
         path.unlink()
 
 
-def execute(command, without=()):
-    """Runs a command in the copy with some fixes disabled. Returns its exit code and its output."""
+def used_seconds(process):
+    """Returns the CPU time of a running process."""
+    fields = Path(f"/proc/{process.pid}/stat").read_text().rpartition(") ")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def execute(command, without=(), seconds=None):
+    """Runs a command in the copy with some fixes disabled. Returns its exit code and its output.
+
+    The command is interrupted after `seconds` of CPU time, so that other work on the machine does
+    not shorten a search.
+    """
     environment = {
         **os.environ,
         "CARGO_TARGET_DIR": str(WORK / "target"),
@@ -141,10 +152,16 @@ def execute(command, without=()):
         "stderr": subprocess.STDOUT,
         "errors": "replace",
     }
-    done = subprocess.run(
-        list(map(str, command)), cwd=WORK / "tree", env=environment, **streams
-    )
-    return done.returncode, done.stdout
+    words = list(map(str, command))
+    with subprocess.Popen(words, cwd=WORK / "tree", env=environment, **streams) as process:
+        while True:
+            try:
+                output, _ = process.communicate(timeout=seconds and 0.2)
+                return process.returncode, output
+            except subprocess.TimeoutExpired:
+                if used_seconds(process) >= seconds:
+                    process.send_signal(signal.SIGINT)
+                    seconds = None
 
 
 def build(faults):
@@ -165,9 +182,9 @@ class DetectorError(Exception):
 
 
 @functools.cache
-def run(command, without=()):
+def run(command, without=(), seconds=None):
     """Runs a detector once. Returns the failure that it has found, or None, and its output."""
-    code, output = execute(command, without)
+    code, output = execute(command, without, seconds)
     if "simulate" in command and "--mutant" in command:
         # With a mutant, the simulator itself passes only if a run fails.
         if "was not caught" in output:
@@ -194,18 +211,18 @@ def variants(arguments):
             yield f"{plan[1]}{int(plan[2]) + step}{plan[3]}"
 
 
-def detect(fault, limits):
+def detect(fault, limits, seconds):
     """Runs a bug's detector with the bug. Returns the failure, or None, and the command that must
     pass without the bug. After a random search, that command repeats the run that has failed."""
 
-    def run_with_bug(command):
+    def run_with_bug(command, seconds=None):
         mutant = ("--mutant", fault["mutant"]) if "mutant" in fault else ()
-        return run(command + mutant, tuple(fault.get("without", [])))
+        return run(command + mutant, tuple(fault.get("without", [])), seconds)
 
     if "promise" in fault:
         simulate = SERVER_CHECKER, "simulate", "--only", fault["promise"]
         search = *simulate, *fault.get("search", "").split(), *limits
-        failure, output = run_with_bug(search)
+        failure, output = run_with_bug(search, seconds)
         if not failure:
             return None, search
         found = re.search(r"To repeat .*?--plan (\S+)", output, re.DOTALL)
@@ -222,10 +239,10 @@ def detect(fault, limits):
     return run_with_bug(command)[0], command
 
 
-def verify(fault, limits):
+def verify(fault, limits, seconds):
     """Returns the verdict for one bug, and its details. An unexpected verdict is in upper case."""
     try:
-        failure, command = detect(fault, limits)
+        failure, command = detect(fault, limits, seconds)
         if "promise" in fault and not failure:
             return "not reached by these seeds", " ".join(map(str, command[1:]))
         failure_with_fix, _ = run(command)
@@ -278,7 +295,7 @@ def main():
         "--seconds",
         type=int,
         default=20,
-        help="simulate each bug with a promise for at most this long, on one thread",
+        help="simulate each bug with a promise for at most this CPU time",
     )
     parser.add_argument(
         "--seed",
@@ -318,15 +335,16 @@ def main():
         copy_tree(woven)
         build([fault for fault in faults if not fault.keys() & arguments.skip])
     print(f"{'bug':34}   CPU s  result")
-    limits = "--seed", arguments.seed, "--max-time", arguments.seconds
-    limits += "--runs", 10**9, "--threads", 1
+    limits = "--seed", arguments.seed, "--runs", 10**9, "--threads", 1
     verdicts = {}
     for fault in faults:
         name = fault["name"]
         began = cpu_seconds()
         skipped = fault.keys() & arguments.skip
         verdicts[name], details = (
-            ("skipped", skipped.pop()) if skipped else verify(fault, limits)
+            ("skipped", skipped.pop())
+            if skipped
+            else verify(fault, limits, arguments.seconds)
         )
         print(
             f"{name:34} {cpu_seconds() - began:7.2f}  {verdicts[name]}: {details}",
@@ -341,7 +359,7 @@ def main():
     if simulated and "promise" not in arguments.skip:
         found = sum(verdict.startswith("caught") for verdict in simulated)
         print(
-            f"Simulations of {arguments.seconds} s from seed {arguments.seed} "
+            f"Simulations of {arguments.seconds} CPU s from seed {arguments.seed} "
             f"found {found} of {len(simulated)} bugs."
         )
         if 2 * found < len(simulated):
