@@ -108,6 +108,7 @@ pub enum Operation {
     /// A server restarts with the directory of a standalone server, which has a later epoch.
     Diverge(Target),
     /// A server restarts with a history whose last epoch has the same number, but another leader.
+    /// If that epoch has no transaction, the server only restarts.
     Fork(Target),
     /// A server restarts with a history that has started with other voters.
     ForkVoters(Target),

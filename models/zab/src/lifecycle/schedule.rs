@@ -536,9 +536,12 @@ impl Lifecycle {
                 let id = resolve(target);
                 let mut disk = world.process(id).disk.clone();
                 let mut records = disk.lineage.records().to_vec();
-                if let Some(last) = records.last_mut() {
-                    last.id.incarnation += 1_000;
-                }
+                let written = disk.history.last_zxid().epoch();
+                // Histories that differ only in an epoch without transactions have not diverged.
+                let Some(last) = records.last_mut().filter(|it| it.epoch == written) else {
+                    return world.restart_with(0, id, None);
+                };
+                last.id.incarnation += 1_000;
                 disk.lineage = disk.lineage.with_records(records);
                 world.push(id, Input::Foreign(Host::shared(Process::down(disk))));
                 world.after(OUTAGE, Event::Start(id));
