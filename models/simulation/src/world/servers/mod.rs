@@ -218,6 +218,12 @@ impl World<'_> {
             let event = ProcessEvent::Server(ServerEvent::Encoded(Box::new(encoding)));
             self.post(self.setup.servers.encoding, index, event);
         }
+        // The thread of an abandoned transfer ends at its next chunk.
+        let server = self.server(index);
+        if !server.encodes_for.is_empty() {
+            let in_flight = server.event_loop.link_layer.congested();
+            server.encodes_for = server.encodes_for.intersection(&in_flight);
+        }
     }
 
     /// Adds data to a client socket.
