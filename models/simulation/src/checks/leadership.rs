@@ -43,21 +43,21 @@ impl Leadership {
 impl Checks {
     /// Records a fault that was injected on a machine.
     pub fn on_fault(&mut self, view: &View, index: usize, fault: Fault) {
-        // An election is not due to the pause if the leader has already lost its quorum.
-        let reached = view
-            .indices()
-            .filter(|it| !view.network.is_cut(view.now, index, *it));
-        let reached = reached.map(|it| view.setup.ids[it]).collect();
         let is_pause = fault.kind == FaultKind::Pause
             && fault.recurs()
             && millis(fault.lasts_ms) <= SHORT_PAUSE.min(view.setup.sync_limit() / 2)
             && view.machines[index].paused_until <= view.now + millis(fault.lasts_ms)
-            && view.leader() == Some(index)
-            && view.machines[index].serves()
-            && view.members().membership().is_quorum(&reached);
+            && view.leader() == Some(index);
+        let is_reached = |it: &usize| !view.network.is_cut(view.now, index, *it);
+        let reached = view.indices().filter(is_reached);
+        let reached = reached.map(|it| view.setup.ids[it]).collect();
+        let has_quorum =
+            view.machines[index].serves() && view.members().membership().is_quorum(&reached);
         let own = &mut self.leadership;
-        if std::mem::replace(&mut own.has_paused, is_pause) && is_pause {
-            own.after_pauses = 0; // The previous pause has caused no election.
+        let had_paused = std::mem::replace(&mut own.has_paused, is_pause && has_quorum);
+        // Either the previous pause has caused no election, or the next one has another cause.
+        if is_pause && (had_paused || !has_quorum) {
+            own.after_pauses = 0;
         }
     }
 
