@@ -320,3 +320,11 @@ fn repair_need_not_succeed_over_lossy_links() {
          LossyLinks,19955,2,19099,1,36,34995/Corruption,27429,2,98,1,1380,14082",
     );
 }
+
+#[test]
+fn abandoned_handshake_may_wait_for_a_descriptor() {
+    assert_passes(
+        "servers/sites/4116165308710954/0/CorruptMemory,1335,0,950,1,42,31380/\
+         Descriptors,7705,2,17661,1,330,21996/Connections,9588,0,1352,1,178,26885",
+    );
+}

@@ -52,8 +52,8 @@ exemptions! {
     "All links lose more than 3 % of the messages, or vary their delay by more than 50 ms. No \
     server is healthy, and the leader may keep changing.",
     NoIntactCopy: "no intact copy",
-    "The history of a server is corrupt, and the members that it reaches lack a copy of some \
-    part. It is not healthy.",
+    "The history of a server is corrupt, and the members that it reaches without faulty links \
+    lack a copy of some part. It is not healthy.",
     EmptyDisk: "empty disk",
     "A server does not have its data. It has syncLimit more to join.",
     ForeignDisk: "another server's disk",
@@ -93,7 +93,8 @@ exemptions! {
     "The operator has ended a session. Its client may lose its connection.",
     AbandonedHandshake: "abandoned handshake",
     "A client has given up a handshake within the last syncLimit and the prompt limit. That time \
-    starts when its server has neither a pause nor faulty links. As in ZooKeeper, the handshake may \
+    starts when its server has descriptors, and neither a pause nor faulty links. \
+    As in ZooKeeper, the handshake may \
     still move the session, and so close the next connection.",
     MissedTransactions: "missed transactions",
     "A server has fallen so far behind during a connection that it has received a snapshot. It may \

@@ -261,7 +261,9 @@ impl World<'_> {
         let delayed_until = connection.map(|Connection { machine, .. }| {
             let faulty_until = self.network.lossy[machine].period.end;
             let faulty_until = faulty_until.max(self.network.narrow_until[machine]);
-            faulty_until.max(self.machines[machine].paused_until)
+            let machine = &self.machines[machine];
+            let accepts_at = machine.server().map(|it| it.lacks_descriptors_until);
+            (faulty_until.max(machine.paused_until)).max(accepts_at.unwrap_or_default())
         });
         client.lose_connection(self.origin + delayed_until.unwrap_or_default());
     }
