@@ -6,7 +6,7 @@
 //! receiver joins both parts. Its actor gets the SNAP that the new leader would have sent if it had
 //! compacted its log at the earlier snapshot.
 //!
-//! The new leader may have a much faster link, so it waits only after a [`Trial`].
+//! The new leader may have a much faster link, so it waits only after a `Trial`.
 //!
 //! Spec: `spec/server/server.md`.
 
@@ -43,7 +43,7 @@ pub enum Awaited {
         sender: ServerId,
         /// The id of that server's transfer.
         id: TransferId,
-        /// Another server that must wait, because its recent [`Trial`] has failed.
+        /// Another server that must wait, because its recent `Trial` has failed.
         slower: Option<ServerId>,
         /// Whether the sender is silent. All others then wait until it returns or is given up.
         is_silent: bool,

@@ -1,7 +1,7 @@
 //! ZooKeeper's transaction log format: a header followed by checksummed records.
 //!
 //! Integers are big-endian. The header consists of the magic `ZKLG`, the version 2 (`int`) and a
-//! database id (`long`), which is 0 or a [`Predecessor`]. A record consists of its Adler-32 checksum
+//! database id (`long`), which is 0 or a `Predecessor`. A record consists of its Adler-32 checksum
 //! (`long`), its length (`int`), its body and the end marker `0x42`. Files are preallocated with
 //! zeros, so a length of 0 marks the end.
 //!
