@@ -25,6 +25,8 @@ struct Server {
     slices: usize,
     /// The highest number of proposals, applied transactions, leases or client outputs in one step.
     largest_step: usize,
+    /// An input that arrives before the next slice.
+    between_slices: Option<Input>,
 }
 
 impl Server {
@@ -42,6 +44,7 @@ impl Server {
             outputs: Vec::new(),
             slices: 0,
             largest_step: 0,
+            between_slices: None,
         };
         server.run(Input::Start(Box::default()));
         server.run(Input::Clock(Time::default()));
@@ -91,6 +94,7 @@ impl Server {
                         _,
                     ) => {
                         self.slices += usize::from(timer == Timer::Jobs);
+                        inputs.extend(self.between_slices.take_if(|_| timer == Timer::Jobs));
                         inputs.push_back(Input::Timeout(timer));
                     }
                     _ => {}
@@ -155,6 +159,32 @@ fn long_run_of_writes_is_proposed_applied_and_replayed_in_slices() {
     assert!(server.service().is_serving());
     assert_eq!(server.service().tree().digest(), digest);
     assert_eq!(server.largest_step, SLICE);
+}
+
+#[test]
+fn write_that_is_forwarded_while_the_leader_replays_needs_no_retransmission() {
+    let mut server = Server::new(|_| {});
+    server.send(create_many("", CreateMode::Persistent));
+    let session = SessionId(2 << 56);
+    let forward = crate::forwarding::Forward {
+        stream: StreamId {
+            incarnation: 9,
+            period: 1,
+        },
+        began: Epoch(2),
+        first: 1,
+        writes: vec![std::sync::Arc::new(Submission {
+            connection: Id::from(FIRST as usize),
+            session,
+            is_local: false,
+            cxid: 1,
+            auth: [].into(),
+            write: Write::CreateSession { timeout_ms: 4000 },
+        })],
+    };
+    server.between_slices = Some(Input::Peer(ServerId(2), PeerMsg::Forward(forward)));
+    server.restart();
+    assert!(server.service().tree().sessions().contains_key(&session));
 }
 
 #[test]
