@@ -134,7 +134,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The configuration of {{ $labels.instance }} lists other members than its data"
+          summary: "The configuration of {{ $labels.instance }} has wrong members or addresses"
           runbook_url: docs/src/operators/alerts.md#keeprightmembersdiffer
       - alert: KeeprightCounterEnds
         expr: alarm{kind="counter"} == 1

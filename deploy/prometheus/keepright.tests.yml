@@ -216,7 +216,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: keepright, instance: a, kind: members, severity: warning}
             exp_annotations:
-              summary: The configuration of a lists other members than its data
+              summary: The configuration of a has wrong members or addresses
               runbook_url: docs/src/operators/alerts.md#keeprightmembersdiffer
       - alertname: KeeprightCounterEnds
         eval_time: 11m

@@ -381,3 +381,22 @@ def test_an_address_that_the_first_change_has_stored_can_be_corrected(files, par
         run(servers.binary, "move-leader", f"{servers.host(1)},{typo}", "1")
     eventually(lambda: typo not in stored(), "the leader stores the right address")
     servers.wait_members([1, 2])
+
+
+@pytest.mark.parametrize("part", ["peer", "client"])
+def test_a_server_that_cannot_listen_on_its_stored_address_raises_an_alarm(files, part):
+    servers = files(RECONFIG)
+    servers.begin([1, 2, 3])
+    hosts = ",".join(map(servers.host, (1, 2, 3)))
+    run(servers.binary, "move-leader", hosts, "1")
+    right = servers.listing([3])[0]
+    old = servers.location(3) if part == "peer" else servers.host(3)
+    wrong = right.replace(old, old.replace("127.0.0.1", "192.0.2.1"))
+    for line, has_alarm in [(wrong, True), (right, False)]:
+        with connected(servers.host(1)) as client:
+            client.reconfig(line, None, None)
+        eventually(
+            lambda expected=has_alarm: ("listen on its own address" in servers.quor(3)) == expected,
+            "the alarm follows the stored address",
+        )
+    eventually(lambda: attempt(servers.binary, "status", hosts).returncode == 0, "all is well")

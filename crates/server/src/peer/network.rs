@@ -76,6 +76,8 @@ pub struct Network {
     sockets: Mutex<BTreeMap<Socket, (Arc<Udp>, Task)>>,
     /// The line of each server, and the task that resolves it.
     watches: Mutex<BTreeMap<ServerId, (PeerAddress, Task)>>,
+    /// The reason why the latest attempt to bind this server's own addresses has failed.
+    listen_problem: Mutex<Option<String>>,
     buffer: Mutex<Vec<u8>>,
     partition: Mutex<Partition>,
 }
@@ -125,6 +127,7 @@ impl Network {
             transport: Arc::clone(&link_layer.transport),
             sockets: Mutex::default(),
             watches: Mutex::default(),
+            listen_problem: Mutex::default(),
             buffer: Mutex::new(vec![0; BUFFERS * BUFFER_BYTES]),
             partition: Mutex::default(),
         });
@@ -181,11 +184,19 @@ impl Network {
         self.address_review.notify_waiters();
     }
 
+    /// Returns the reason why this server does not listen on a peer address in its own line.
+    pub fn listen_problem(&self) -> Option<String> {
+        self.listen_problem.lock().clone()
+    }
+
     /// Resolves the addresses of exactly these servers from now on, and rebinds if this server's
     /// own address has changed.
     pub fn watch(self: &Arc<Self>, servers: &BTreeMap<ServerId, PeerAddress>) {
         let mut watches = self.watches.lock();
         watches.retain(|id, (known, _)| servers.get(id) == Some(known));
+        if !watches.contains_key(&self.me) {
+            *self.listen_problem.lock() = None;
+        }
         for (id, line) in servers {
             let watch = Arc::clone(self).watch_server(*id, line.clone());
             let start = || (line.clone(), Task(spawn_local(watch)));
@@ -384,7 +395,10 @@ impl Network {
             let mut transport = self.transport.lock();
             transport.set_addresses(Instant::now(), id, found);
             self.wake.notify_one();
-        } else if problem.is_none() {
+            return false;
+        }
+        self.listen_problem.lock().clone_from(&problem);
+        if problem.is_none() {
             // The previous sockets stay open until all new ones work.
             let is_wanted = |id: &Socket| matches!(id, Socket::Dialed(..)) || sockets.contains(id);
             self.sockets.lock().retain(|id, _| is_wanted(id));

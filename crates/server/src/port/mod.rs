@@ -99,6 +99,8 @@ pub(crate) struct ClientPort {
 struct Binding {
     /// The address, unless the port is closed. An empty host means all local addresses.
     endpoint: Option<Endpoint>,
+    /// The reason why the port could not move to that address.
+    problem: Option<String>,
     accept_task: Option<JoinHandle<()>>,
 }
 
@@ -175,6 +177,7 @@ impl ClientPort {
             bindings: PortKind::ALL.map(|kind| {
                 Mutex::new(Binding {
                     endpoint: config.client_endpoint(kind),
+                    problem: None,
                     accept_task: None,
                 })
             }),
@@ -189,6 +192,12 @@ impl ClientPort {
     /// Returns the address of a port, unless it is closed. An empty host means all local addresses.
     pub fn endpoint(&self, kind: PortKind) -> Option<Endpoint> {
         self.binding(kind).endpoint.clone()
+    }
+
+    /// Returns the reason for each port that does not listen on its [address](Self::endpoint).
+    pub fn listen_problems(&self) -> impl Iterator<Item = String> {
+        let kinds = PortKind::ALL.into_iter();
+        kinds.filter_map(|kind| self.binding(kind).problem.clone())
     }
 
     /// Binds the configured addresses. If `plaintext` is given, it replaces the plaintext port.
@@ -279,7 +288,12 @@ impl ClientPort {
                 // Wait until the task has closed its socket.
                 let _ = accept_task.await;
             }
-            let error = match own.serve_at(kind, &endpoint).await {
+            let result = own.serve_at(kind, &endpoint).await;
+            if own.endpoint(kind).as_ref() == Some(&endpoint) {
+                let describe = |error: &BindError| format!("{}: {}", error.address, error.source);
+                own.binding(kind).problem = result.as_ref().err().map(describe);
+            }
+            let error = match result {
                 Ok(address) => return tracing::info!(%address, "moved the client port"),
                 Err(error) => error,
             };

@@ -293,6 +293,9 @@ fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
     let inputs = AlarmInputs {
         quorum,
         tree: server.state().service().tree(),
+        listen_problems: (io.network.listen_problem().into_iter())
+            .chain(io.port.listen_problems())
+            .collect(),
         corrupt_file: io.log.scrub_report().and_then(|it| it.corruption),
         is_memory_corrupt: server.is_memory_corrupt(),
         snapshot_error: io.log.last_snapshot_error(),

@@ -29,6 +29,8 @@ pub struct AlarmInputs<'a> {
     pub quorum: &'a QuorumStatus,
     /// The data tree.
     pub tree: &'a Tree,
+    /// Each address in this server's own line on which it cannot listen, with the error.
+    pub listen_problems: Vec<String>,
     /// The corruption of a file that the scrubber has not repaired yet.
     pub corrupt_file: Option<String>,
     /// Whether corruption was found in memory.
@@ -59,6 +61,14 @@ impl AlarmInputs<'_> {
                  stores an address when the leader and that server both have it, so correct this \
                  file, or start the other servers with it",
                 list(&self.quorum.moved)
+            );
+            raise(AlarmKind::Members, text);
+        }
+        for problem in &self.listen_problems {
+            let text = format!(
+                "the server cannot listen on its own address {problem}; correct server.{} before \
+                 this server restarts, or free the port",
+                self.quorum.sid
             );
             raise(AlarmKind::Members, text);
         }
