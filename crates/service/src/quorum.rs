@@ -6,6 +6,7 @@ use crate::Replica;
 use crate::capacity::Capacities;
 use crate::digest::Mismatch;
 use crate::replica::State;
+use keepright_data::members::Address;
 use keepright_types::quorum::{Membership, ServerSet};
 use keepright_types::small::VecMap;
 use keepright_types::version::EnsembleVersion;
@@ -189,7 +190,11 @@ impl Replica {
                     requesters: self.zab().requesters(self.config().sid, zab, it),
                     membership: it.clone(),
                 }),
-            moved: (state.service().moves().public().map(|it| it.server)).collect(),
+            // A leader that lists itself as a wildcard learns its address, which is no edit.
+            moved: (state.service().moves().public())
+                .filter(|it| !it.from.iter().any(Address::is_wildcard))
+                .map(|it| it.server)
+                .collect(),
             membership: voter_config.now.clone(),
             next_membership: voter_config.next.map(|(_, next)| next.clone()),
         }
