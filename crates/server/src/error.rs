@@ -22,6 +22,21 @@ pub enum RunError {
     /// A client port could not be opened.
     #[error(transparent)]
     ClientSocket(#[from] crate::port::BindError),
+    /// A reconfiguration has given this server an address of another machine.
+    #[error(
+        "cannot listen on {address}, which a reconfiguration has stored for server {id}, because \
+         this machine has no such address; if the server has moved, do not start it here; if the \
+         address is wrong, correct server.{id} in the configuration, remove {}, and start again",
+        record.display()
+    )]
+    StoredAddress {
+        /// The id of this server.
+        id: keepright_types::ServerId,
+        /// The host and the port.
+        address: String,
+        /// The file that marks the addresses in the configuration as outdated.
+        record: PathBuf,
+    },
     /// The key or certificate for the other servers is unusable.
     #[error(transparent)]
     PeerCredentials(#[from] IdentityError),

@@ -20,13 +20,11 @@ use keepright_types::{ServerId, Zxid};
 use keepright_zab::History;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
-use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::thread::JoinHandle;
 
 /// The name of the record in `dataDir`, next to `myid`.
-const RECORD_FILE: &str = "addresses.json";
+pub(crate) const RECORD_FILE: &str = "addresses.json";
 /// The maximum number of addresses of one kind that the record keeps for a server.
 const MAX_KNOWN_ADDRESSES: usize = 16;
 
@@ -116,16 +114,6 @@ fn addresses(servers: &Servers) -> impl Iterator<Item = (ServerId, Address)> {
     servers.iter().flat_map(of_line)
 }
 
-/// Returns whether a line has a peer IP address that does not belong to this machine.
-fn is_elsewhere(line: &PeerAddress) -> bool {
-    let hosts = line
-        .addresses
-        .iter()
-        .map(|it| it.peer.host.parse::<IpAddr>());
-    let mut sockets = hosts.flatten().map(|ip| UdpSocket::bind((ip, 0)));
-    sockets.any(|it| it.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable))
-}
-
 /// The configuration files of a running server, and its record of them.
 pub(crate) struct MemberFiles {
     me: ServerId,
@@ -168,17 +156,7 @@ impl MemberFiles {
         own.client = ports.get(PortKind::Plain).cloned();
 
         let stored = |moves: &Moves| reconfig::servers(None, history, moves);
-        let me = config.my_id;
-        let was_wildcard = |(id, address): &(ServerId, Address)| *id == me && address.is_wildcard();
-        let before = stored(&record.moves);
-        let listens_on_all =
-            config.peers.listen_on_all_ips || record.known.iter().any(was_wildcard);
-        if !listens_on_all && before.get(&me).is_some_and(is_elsewhere) {
-            // The server cannot start with the stored address, so even a known one is an edit.
-            let in_file = (me, Address::Peers(listed[&me].addresses.clone()));
-            record.known.retain(|it| *it != in_file);
-        }
-        record.on_files_read(me, &configured, &before);
+        record.on_files_read(config.my_id, &configured, &stored(&record.moves));
         let used = stored(&record.moves);
         for (server, address) in addresses(&used) {
             record.remember(server, address);
@@ -186,6 +164,8 @@ impl MemberFiles {
         log_outdated(&listed, &used, &record_path);
         // The stored address of a server that listed itself as 0.0.0.0 may not be a local one. That
         // stays true after the history has been reset.
+        let me = config.my_id;
+        let was_wildcard = |(id, address): &(ServerId, Address)| *id == me && address.is_wildcard();
         if record.known.iter().any(was_wildcard) {
             config.peers.listen_on_all_ips |=
                 !used.get(&me).unwrap_or(&listed[&me]).peer().is_wildcard();

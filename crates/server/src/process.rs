@@ -270,7 +270,8 @@ async fn bind(
     transport.large_loopback_packets = client_socket.is_none();
     let link_layer = LinkLayer::new(transport);
     let own = examined.own_address(config);
-    let network = Network::open(config, own.as_ref(), peer_socket, &link_layer).await?;
+    let network = Network::open(config, own.as_ref(), peer_socket, &link_layer).await;
+    let network = network.map_err(|error| examined.explain(config, error.into()))?;
 
     let max_sockets = descriptors::for_clients();
     let clients = Clients::new(config.clone(), max_sockets, traces.clone(), Instant::now());
@@ -282,7 +283,8 @@ async fn bind(
         link_layer,
         network,
         admin_tls: admin::Acceptors::load(&config.monitoring)?,
-        listeners: port.bind(client_socket).await?,
+        listeners: (port.bind(client_socket).await)
+            .map_err(|error| examined.explain(config, error.into()))?,
         port,
         admin,
         on_client_port,

@@ -142,6 +142,31 @@ impl Examined {
         Some(stored.unwrap_or_else(|| listed.clone()))
     }
 
+    /// Replaces an error about a port if its address is a stored one that this machine lacks. A
+    /// corrected file would not help by itself, because it looks like an outdated one.
+    pub(crate) fn explain(&self, config: &Config, error: RunError) -> RunError {
+        let endpoint = match &error {
+            RunError::PeerSocket(error) => error.foreign_endpoint(),
+            RunError::ClientSocket(error) => error.foreign_endpoint(),
+            _ => None,
+        };
+        let stored = reconfig::servers(None, &self.history, &Moves::default());
+        let own = stored.get(&config.my_id).filter(|_| self.files.is_some());
+        let peers = own.iter().flat_map(|it| &it.addresses).map(|it| &it.peer);
+        let clients = own.iter().flat_map(|it| [&it.client, &it.secure_client]);
+        match peers
+            .chain(clients.flatten())
+            .find(|it| Some(*it) == endpoint)
+        {
+            Some(address) => RunError::StoredAddress {
+                id: config.my_id,
+                address: address.to_string(),
+                record: config.data_dir.join(crate::member_files::RECORD_FILE),
+            },
+            None => error,
+        }
+    }
+
     /// Locks and recovers the data directory. Call this only after all ports are bound.
     /// `on_space` receives the later changes of the disk space.
     pub(crate) fn recover(

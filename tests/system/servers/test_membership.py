@@ -9,6 +9,8 @@ import itertools
 import re
 import shutil
 import signal
+import socket
+import subprocess
 import threading
 import time
 from pathlib import Path
@@ -24,6 +26,8 @@ from harness.process import attempt, eventually, run
 pytestmark = pytest.mark.quick
 
 RECONFIG = ["reconfigEnabled=true", "standaloneEnabled=false", "skipACL=yes"]
+# An address that no machine has (RFC 5737).
+FOREIGN_HOST = "192.0.2.1"
 
 
 class Files(Ensemble):
@@ -348,13 +352,15 @@ def test_with_reconfig_a_mistyped_address_in_one_file_is_reported_and_is_not_sto
 
 
 @pytest.mark.parametrize("method", ["files", "reconfig"])
-@pytest.mark.parametrize("part", ["peer", "client"])
-def test_an_address_that_the_first_change_has_stored_can_be_corrected(files, part, method):
+@pytest.mark.parametrize(
+    ("part", "host"), [("peer", FOREIGN_HOST), ("client", FOREIGN_HOST), ("client", "127.0.0.99")]
+)
+def test_an_address_that_the_first_change_has_stored_can_be_corrected(files, part, host, method):
     servers = files(RECONFIG)
     servers.begin([1])
     right = servers.listing([1, 2])
     old = servers.location(2) if part == "peer" else servers.host(2)
-    typo = old.replace("127.0.0.1", "192.0.2.1" if part == "peer" else "127.0.0.99")
+    typo = old.replace("127.0.0.1", host)
     servers.stop(1)
     servers.files[1] = [it.replace(old, typo) for it in right]
     servers.start(1)
@@ -371,8 +377,15 @@ def test_an_address_that_the_first_change_has_stored_can_be_corrected(files, par
     eventually(lambda: "\nVoters: 1 2\n" in servers.quor(1), "the ensemble has grown")
     eventually(lambda: list(Path(servers.home(2)).glob("*.dynamic.*")), "server 2 has the list")
     assert typo in stored()
-    for sid in (2, 1):
-        servers.restart(sid, [1, 2])
+    servers.restart(2, [1, 2])
+    if host == FOREIGN_HOST:
+        # The corrected file looks like the outdated one of a server that has moved.
+        record = Path(servers.home(2), "addresses.json")
+        assert servers.processes.pop(2).wait(30) == 1
+        assert f"remove {record}, and start again" in servers.log(2)
+        record.unlink()
+        servers.start(2)
+    servers.restart(1, [1, 2])
     eventually(lambda: servers.mode(1), "server 1 serves")
     if method == "reconfig":
         with connected(servers.host(1)) as client:
@@ -383,20 +396,62 @@ def test_an_address_that_the_first_change_has_stored_can_be_corrected(files, par
     servers.wait_members([1, 2])
 
 
-@pytest.mark.parametrize("part", ["peer", "client"])
-def test_a_server_that_cannot_listen_on_its_stored_address_raises_an_alarm(files, part):
+@pytest.mark.parametrize("mistake", ["peer host", "client host", "client port", "freed port"])
+def test_a_server_that_cannot_listen_on_its_stored_address_raises_an_alarm(files, cleanup, mistake):
     servers = files(RECONFIG)
     servers.begin([1, 2, 3])
     hosts = ",".join(map(servers.host, (1, 2, 3)))
     run(servers.binary, "move-leader", hosts, "1")
+    occupied = cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
+    other = f"127.0.0.1:{occupied.getsockname()[1]}"
+    old = servers.location(3) if mistake == "peer host" else servers.host(3)
+    new = other if "port" in mistake else old.replace("127.0.0.1", FOREIGN_HOST)
     right = servers.listing([3])[0]
-    old = servers.location(3) if part == "peer" else servers.host(3)
-    wrong = right.replace(old, old.replace("127.0.0.1", "192.0.2.1"))
-    for line, has_alarm in [(wrong, True), (right, False)]:
-        with connected(servers.host(1)) as client:
-            client.reconfig(line, None, None)
-        eventually(
-            lambda expected=has_alarm: ("listen on its own address" in servers.quor(3)) == expected,
-            "the alarm follows the stored address",
-        )
-    eventually(lambda: attempt(servers.binary, "status", hosts).returncode == 0, "all is well")
+    with connected(servers.host(1)) as client:
+        client.reconfig(right.replace(old, new), None, None)
+        eventually(lambda: "listen on its own address" in servers.quor(3), "the alarm is raised")
+        if mistake == "freed port":
+            occupied.close()
+        else:
+            client.reconfig(right, None, None)
+    eventually(lambda: is_healthy(servers), "the alarm has ended")
+
+
+def is_healthy(servers):
+    return attempt(servers.binary, "status", servers.host(1)).returncode == 0
+
+
+@pytest.mark.parametrize("settings", [[], RECONFIG])
+def test_servers_that_list_themselves_as_wildcards_are_healthy(files, settings):
+    servers = files(settings)
+    for sid in (1, 2, 3):
+        own = servers.location(sid)
+        wildcard = own.replace("127.0.0.1", "0.0.0.0")
+        servers.files[sid] = [it.replace(own, wildcard) for it in servers.listing([1, 2, 3])]
+        servers.start(sid)
+    servers.wait_serving()
+    with connected(servers.host(1)) as client:
+        shown = lambda: client.get("/zookeeper/config")[0]
+        is_learned = lambda: b"server.1=" in shown() and b"=0.0.0.0" not in shown()
+        eventually(is_learned, "the leader has learned its address")
+    eventually(lambda: is_healthy(servers), "no server has an alarm")
+
+
+def test_a_running_copy_of_a_member_raises_an_alarm(files):
+    servers = files()
+    servers.begin([1, 2, 3])
+    servers.stop(3)
+    shutil.copytree(servers.home(3), servers.home(4))
+    servers.start(3)
+    eventually(lambda: is_healthy(servers), "server 3 has returned")
+    config = Path(servers.home(4), "zoo.cfg")
+    text = config.read_text().replace(servers.home(3), servers.home(4))
+    for ports in (servers.client_ports, servers.peer_ports):
+        text = re.sub(rf"\b{ports[3]}\b", str(ports[4]), text)
+    config.write_text(text)
+    with subprocess.Popen(servers.command(config), stderr=subprocess.DEVNULL) as copy:
+        try:
+            eventually(lambda: "Alarm members: two processes" in servers.quor(1), "it is noticed")
+        finally:
+            copy.kill()
+    eventually(lambda: is_healthy(servers), "the alarm has ended")

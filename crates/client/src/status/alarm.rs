@@ -30,7 +30,7 @@ pub enum AlarmKind {
     DiskStalled,
     /// The data directory was empty, so the server does not count toward all quorums yet.
     DiskEmpty,
-    /// The configuration file differs from the data, or the server cannot listen on its own address.
+    /// The members or their addresses differ from the data, or two processes have the same id.
     Members,
     /// Disk space is running out.
     DiskSpace,

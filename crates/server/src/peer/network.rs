@@ -53,6 +53,16 @@ pub enum OpenError {
     Keepalive(#[from] io::Error),
 }
 
+impl OpenError {
+    /// Returns the address if the cause is that it does not belong to this machine.
+    pub(crate) fn foreign_endpoint(&self) -> Option<&Endpoint> {
+        match self {
+            Self::Listen(_, at, error) if error.kind() == ErrorKind::AddrNotAvailable => Some(at),
+            _ => None,
+        }
+    }
+}
+
 /// The sockets and background tasks of a server's transport. Its methods must be called on a
 /// `LocalSet`. Lock the transport before any other field.
 pub struct Network {
@@ -76,7 +86,7 @@ pub struct Network {
     sockets: Mutex<BTreeMap<Socket, (Arc<Udp>, Task)>>,
     /// The line of each server, and the task that resolves it.
     watches: Mutex<BTreeMap<ServerId, (PeerAddress, Task)>>,
-    /// The reason why the latest attempt to bind this server's own addresses has failed.
+    /// The reason why this server has not bound the addresses in its current line yet.
     listen_problem: Mutex<Option<String>>,
     buffer: Mutex<Vec<u8>>,
     partition: Mutex<Partition>,
@@ -367,17 +377,29 @@ impl Network {
     async fn watch_server(self: Arc<Self>, id: ServerId, line: PeerAddress) {
         let period = if id == self.me { 5 } else { 60 };
         let mut was_failing = false;
+        let mut has_listened = false;
         for interval in (0..period).cycle() {
             let is_missing = id != self.me && self.transport.lock().needs_address(id);
             if interval == 0 || is_missing || was_failing {
-                was_failing = self.refresh(id, &line, was_failing).await;
+                let problem = self.refresh(id, &line, was_failing).await;
+                was_failing = problem.is_some();
+                // A later failure of DNS leaves the sockets open.
+                if id == self.me && !has_listened {
+                    has_listened = !was_failing;
+                    *self.listen_problem.lock() = problem;
+                }
             }
             self.address_review.notified().await;
         }
     }
 
-    /// Resolves the line of one server. Returns whether this server lacks one of its own sockets.
-    async fn refresh(self: &Arc<Self>, id: ServerId, line: &PeerAddress, is_retry: bool) -> bool {
+    /// Resolves the line of one server. Returns the reason if this server cannot bind its own.
+    async fn refresh(
+        self: &Arc<Self>,
+        id: ServerId,
+        line: &PeerAddress,
+        is_retry: bool,
+    ) -> Option<String> {
         let mut sockets = Vec::new();
         let mut addresses = Vec::new();
         let mut problem = None;
@@ -395,17 +417,14 @@ impl Network {
             let mut transport = self.transport.lock();
             transport.set_addresses(Instant::now(), id, found);
             self.wake.notify_one();
-            return false;
-        }
-        self.listen_problem.lock().clone_from(&problem);
-        if problem.is_none() {
+        } else if problem.is_none() {
             // The previous sockets stay open until all new ones work.
             let is_wanted = |id: &Socket| matches!(id, Socket::Dialed(..)) || sockets.contains(id);
             self.sockets.lock().retain(|id, _| is_wanted(id));
         } else if !is_retry {
             tracing::warn!(problem, "cannot listen on own peer address; retrying");
         }
-        problem.is_some()
+        problem
     }
 
     /// Runs the transport while the event loop is late by less than `limit` and has not stalled.

@@ -94,12 +94,19 @@ pub(crate) struct ClientPort {
     bindings: [Mutex<Binding>; 2],
 }
 
+/// The interval between the attempts to move a port to an address that cannot be bound.
+const MOVE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The state of one of the two client ports.
 #[derive(Default)]
 struct Binding {
     /// The address, unless the port is closed. An empty host means all local addresses.
     endpoint: Option<Endpoint>,
-    /// The reason why the port could not move to that address.
+    /// The address on which the port listens. It differs from `endpoint` until a move succeeds.
+    listening: Option<Endpoint>,
+    /// Whether a task moves the port.
+    is_moving: bool,
+    /// The reason why the move has failed so far.
     problem: Option<String>,
     accept_task: Option<JoinHandle<()>>,
 }
@@ -177,8 +184,8 @@ impl ClientPort {
             bindings: PortKind::ALL.map(|kind| {
                 Mutex::new(Binding {
                     endpoint: config.client_endpoint(kind),
-                    problem: None,
-                    accept_task: None,
+                    listening: config.client_endpoint(kind),
+                    ..Binding::default()
                 })
             }),
         }))
@@ -251,9 +258,12 @@ impl ClientPort {
 
     /// Closes a port, and the connections of its kind.
     pub fn close(&self, kind: PortKind) {
-        let Some(accept_task) = std::mem::take(&mut *self.binding(kind)).accept_task else {
+        let mut binding = self.binding(kind);
+        (binding.endpoint, binding.listening, binding.problem) = (None, None, None);
+        let Some(accept_task) = binding.accept_task.take() else {
             return;
         };
+        drop(binding);
         accept_task.abort();
         for handle in self.clients.connections.lock().values() {
             if handle.is_secure == (kind == PortKind::Secure) {
@@ -273,38 +283,63 @@ impl ClientPort {
         if endpoint.host.is_empty() {
             endpoint.host = self.config().client_host(kind);
         }
-        let former = self.binding(kind).endpoint.replace(endpoint.clone());
-        if former.as_ref() == Some(&endpoint) {
-            return;
+        let mut binding = self.binding(kind);
+        if binding.endpoint.replace(endpoint).as_ref() != binding.endpoint.as_ref() {
+            binding.problem = None;
+            if !std::mem::replace(&mut binding.is_moving, true) {
+                tokio::task::spawn_local(Arc::clone(self).keep_moving(kind));
+            }
         }
-        let own = Arc::clone(self);
-        tokio::task::spawn_local(async move {
+    }
+
+    /// Runs until the port listens on its latest address, or is closed.
+    async fn keep_moving(self: Arc<Self>, kind: PortKind) {
+        let mut failed = None;
+        while let Some(endpoint) = self.endpoint(kind) {
+            let former = self.binding(kind).listening.clone();
+            if former.as_ref() == Some(&endpoint) {
+                break;
+            }
             // If the port number is unchanged, close the old listener first: a wildcard address and
             // a specific address cannot be bound to the same port.
             let kept = former.filter(|former| former.port == endpoint.port);
-            let accept_task = own.binding(kind).accept_task.take_if(|_| kept.is_some());
+            let is_retry =
+                failed.as_ref() == Some(&endpoint) && self.binding(kind).problem.is_some();
+            if is_retry {
+                tokio::time::sleep(MOVE_RETRY_INTERVAL).await;
+                // Each attempt on the same port would interrupt the old listener.
+                if kept.is_some() || self.endpoint(kind).as_ref() != Some(&endpoint) {
+                    continue;
+                }
+            }
+            let accept_task = self.binding(kind).accept_task.take_if(|_| kept.is_some());
             if let Some(accept_task) = accept_task {
+                self.binding(kind).listening = None;
                 accept_task.abort();
                 // Wait until the task has closed its socket.
                 let _ = accept_task.await;
             }
-            let result = own.serve_at(kind, &endpoint).await;
-            if own.endpoint(kind).as_ref() == Some(&endpoint) {
-                let describe = |error: &BindError| format!("{}: {}", error.address, error.source);
-                own.binding(kind).problem = result.as_ref().err().map(describe);
-            }
-            let error = match result {
-                Ok(address) => return tracing::info!(%address, "moved the client port"),
+            let error = match self.serve_at(kind, &endpoint).await {
+                Ok(address) => {
+                    tracing::info!(%address, "moved the client port");
+                    continue;
+                }
                 Err(error) => error,
             };
             if let Some(former) = kept
-                && let Err(restore_error) = own.serve_at(kind, &former).await
+                && let Err(restore_error) = self.serve_at(kind, &former).await
             {
                 tracing::error!(%error, %restore_error, "cannot move or restore the client port; clients cannot connect");
-            } else {
+            } else if !is_retry {
                 tracing::error!(%error, "cannot move the client port; keeping the old address");
             }
-        });
+            if self.endpoint(kind).as_ref() == Some(&endpoint) {
+                self.binding(kind).problem = Some(format!("{}: {}", error.address(), error.source));
+            }
+            failed = Some(endpoint);
+        }
+        let mut binding = self.binding(kind);
+        (binding.is_moving, binding.problem) = (false, None);
     }
 
     /// Binds a port at `endpoint`, and replaces the previous accept task.
@@ -320,6 +355,7 @@ impl ClientPort {
         // The port may have been closed while its host was resolved.
         if self.binding(kind).endpoint.is_some() {
             self.open(listener);
+            self.binding(kind).listening = Some(endpoint.clone());
         }
         Ok(address)
     }
@@ -356,15 +392,27 @@ impl ClientPort {
 
 /// A failure to listen for clients. The message includes a hint on how to fix it.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot listen for clients on {address}: {source}; {}", self.hint())]
+#[error("cannot listen for clients on {}: {source}; {}", self.address(), self.hint())]
 pub struct BindError {
-    address: String,
+    endpoint: Endpoint,
     /// The configuration key of the port.
     key: &'static str,
     source: io::Error,
 }
 
 impl BindError {
+    /// Returns the address if the cause is that it does not belong to this machine.
+    pub(crate) fn foreign_endpoint(&self) -> Option<&Endpoint> {
+        (self.source.kind() == io::ErrorKind::AddrNotAvailable).then_some(&self.endpoint)
+    }
+
+    fn address(&self) -> String {
+        match &self.endpoint {
+            Endpoint { host, port } if host.is_empty() => format!("port {port}"),
+            endpoint => endpoint.to_string(),
+        }
+    }
+
     fn hint(&self) -> String {
         use io::ErrorKind::{AddrInUse, AddrNotAvailable, PermissionDenied};
         let key = self.key;
@@ -382,7 +430,10 @@ impl BindError {
 /// Binds a client port, on all addresses if `host` is `None`.
 async fn bind(port: PortKind, number: u16, host: Option<&str>) -> Result<Listener, BindError> {
     let fail = |source| BindError {
-        address: host.map_or(format!("port {number}"), |host| format!("{host}:{number}")),
+        endpoint: Endpoint {
+            host: host.unwrap_or_default().to_owned(),
+            port: number,
+        },
         key: port.keys().0,
         source,
     };

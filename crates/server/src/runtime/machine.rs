@@ -290,8 +290,10 @@ fn expiries(server: &Server) -> Vec<tls::Expiry> {
 
 fn alarms(server: &Server, quorum: &QuorumStatus) -> Vec<Alarm> {
     let io = &server.io;
+    let duplicates = server.link_layer.transport().duplicates();
     let inputs = AlarmInputs {
         quorum,
+        duplicates,
         tree: server.state().service().tree(),
         listen_problems: (io.network.listen_problem().into_iter())
             .chain(io.port.listen_problems())

@@ -12,6 +12,7 @@ use keepright_data::znode::{COUNTER_MARGIN, Counter, Tree};
 use keepright_security::tls::Expiry;
 use keepright_service::capacity::{ALARM_PERCENT, MemoryPressure, Resources};
 use keepright_service::quorum::{FileRequest, QuorumStatus};
+use keepright_types::quorum::ServerSet;
 use keepright_zab::{DiskHealth, DiskState, Gap};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,6 +32,8 @@ pub struct AlarmInputs<'a> {
     pub tree: &'a Tree,
     /// Each address in this server's own line on which it cannot listen, with the error.
     pub listen_problems: Vec<String>,
+    /// The ids under which two processes run.
+    pub duplicates: ServerSet,
     /// The corruption of a file that the scrubber has not repaired yet.
     pub corrupt_file: Option<String>,
     /// Whether corruption was found in memory.
@@ -61,6 +64,13 @@ impl AlarmInputs<'_> {
                  stores an address when the leader and that server both have it, so correct this \
                  file, or start the other servers with it",
                 list(&self.quorum.moved)
+            );
+            raise(AlarmKind::Members, text);
+        }
+        for id in self.duplicates.iter() {
+            let text = format!(
+                "two processes run as server {id}, so a partition could split the ensemble; stop \
+                 the copy and run `keepright reset-data` on it, or correct its myid"
             );
             raise(AlarmKind::Members, text);
         }

@@ -112,6 +112,12 @@ fn copy_does_not_displace_a_live_member_and_both_report_the_conflict() {
     assert_eq!(is_quiet(&mut net), [true; 2]);
     net.run(2000);
     assert_eq!(is_quiet(&mut net), [false; 2]);
+    let duplicates = |net: &mut Net| [1, 9].map(|host| net.transport(host).duplicates());
+    assert_eq!(duplicates(&mut net), [ids([]), ids([])]);
+    for _ in 0..5 {
+        net.run(2000);
+        assert_eq!(duplicates(&mut net), [ids([3]), ids([3])]);
+    }
 }
 
 #[test]

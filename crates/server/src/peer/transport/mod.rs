@@ -377,6 +377,19 @@ impl Transport {
         self.peers.iter().filter_map(describe).collect()
     }
 
+    /// Returns the ids under which two processes run. A restarted server looks like a second
+    /// process only until its previous one has timed out, so the conflict must have lasted.
+    pub fn duplicates(&self) -> ServerSet {
+        let is_lasting = |it: &&Peer| {
+            it.duplicated > 2 * upkeep::ATTEMPT_TICKS && it.problem_age <= upkeep::ATTEMPT_TICKS
+        };
+        let lasting = self.peers.values().filter(is_lasting);
+        ServerSet::from_iter(lasting.filter_map(|it| match it.problem {
+            Some(Problem::Duplicate(id)) => Some(id),
+            _ => None,
+        }))
+    }
+
     /// Returns the number of bytes for `peer` that it has not acknowledged.
     pub fn buffered_bytes(&self, peer: ServerId) -> usize {
         self.serving(peer).map(|it| it.outgoing.bytes()).sum()
