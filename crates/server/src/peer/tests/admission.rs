@@ -121,6 +121,25 @@ fn copy_does_not_displace_a_live_member_and_both_report_the_conflict() {
 }
 
 #[test]
+fn restart_within_a_long_configured_timeout_is_not_reported_as_a_copy() {
+    let mut net = Net::empty();
+    net.failure_timeout = Some(Duration::from_secs(10));
+    let mut net = net.connect();
+    net.hosts.remove(&3);
+    net.start(9, 3, keys(&[1]));
+    for _ in 0..24 {
+        net.run(500);
+        for host in [1, 9] {
+            let transport = net.transport(host);
+            assert_eq!(transport.duplicates(), ids([]));
+            let label = Problem::Duplicate(ServerId(3)).label();
+            assert!(transport.logged.iter().all(|it| it.1 != label));
+        }
+    }
+    assert_eq!(net.links(9), ids([1, 2]));
+}
+
+#[test]
 fn member_at_its_address_replaces_a_copy_that_connected_during_its_restart() {
     let mut net = Net::empty();
     net.start(1, 1, keys(&[1]));

@@ -377,12 +377,18 @@ impl Transport {
         self.peers.iter().filter_map(describe).collect()
     }
 
-    /// Returns the ids under which two processes run. A restarted server looks like a second
-    /// process only until its previous one has timed out, so the conflict must have lasted.
+    /// Returns the ticks for which a restarted server can look like a second process, because the
+    /// link to its previous one has not timed out.
+    fn restart_ticks(&self) -> u32 {
+        let configured = self.settings.failure_timeout.map_or(0, links::ticks);
+        configured.saturating_add(upkeep::ATTEMPT_TICKS)
+    }
+
+    /// Returns the ids under which two processes have run for longer than a restart explains.
     pub fn duplicates(&self) -> ServerSet {
-        let is_lasting = |it: &&Peer| {
-            it.duplicated > 2 * upkeep::ATTEMPT_TICKS && it.problem_age <= upkeep::ATTEMPT_TICKS
-        };
+        let limit = self.restart_ticks().saturating_add(upkeep::ATTEMPT_TICKS);
+        let is_lasting =
+            |it: &&Peer| it.duplicated > limit && it.problem_age <= upkeep::ATTEMPT_TICKS;
         let lasting = self.peers.values().filter(is_lasting);
         ServerSet::from_iter(lasting.filter_map(|it| match it.problem {
             Some(Problem::Duplicate(id)) => Some(id),

@@ -242,14 +242,12 @@ impl Transport {
     pub(super) fn report(&mut self, id: Option<ServerId>, on: Option<Handle>, problem: Problem) {
         let on = on.map(|handle| &self.connections[&handle]);
         let id = on.and_then(|it| it.peer).or(id);
+        let restart = self.restart_ticks();
         let peer = id.map(|id| self.peers.entry(id).or_default());
         // A peer that does not respond may only be restarting.
         let is_vague = |it: &Problem| matches!(it, Problem::NoPackets | Problem::PortClosed);
         let is_early = match problem {
-            // A restarted server looks like a copy until its previous process has timed out.
-            Problem::Duplicate(_) => peer
-                .as_ref()
-                .is_some_and(|it| it.duplicated < ATTEMPT_TICKS),
+            Problem::Duplicate(_) => peer.as_ref().is_some_and(|it| it.duplicated < restart),
             _ => is_vague(&problem) && peer.as_ref().is_none_or(|it| it.down < WARN_TICKS),
         };
         if !is_early && self.logged.insert((id, problem.label())) {
