@@ -17,7 +17,9 @@ const STEPS: &[Step] = &[
     Step::new("large-searches", large_searches),
     Step::new("slow-tests", |sh, _| {
         let tests = cmd!(sh, "cargo test --locked --no-fail-fast --");
-        Ok(tests.args(["--ignored", "--skip", "playground"]).run()?)
+        // The playground's test writes a source file, and `candidate` runs those that need a solver.
+        let filter = ["--ignored", "--skip=playground", "--skip=proof_"];
+        Ok(tests.args(filter).run()?)
     }),
     Step::new("cross", |sh, _| {
         Ok(sh
