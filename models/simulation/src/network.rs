@@ -197,7 +197,7 @@ impl Network {
     }
 
     /// Returns whether at least one direction between two machines fails.
-    pub fn is_cut(&self, now: Duration, one: usize, other: usize) -> bool {
+    pub fn is_partitioned(&self, now: Duration, one: usize, other: usize) -> bool {
         now < self.cut_until[one][other].max(self.cut_until[other][one])
     }
 

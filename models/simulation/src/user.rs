@@ -99,7 +99,7 @@ impl Path {
     }
 
     /// Returns whether at least one direction between the client and a machine fails.
-    pub fn is_cut(&self, now: Duration, machine: usize) -> bool {
+    pub fn is_partitioned(&self, now: Duration, machine: usize) -> bool {
         let mut cuts = self.cut_until.iter();
         cuts.any(|((other, _), end)| *other == machine && now < *end)
     }

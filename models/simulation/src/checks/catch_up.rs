@@ -58,7 +58,7 @@ impl Checks {
                 continue;
             }
             lag.needs_snapshot |= view.needs_snapshot(index);
-            let can_join = !view.network.is_cut(view.now, leader, index)
+            let can_join = !view.network.is_partitioned(view.now, leader, index)
                 && !self.is_exempt(view, Exemption::ForeignDisk, Party::server(index));
             if has_quorum && self.is_healthy(view, index) && can_join {
                 self.advance_lag(view, leader, index, lag);

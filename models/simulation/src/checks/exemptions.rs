@@ -92,7 +92,7 @@ exemptions! {
     EndedSession: "ended session",
     "The operator has ended a session. Its client may lose its connection.",
     AbandonedHandshake: "abandoned handshake",
-    "A client has given up a handshake within the last syncLimit and the prompt limit. That time \
+    "A client has abandoned a handshake within the last syncLimit and the prompt limit. That time \
     starts when its server has descriptors, and neither a pause nor faulty links. \
     As in ZooKeeper, the handshake may \
     still move the session, and so close the next connection.",
@@ -237,7 +237,7 @@ impl Checks {
             return false;
         };
         let mut reached = view.indices().filter(|other| {
-            !view.network.is_cut(now, index, *other) && view.machines[*other].is_awake(now)
+            !view.network.is_partitioned(now, index, *other) && view.machines[*other].is_awake(now)
         });
         let ids: ServerSet = reached.clone().map(|it| view.setup.ids[it]).collect();
         let is_faulty = |other: usize| {
@@ -302,7 +302,8 @@ fn cannot_replace_disk(view: &View, index: usize) -> bool {
         return false;
     }
     let voters = process.replica.zab().voter_config(theirs);
-    let reaches = |other: &usize| *other != index && !view.network.is_cut(view.now, *other, index);
+    let reaches =
+        |other: &usize| *other != index && !view.network.is_partitioned(view.now, *other, index);
     let reached = ServerSet::from_iter(view.indices().filter(reaches).map(|it| view.setup.ids[it]));
     let mut others = voters.voters();
     others.remove(id);

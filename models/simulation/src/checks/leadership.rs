@@ -48,7 +48,7 @@ impl Checks {
             && millis(fault.lasts_ms) <= SHORT_PAUSE.min(view.setup.sync_limit() / 2)
             && view.machines[index].paused_until <= view.now + millis(fault.lasts_ms)
             && view.leader() == Some(index);
-        let is_reached = |it: &usize| !view.network.is_cut(view.now, index, *it);
+        let is_reached = |it: &usize| !view.network.is_partitioned(view.now, index, *it);
         let reached = view.indices().filter(is_reached);
         let reached = reached.map(|it| view.setup.ids[it]).collect();
         let has_quorum =

@@ -153,7 +153,7 @@ impl Checks {
                 [index, leader]
                     .iter()
                     .all(|it| view.machines[*it].is_healthy(view.now))
-                    && !view.network.is_cut(view.now, index, leader)
+                    && !view.network.is_partitioned(view.now, index, leader)
                     && view.network.degraded_until <= view.now
             });
         if let Some(process) = machine.process.as_ref().filter(|_| !is_undisturbed)

@@ -287,7 +287,7 @@ impl Checks {
         let pairs = view
             .indices()
             .flat_map(|one| (0..one).map(move |other| (one, other)));
-        let cut = pairs.filter(|(one, other)| view.network.is_cut(view.now, *one, *other));
+        let cut = pairs.filter(|(one, other)| view.network.is_partitioned(view.now, *one, *other));
         let ids = &view.setup.ids;
         let conditions = Conditions {
             healthy: healthy.map(|it| ids[it]).collect(),
@@ -344,7 +344,7 @@ impl Checks {
             .filter(|it| epoch(leader).is_some() && epoch(*it) > epoch(leader))
         {
             if view.machines[index].is_awake(view.now)
-                && !view.network.is_cut(view.now, leader, index)
+                && !view.network.is_partitioned(view.now, leader, index)
             {
                 let at = if self.is_healthy(view, index) {
                     self.changed_at

@@ -100,9 +100,9 @@ impl<'a> View<'a> {
         let (Some(process), Some(_)) = (process, &disk.corruption) else {
             return disk.corruption.is_none();
         };
-        let reached = self
-            .indices()
-            .filter(|it| !self.network.is_cut(self.now, index, *it) && !self.has_faulty_links(*it));
+        let reached = self.indices().filter(|it| {
+            !self.network.is_partitioned(self.now, index, *it) && !self.has_faulty_links(*it)
+        });
         let sources = reached.map(|it| &self.machines[it]).filter(|it| {
             it.has_data
                 && it.is_responsive(self.now)

@@ -28,11 +28,11 @@ pub fn reports_serving(replica: &Replica, state: &State) -> bool {
 /// subsets.
 pub fn connected_sets(
     servers: &[ServerId],
-    is_cut: impl Fn(ServerId, ServerId) -> bool,
+    is_partitioned: impl Fn(ServerId, ServerId) -> bool,
 ) -> Vec<ServerSet> {
     let mut sets = vec![ServerSet::EMPTY];
     for &new in servers {
-        let is_reached = |old| !is_cut(old, new) && !is_cut(new, old);
+        let is_reached = |old| !is_partitioned(old, new) && !is_partitioned(new, old);
         let reached = sets.iter().filter(|set| set.iter().all(is_reached));
         let larger: Vec<_> = reached.map(|set| set.union(&ServerSet::of(new))).collect();
         sets.extend(larger);

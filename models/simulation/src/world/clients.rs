@@ -114,7 +114,7 @@ impl World<'_> {
         let connection = Connection {
             user: number,
             machine,
-            is_half_open: user.path.is_cut(self.now, machine),
+            is_half_open: user.path.is_partitioned(self.now, machine),
             ..Connection::default()
         };
         self.connections.insert(id, connection);

@@ -271,11 +271,14 @@ impl World<'_> {
     pub(super) fn cut(
         &mut self,
         until: Duration,
-        mut is_cut: impl FnMut(usize, usize) -> bool,
+        mut is_partitioned: impl FnMut(usize, usize) -> bool,
     ) -> Vec<(usize, usize)> {
         let mut links = Vec::new();
         for from in self.indices() {
-            for to in self.indices().filter(|to| from != *to && is_cut(from, *to)) {
+            for to in self
+                .indices()
+                .filter(|to| from != *to && is_partitioned(from, *to))
+            {
                 let end = &mut self.network.cut_until[from][to];
                 *end = until.max(*end);
                 links.push((from, to));

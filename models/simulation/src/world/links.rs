@@ -185,7 +185,7 @@ impl World<'_> {
             return;
         };
         let other = &self.machines[peer];
-        let responds = !self.network.is_cut(self.now, index, peer)
+        let responds = !self.network.is_partitioned(self.now, index, peer)
             && (other.awake(self.now).is_some()
                 || other.process.is_none() && other.rejects_datagrams);
         let is_reset = responds && self.link(peer, index) != Some(number);
@@ -228,7 +228,7 @@ impl World<'_> {
             && !own.links.contains_key(&peer)
             && !other.links.contains_key(&index)
             && own.peers.contains(&self.setup.ids[peer])
-            && !self.network.is_cut(self.now, index, peer);
+            && !self.network.is_partitioned(self.now, index, peer);
         // A process dials when it starts, and then at every fifth sample.
         let samples = (self.now - own.started_at).as_millis() / SAMPLE_INTERVAL.as_millis();
         if !may_connect || samples % 5 != (index + peer) as u128 % 2 {

@@ -236,15 +236,16 @@ impl Script {
         self.world.on_files_corrupted(index(sid));
     }
 
-    /// Fails exactly the links for whose sender and recipient `is_cut` returns true.
-    pub fn cut(&mut self, is_cut: impl Fn(u8, u8) -> bool) {
+    /// Fails exactly the links for whose sender and recipient `is_partitioned` returns true.
+    pub fn cut(&mut self, is_partitioned: impl Fn(u8, u8) -> bool) {
         self.world
             .network
             .cut_until
             .iter_mut()
             .for_each(|it| it.fill(Duration::ZERO));
-        self.world
-            .cut(NEVER, |from, to| is_cut(from as u8 + 1, to as u8 + 1));
+        self.world.cut(NEVER, |from, to| {
+            is_partitioned(from as u8 + 1, to as u8 + 1)
+        });
     }
 
     /// Sets the share of lost and of repeated datagrams, and their longest additional delay.
