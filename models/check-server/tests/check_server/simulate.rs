@@ -151,6 +151,18 @@ fn leader_whose_disk_hangs_during_synchronization_steps_down() {
 }
 
 #[test]
+fn server_that_returns_with_a_later_epoch_may_cause_a_short_election() {
+    assert_passes(
+        "servers/limited/4233398098854588/2/SlowDisk@Site,2381,0,2304,1,0,52111/\
+         LossyLinks,3762,0,8640,1,161,46290/Isolation@Leader,4323,0,700,1,0,34533/\
+         NarrowLinks@Site,7685,0,4409,1,0,34183/Restart@Leader,10593,0,700,1,0,28094/\
+         LossyLinks,13385,0,2309,1,99,58893/HungDisk@Site,13870,0,2617,1,0,35897/\
+         GreedyClient,14366,0,5708,1,157,2626/Isolation@Leader,14729,1,18000,1,24,38521/\
+         Isolation@Leader,14960,0,2000,1,0,28477/Pause,15714,4,18000,1,133,15772",
+    );
+}
+
+#[test]
 fn replaced_disk_does_not_serve_in_place_of_its_successor() {
     assert_passes(
         "4015037/0/HungDisk,810,0,5314,1,99,40925/\

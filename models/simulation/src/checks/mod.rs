@@ -60,6 +60,8 @@ pub struct Checks {
     pub changed_at: Duration,
     /// The last time at which the ensemble had a reason to elect another leader.
     unsettled_at: Duration,
+    /// The machines that had accepted a later epoch than the last healthy leader.
+    ahead: Vec<usize>,
     /// The longest recent round trip between two voters, and the last time at which it applied.
     round_trip: (Duration, Duration),
     pub lags: VecMap<usize, Lag>,
@@ -335,14 +337,16 @@ impl Checks {
         };
         // A server that has promised a later epoch can join only after an election.
         let epoch = |index: usize| {
-            view.machines[index]
-                .zab()
-                .map(|it| it.storage().accepted_epoch)
+            let machine = &view.machines[index];
+            let storage = machine.zab().map_or(&machine.disk, |it| it.storage());
+            storage.accepted_epoch
         };
-        for index in view
-            .indices()
-            .filter(|it| epoch(leader).is_some() && epoch(*it) > epoch(leader))
-        {
+        let is_ahead =
+            |index: &usize| view.machines[leader].zab().is_some() && epoch(*index) > epoch(leader);
+        let ahead = Vec::from_iter(view.indices().filter(is_ahead));
+        // That election can choose its epoch between two samples.
+        let earlier = std::mem::replace(&mut self.ahead, ahead.clone());
+        for index in earlier.into_iter().chain(ahead) {
             if view.machines[index].is_awake(view.now)
                 && !view.network.is_partitioned(view.now, leader, index)
             {
