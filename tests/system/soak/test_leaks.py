@@ -21,6 +21,8 @@ ZNODES = 200
 MORE_MEMORY_MB = 60
 MORE_FILES_MB = 20
 MORE_DESCRIPTORS = 5
+# The history grows until it has its share of the disk, which is 15 MB with these lines.
+SETTINGS = ["admission.diskBytes=250000000", "history.diskPercent=6"]
 # The time in seconds that the servers may take to converge after the last write.
 TIMEOUT_S = 30
 
@@ -110,7 +112,7 @@ def report(ensemble, workers, minute):
 
 def test_resource_usage_does_not_grow(start_servers, options):
     minutes = max(1, round(options.minutes or 20))
-    ensemble = start_servers()
+    ensemble = start_servers(SETTINGS)
     until = time.monotonic() + 60 * minutes
     workers = [Worker(n, ensemble.host(n % 3 + 1), until) for n in range(CLIENTS)]
     for worker in workers:
