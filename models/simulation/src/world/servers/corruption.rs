@@ -169,9 +169,31 @@ impl World<'_> {
         let Some(base) = snapshots.map(|it| it.zxid).max() else {
             return false;
         };
-        let kept: BTreeSet<Zxid> = left.iter().map(|it| it.zxid.max(base)).collect();
+        let copies = left.iter().filter(|it| self.has_predecessor(it, left));
+        let kept: BTreeSet<Zxid> = copies.map(|it| it.zxid.max(base)).collect();
         let mut pairs = kept.iter().zip(kept.iter().skip(1));
         lost.iter().all(|it| kept.contains(&it.zxid.max(base)))
             && !pairs.any(|(one, next)| self.oracle.is_between(*one, *next))
+    }
+
+    /// Returns whether the server that has `record` knows which transaction precedes it. Otherwise
+    /// the record is not a copy. See "Assumptions and limits" in `spec/extensions/repair.md`.
+    fn has_predecessor(&self, record: &Stored, left: &[Stored]) -> bool {
+        if record.is_snapshot || record.zxid.counter() != 1 {
+            return true;
+        }
+        self.machines.iter().any(|machine| {
+            let Some(root) = machine.directory.as_ref().map(|it| it.data_dir()) else {
+                return false;
+            };
+            let mut epochs = machine.disk.lineage.records().iter();
+            let precedes = |it: &Stored| {
+                it.zxid < record.zxid
+                    && it.file.starts_with(&root)
+                    && !self.oracle.is_between(it.zxid, record.zxid)
+            };
+            record.file.starts_with(&root)
+                && (epochs.any(|it| it.epoch == record.zxid.epoch()) || left.iter().any(precedes))
+        })
     }
 }
